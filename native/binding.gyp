@@ -76,6 +76,7 @@
         'memory/page_hash.cc',
         'memory/page_kernels.cc',
         'memory/page_set.cc',
+        'memory/process_digests.cc',
         'memory/process_hold.cc',
         'memory/region.cc',
         'memory/region_pages.cc',

@@ -10,6 +10,7 @@
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
+#include "memory/process_digests.h"
 #include "memory/tracking_probe.h"
 
 namespace dwcp {
@@ -81,6 +82,18 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
     std::memcpy(digests.Data() + i * sizeof digest, &digest, sizeof digest);
   }
   return digests;
+}
+
+// digestProcessPages(pid, address, pageCount)
+Napi::Value DigestPagesOfProcess(const Napi::CallbackInfo& info) {
+  bool lossless = false;
+  const pid_t pid = info[0].As<Napi::Number>();
+  const uint64_t address = info[1].As<Napi::BigInt>().Uint64Value(&lossless);
+  const uint32_t count = info[2].As<Napi::Number>();
+  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    const std::vector<PageDigest> digests = DigestProcessPages(pid, address, count);
+    return Napi::Buffer<PageDigest>::Copy(info.Env(), digests.data(), digests.size());
+  });
 }
 
 PageHasher HasherOf(const Napi::Value& value) {
@@ -223,6 +236,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   exports.Set("hashPages", Napi::Function::New<HashPages>(env));
   exports.Set("removeEqualPages", Napi::Function::New<RemoveEqualPages>(env));
   exports.Set("digestPages", Napi::Function::New<DigestPages>(env));
+  exports.Set("digestProcessPages", Napi::Function::New<DigestPagesOfProcess>(env));
   exports.Set("probeWriteTracking", Napi::Function::New<TryWriteTracking>(env));
   exports.Set("fillRegion", Napi::Function::New<FillRegion>(env));
 

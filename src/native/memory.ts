@@ -41,6 +41,7 @@ export interface MemoryAddon {
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
   joinRegions(fdsAndSizes: readonly number[]): NativeRegion;
   digestPages(region: Region, firstPage: number, pageCount: number): Uint8Array;
+  digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array;
   hashPages(region: Region, firstPage: number, pageCount: number, key: Uint8Array): Uint8Array;
   removeEqualPages(
     region: Region,
@@ -160,6 +161,11 @@ function isTracked(backend: KernelTracking): boolean {
 /** `PAGE_DIGEST_BYTES` per page, little-endian, of the memory as it is now. */
 export function digestPages(region: Region, firstPage: number, pageCount: number): Uint8Array {
   return coded(() => addon.digestPages(region, firstPage, pageCount));
+}
+
+/** As {@link digestPages}, of memory that is private to the process `pid`. Throws without the right to trace that process. */
+export function digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array {
+  return coded(() => addon.digestProcessPages(pid, address, pageCount));
 }
 
 export interface PageHashOptions {

@@ -160,9 +160,12 @@ test('what cannot be moved or checked is refused before the destination hears of
     execFileSync('truncate', ['-s', '1M', disk]);
     const drive = ['-drive', `if=none,id=d0,format=raw,file=${disk}`];
     const device = ['-device', 'virtio-blk-pci,drive=d0'];
-    const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
+    const halves = ['n0', 'n1'].flatMap((id) => {
+      return ['-object', `memory-backend-ram,id=${id},size=32M`, '-numa', `node,memdev=${id}`];
+    });
+    const machine = ['-machine', 'q35,accel=tcg', '-m', '64M', '-nodefaults'];
     await a.startGuest('qemu', 'vm', {
-      args: [...MACHINE, ...unshared, ...COUNTER, ...drive, ...device],
+      args: [...machine, ...halves, ...COUNTER, ...drive, ...device],
     });
     await watch.ready();
     const move = (verify: 'after' | 'strict' | 'off') =>

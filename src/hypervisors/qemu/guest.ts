@@ -26,12 +26,13 @@ import { folderOf } from './find-process.ts';
 import { placed, readDefinition, readDrives } from './inventory.ts';
 import { asSaid, openQmp } from './launch.ts';
 import { portableArguments } from './launch-arguments.ts';
-import { memoryFile, PAGE_BYTES } from './memory.ts';
+import { PAGE_BYTES } from './memory.ts';
 import { isRunning, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
 import { readNetworks, tapLinks } from './networks.ts';
 import { checkDisks, checkJobs, checkNames } from './preflight.ts';
 import type { Qmp, QmpEvent, QmpListener } from './qmp.ts';
+import { openRamDigests } from './ram-digests.ts';
 import {
   dataDirectoryOf,
   type QemuRecord,
@@ -156,7 +157,7 @@ export class QemuGuest implements Guest {
 
   preflight({ verify, disks = [] }: PreflightOptions, done: Completion<void>): void {
     complete(async () => {
-      if (verify !== 'off') this.#requireSharedMemory();
+      if (verify !== 'off') this.#requireComparableMemory();
       const qmp = await this.qmp();
       const folder = folderOf(this.reference.pid);
       const drives = await readDrives(qmp, folder);
@@ -301,12 +302,8 @@ export class QemuGuest implements Guest {
     return readRecord(this.runDirectory) ?? this.#record;
   }
 
-  #requireSharedMemory(): void {
-    const { name, pid } = this.reference;
+  #requireComparableMemory(): void {
     if (this.memory?.road === 'direct') return;
-    if (memoryFile(pid, this.#record.memoryBytes) !== null) return;
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the RAM of "${name}" is not shared by memfd`, {
-      hint: 'Give QEMU a memory-backend-memfd with share=on, or migrate with --verify off.',
-    });
+    openRamDigests(this.reference.pid, this.#record.memoryBytes).close();
   }
 }

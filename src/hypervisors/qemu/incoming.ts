@@ -3,7 +3,6 @@
  * last word on the return path, "loaded", is kept from the source. A twin that dies while its pages come, which
  * are staged outside of it, is started anew and fed again; the source hears only that there is more to load.
  */
-import { digestPages, type NativeRegion } from '../../native.ts';
 import type {
   Guest,
   GuestReference,
@@ -23,8 +22,9 @@ import type { RamFile } from './direct/ram-files.ts';
 import { type LandedDigests, QemuFeeder } from './feeder.ts';
 import type { QemuGuest } from './guest.ts';
 import { asSaid } from './launch.ts';
-import { mapQemuMemory, PAGE_BYTES } from './memory.ts';
+import { PAGE_BYTES } from './memory.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
+import { openRamDigests, type RamDigests } from './ram-digests.ts';
 
 /** Gratuitous ARP and the like: milliseconds between the five announcements, growing. */
 const ANNOUNCE = { initial: 50, max: 550, rounds: 5, step: 100 };
@@ -64,7 +64,7 @@ export class QemuIncoming implements IncomingGuest {
   /** Null where a feeder has it. */
   #receiver: ByteReceiver | null;
   readonly #returnPath = new ReturnPath();
-  #memory: NativeRegion | null = null;
+  #memory: RamDigests | null = null;
   /** Of what landed, once the guest runs and its memory is its own. */
   #landed: LandedDigests | null = null;
   #isResumed = false;
@@ -145,8 +145,8 @@ export class QemuIncoming implements IncomingGuest {
     complete(async () => {
       if (this.#isResumed) return this.#landedDigests(firstPage, pageCount);
       if (this.#arriving !== null) return this.#arriving.digests(firstPage, pageCount);
-      this.#memory ??= mapQemuMemory(this.reference.pid, this.#guest.description.memoryBytes);
-      return digestPages(this.#memory, firstPage, pageCount);
+      this.#memory ??= openRamDigests(this.reference.pid, this.#guest.description.memoryBytes);
+      return this.#memory.read(firstPage, pageCount);
     }, done);
   }
 

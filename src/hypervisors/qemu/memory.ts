@@ -1,8 +1,6 @@
-/** A QEMU guest's RAM, mapped here to move or to compare it; only memory that QEMU shares by a file can be. */
-import { closeSync, constants, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
+/** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { mapRegion, type NativeRegion } from '../../native.ts';
-import { DwcpError } from '../../util/errors.ts';
 
 export const PAGE_BYTES = 4096;
 /** In which the kernel counts what a file takes. */
@@ -17,28 +15,6 @@ export interface MappedFile {
   readonly sizeBytes: number;
   readonly device: string;
   readonly inode: number;
-}
-
-/** Throws `ERR_DWCP_UNSUPPORTED` when the guest's RAM is not one shared file. */
-export function mapQemuMemory(pid: number, memoryBytes: number): NativeRegion {
-  const path = memoryFile(pid, memoryBytes);
-  if (path === null) {
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the RAM of QEMU process ${pid} is not shared`, {
-      hint: 'Give it -object memory-backend-memfd,share=on as its memory-backend, or migrate with --verify off.',
-    });
-  }
-  const fd = openSync(path, constants.O_RDWR);
-  try {
-    return mapRegion({ fd, sizeBytes: memoryBytes, offsetBytes: 0 });
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** Null unless exactly one shared file has the size: two could not be told apart. */
-export function memoryFile(pid: number, memoryBytes: number): string | null {
-  const matches = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-  return matches.length === 1 ? (matches[0]?.path ?? null) : null;
 }
 
 /** Of its RAM, what takes memory of this host; 0 where that is private to QEMU, or gone. */

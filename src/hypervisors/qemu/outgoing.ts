@@ -4,8 +4,6 @@
  * before anybody may believe that the guest is elsewhere.
  */
 import { join } from 'node:path';
-import type { NativeRegion } from '../../native.ts';
-import { digestPages } from '../../native.ts';
 import type {
   MemoryRoad,
   OutgoingMigration,
@@ -23,7 +21,7 @@ import { type Carrier, POSTCOPY_WINDOW_BYTES, passThrough } from './carrier.ts';
 import { openDirectOutgoing } from './direct/outgoing.ts';
 import { commandLine } from './find-process.ts';
 import type { QemuGuest } from './guest.ts';
-import { mapQemuMemory, PAGE_BYTES } from './memory.ts';
+import { PAGE_BYTES } from './memory.ts';
 import {
   awaitsSwitchover,
   isOver,
@@ -35,6 +33,7 @@ import {
 } from './migrate.ts';
 import { PageCarrier } from './page-carrier.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
+import { openRamDigests, type RamDigests } from './ram-digests.ts';
 import { Halt, noteStanding } from './standing.ts';
 
 const SAMPLE_INTERVAL_MS = 100;
@@ -130,7 +129,7 @@ class QemuOutgoing implements OutgoingMigration {
   readonly #launch: OutgoingOptions['launch'];
   readonly #onFailure: (error: DwcpError) => void;
   readonly #sampling: NodeJS.Timeout;
-  #memory: NativeRegion | null = null;
+  #memory: RamDigests | null = null;
   #round: Round | null = null;
   #info: MigrationInfo = {};
   #pass = 0;
@@ -282,8 +281,8 @@ class QemuOutgoing implements OutgoingMigration {
     const { pid } = this.#guest.reference;
     const { memoryBytes } = this.#guest.description;
     complete(async () => {
-      this.#memory ??= mapQemuMemory(pid, memoryBytes);
-      return digestPages(this.#memory, firstPage, pageCount);
+      this.#memory ??= openRamDigests(pid, memoryBytes);
+      return this.#memory.read(firstPage, pageCount);
     }, done);
   }
 

@@ -1,0 +1,15 @@
+// Digests of pages that are private to another process, which no file lets us map.
+#pragma once
+#include <sys/types.h>
+
+#include <cstdint>
+#include <vector>
+
+#include "memory/page_kernels.h"
+
+namespace dwcp {
+
+// The kernel asks for the right to trace `pid`, which may be frozen. Throws its errno.
+std::vector<PageDigest> DigestProcessPages(pid_t pid, uint64_t address, size_t page_count);
+
+}  // namespace dwcp

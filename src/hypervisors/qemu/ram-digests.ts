@@ -1,0 +1,66 @@
+/** The RAM of a guest that moves within QEMU's stream, opened for the comparison page by page. */
+import { closeSync, constants, openSync } from 'node:fs';
+import { digestPages, digestProcessPages, mapRegion } from '../../native.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { guestError } from '../../util/promised.ts';
+import { textOf } from './find-process.ts';
+import { PAGE_BYTES, sharedFiles } from './memory.ts';
+
+export interface RamDigests {
+  /** `PAGE_DIGEST_BYTES` for each page, of the memory as it is now. */
+  read(firstPage: number, pageCount: number): Uint8Array;
+  close(): void;
+}
+
+/**
+ * Finds the RAM by its size, since a frozen QEMU answers no question. Throws `ERR_DWCP_UNSUPPORTED` unless exactly one
+ * mapping has that size and may be read.
+ */
+export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
+  const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
+  if (file !== undefined && otherFile === undefined) return ofSharedFile(file.path, memoryBytes);
+  const [address, otherAddress] = privateMappings(pid, memoryBytes);
+  if (address !== undefined && otherAddress === undefined) return ofPrivateMemory(pid, address);
+  throw notComparable(pid, 'no single mapping has the size of the RAM');
+}
+
+function ofSharedFile(path: string, sizeBytes: number): RamDigests {
+  const fd = openSync(path, constants.O_RDWR);
+  try {
+    const region = mapRegion({ fd, sizeBytes, offsetBytes: 0 });
+    return {
+      read: (firstPage, pageCount) => digestPages(region, firstPage, pageCount),
+      close: () => region.close(),
+    };
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function ofPrivateMemory(pid: number, address: bigint): RamDigests {
+  const read = (firstPage: number, pageCount: number): Uint8Array =>
+    digestProcessPages(pid, address + BigInt(firstPage * PAGE_BYTES), pageCount);
+  try {
+    read(0, 1);
+  } catch (error) {
+    throw notComparable(pid, guestError(error).message);
+  }
+  return { read, close: () => {} };
+}
+
+/** QEMU keeps guest RAM out of its children (flag `dc`), which tells RAM from a heap of the same size. */
+function privateMappings(pid: number, sizeBytes: number): readonly bigint[] {
+  const mappings = textOf(`/proc/${pid}/smaps`).matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
+  return [...mappings].flatMap(([, from, to, flags = '']) => {
+    const address = BigInt(`0x${from}`);
+    const isRam = BigInt(`0x${to}`) - address === BigInt(sizeBytes) && flags.includes(' dc');
+    return isRam ? [address] : [];
+  });
+}
+
+function notComparable(pid: number, why: string): DwcpError {
+  const what = `the RAM of QEMU process ${pid} cannot be compared: ${why}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Migrate with --verify off, or start the VM with RAM in shared files (memory-backend-file, share=on).',
+  });
+}
