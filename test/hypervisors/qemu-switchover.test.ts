@@ -15,6 +15,7 @@ test('pages go apart from the stream only where QEMU leaves the switch to us', a
   assert.equal(await awaitsSwitchover(modern, 'pc-q35-11.0', []), true, 'also on 11.1');
   assert.equal(await awaitsSwitchover(modern, 'pc-q35-11.1', []), false);
   assert.equal(await awaitsSwitchover(modern, 'pc-i440fx-12.0', []), false);
+  assert.equal(await awaitsSwitchover(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
   const words = ['-global', 'migration.switchover-ack-legacy=on'];
   assert.equal(await awaitsSwitchover(modern, 'pc-q35-11.1', words), true);
 });

@@ -84,7 +84,7 @@ export async function awaitsSwitchover(
   words: readonly string[],
 ): Promise<boolean> {
   if (!(await knows(qmp, 'switchover-ack'))) return false;
-  const [, major = 0, minor = 0] = /-(\d+)\.(\d+)$/.exec(machine)?.map(Number) ?? [];
+  const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
   const isNew =
     major > NEW_SWITCHOVER[0] || (major === NEW_SWITCHOVER[0] && minor >= NEW_SWITCHOVER[1]);
   return !isNew || words.includes(AS_BEFORE);
