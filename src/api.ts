@@ -251,7 +251,7 @@ export interface MigrateOptions {
   readonly allowPostcopy?: boolean;
   /** Bytes per second on the link, while this migration runs; default that of the node. */
   readonly maxBandwidth?: number;
-  /** Default `after` (memory) or `strict` (QEMU). */
+  /** When memory is compared. Default `after` the resume; `strict` compares before, which costs downtime. */
   readonly verify?: 'after' | 'strict' | 'off';
   /**
    * What becomes of disks that the guest writes and nobody declared shared: `copy` takes them along, `shared` refuses
@@ -326,7 +326,7 @@ export interface MigrationReceipt extends PageClasses {
   readonly memory: MemoryRoad['road'] | null;
   /** Why it was not the direct road; null when it was. */
   readonly memoryReason: string | null;
-  /** Null when verification was off, or post-copy left nothing to compare. */
+  /** Null when nothing was compared: `verify` was off, post-copy began, or only a longer stop would have allowed it. */
   readonly verified: boolean | null;
   /** Those that went along. */
   readonly disks: readonly MovedDisk[];

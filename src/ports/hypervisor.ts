@@ -163,6 +163,8 @@ export interface OutgoingOptions extends TransferName {
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
+  /** Memory is compared once the twin runs, so the destination has to note what lands; default false. */
+  readonly comparesAfter?: boolean;
   /** The guest may be slowed down so that it converges; default false. */
   readonly mayThrottle?: boolean;
   /** Both ends get ready for post-copy; default false. */

@@ -14,6 +14,7 @@ import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { LadderHelp, LadderOptions } from '../../protocols/migration/ladder.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
+import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import {
   type SourceEffect,
   type SourceInput,
@@ -322,7 +323,7 @@ export class SourceSession {
   }
 
   #open(endpoint: IncomingEndpoint, context: ActorContext<SourceMessage>): void {
-    const { guest, terms, profile } = this.#options;
+    const { guest, terms, profile, isVerifyAsked } = this.#options;
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',
@@ -344,6 +345,7 @@ export class SourceSession {
       epoch,
       migrationId,
       ...limits,
+      comparesAfter: terms.verify === 'after' && !mayCompareBefore(terms, isVerifyAsked),
       profile,
       endpoint,
       disks,

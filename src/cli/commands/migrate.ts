@@ -48,7 +48,9 @@ export function addMigrateCommand(program: Command): void {
       );
       display?.stop();
       process.stdout.write(
-        options.json ? `${JSON.stringify({ receipt })}\n` : `${describeReceipt(receipt)}\n`,
+        options.json
+          ? `${JSON.stringify({ receipt })}\n`
+          : `${describeReceipt(receipt, options)}\n`,
       );
     } finally {
       display?.stop();
@@ -131,11 +133,16 @@ function describeDisk({ name, usedBytes, verified }: MovedDisk): string {
   return `disk ${name}, ${formatBytes(usedBytes)}: ${verdict}`;
 }
 
-function describeReceipt(receipt: MigrationReceipt): string {
-  const whyNot = receipt.postcopy ? 'it ran before its memory came: post-copy' : 'off';
+function whyUnverified({ postcopy }: MigrationReceipt, { verify }: MigrateCommandOptions): string {
+  if (postcopy) return 'it ran before its memory came: post-copy';
+  if (verify === 'off') return 'off';
+  return 'not possible after the resume; --verify strict compares before, with a longer stop';
+}
+
+function describeReceipt(receipt: MigrationReceipt, options: MigrateCommandOptions): string {
   const verdict =
     receipt.verified === null
-      ? `not verified (${whyNot})`
+      ? `not verified (${whyUnverified(receipt, options)})`
       : `${receipt.comparedPages} pages compared, ${receipt.differentPages} differ`;
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,

@@ -68,9 +68,9 @@ export function openQemuOutgoing(
       );
     }
     const { memoryBytes } = guest.description;
-    const { endpoint, link } = options;
+    const { endpoint, link, comparesAfter = false } = options;
     if (endpoint['memory'] === 'direct') return openDirectOutgoing({ guest, qmp, options });
-    const pays = goesByPages({ endpoint, memoryBytes, policy: link.codecPolicy() });
+    const pays = goesByPages({ endpoint, memoryBytes, policy: link.codecPolicy(), comparesAfter });
     const { mayThrottle = false, mayPostcopy = false } = options;
     // The shadow will hold what the guest's memory holds; until there is one, the room is kept for it.
     const hasRoom = roomBytes() > memoryBytes;

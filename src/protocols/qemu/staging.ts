@@ -19,13 +19,16 @@ export function pagesTransferId(transferId: number): number {
 
 /**
  * Are a guest's pages taken out of QEMU's stream? Only to a destination that stages them, and where it pays:
- * pages that are not encoded go faster within the stream, which copies them once less.
+ * pages that are not encoded go faster within the stream, which copies them once less. A comparison after the resume
+ * needs staged pages all the same, since nobody notes what lands from within the stream.
  */
 export function goesByPages(options: {
   readonly endpoint: IncomingEndpoint;
   readonly memoryBytes: number;
   readonly policy: CodecPolicy;
+  readonly comparesAfter: boolean;
 }): boolean {
-  const { endpoint, memoryBytes, policy } = options;
-  return policy.kind !== 'raw' && endpoint['stagingBytes'] === stagingBytes(memoryBytes);
+  const { endpoint, memoryBytes, policy, comparesAfter } = options;
+  const pays = comparesAfter || policy.kind !== 'raw';
+  return pays && endpoint['stagingBytes'] === stagingBytes(memoryBytes);
 }

@@ -17,7 +17,7 @@ import { askHeld, beginAgain, resumeApplied } from './regain.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.ts';
 import type { SourceInput } from './types.ts';
-import { startStrictVerification } from './verification.ts';
+import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
 /** Without a majority by then nothing moves; the guest runs on. */
 const PROPOSE_PATIENCE_MS = 5_000;
@@ -80,15 +80,15 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   state.busy = null;
   if (outcome.ok) state.isOpen = true;
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
-  // Who named no way of comparing gets one that compares.
-  if (isBefore && state.verify === 'after' && !state.options.isVerifyAsked) state.verify = 'strict';
+  const { terms, isVerifyAsked } = state.options;
+  if (isBefore && mayCompareBefore(terms, isVerifyAsked)) state.verify = 'strict';
   // What was said before this was of another stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);
   // For a twin that is gone meanwhile; where the link is down, whoever takes it up begins again.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  if (state.isRegaining && isRegainable(state.options.terms)) return askHeld(state);
+  if (state.isRegaining && isRegainable(terms)) return askHeld(state);
   state.isRegaining = false;
   state.enter('precopy', 'sending all memory');
   nextRound(state);

@@ -8,6 +8,7 @@ import {
   DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
   type MigrationMessage,
+  type MigrationTerms,
 } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
@@ -16,6 +17,18 @@ import type { SourceState } from './state.ts';
 
 /** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
 const VERIFY_TIMEOUT_US = 120_000_000;
+
+/** Both hosts read all memory at about this rate, pages that are touched for the first time included. */
+const COMPARED_BYTES_PER_MS = 500_000;
+/** The rest of the allowed downtime is for the last pages, the devices and the commit. */
+const COMPARISON_SHARE = 0.5;
+
+/** Whether the default comparison may take place while the guest stands still, where no later one is possible. */
+export function mayCompareBefore(terms: MigrationTerms, isVerifyAsked: boolean = false): boolean {
+  const lastsMs = terms.memoryBytes / COMPARED_BYTES_PER_MS;
+  const fits = lastsMs <= terms.maxDowntimeMs * COMPARISON_SHARE;
+  return terms.verify === 'after' && !isVerifyAsked && fits;
+}
 
 export function startStrictVerification(state: SourceState): void {
   state.enter('strictVerify', 'comparing memory before the guest resumes');
