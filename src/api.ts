@@ -105,6 +105,11 @@ export interface StartNodeOptions {
   readonly migrationBandwidth?: number;
   /** Of one core, for what this node sends; default 0, unlimited. */
   readonly maxCpuPercent?: number;
+  /**
+   * The memory of guests under KVM may move past QEMU's stream, which is unproven there; default false. `npm run test:kvm`
+   * tries it on a host.
+   */
+  readonly directUnderKvm?: boolean;
   /** Runs incoming QEMU guests; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
   /** Keeps page contents on disk, so that what this host has seen is not sent to it again; default none. */

@@ -103,6 +103,7 @@ function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
     maxConcurrentMigrations: config.migrations.concurrent,
     resumeGraceMs: config.migrations.resumeGraceMs,
     allowPostcopy: config.migrations.allowPostcopy,
+    directUnderKvm: config.migrations.directUnderKvm,
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
     qemu: config.qemu,

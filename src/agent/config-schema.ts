@@ -71,6 +71,7 @@ export interface MigrationsConfig {
   readonly resumeGraceMs: number;
   /** QEMU guests that do not converge may run at the destination early: losing either host then loses them. */
   readonly allowPostcopy: boolean;
+  readonly directUnderKvm: boolean;
   /** Of one core; 0 is unlimited. */
   readonly maxCpuPercent: number;
   /** Bytes per second of a migration that names no limit; 0 is unlimited. */
@@ -194,6 +195,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       ),
       resumeGraceMs: of(NODE_FORMS.resumeGraceMs).default(NODE_DEFAULTS.resumeGraceMs),
       allowPostcopy: of(flag).default(false),
+      directUnderKvm: of(flag).default(false),
       maxCpuPercent: of(NODE_FORMS.maxCpuPercent).default(0),
       maxBandwidth: of(rate).default(0),
     })

@@ -4,6 +4,7 @@ import type {
   Guest,
   GuestDescription,
   GuestHandle,
+  GuestHost,
   GuestReference,
   Hypervisor,
   IncomingGuest,
@@ -69,23 +70,24 @@ export type QemuGuestOptions = {
 
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
-  const open = async ({ dataDir }: { readonly dataDir: string }): Promise<Guest> => {
+  const open = async ({ dataDir, directUnderKvm = false }: GuestHost): Promise<Guest> => {
     const runDirectory = makeRunDirectory(dataDir);
+    const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
       if ('qmpPath' in options) {
         const found = running(dataDir, options.qmpPath);
-        const guest = await manage({ name, sharedDisks, runDirectory, ...found });
+        const guest = await manage({ ...declared, ...found });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
       const { args, qemu = DEFAULT_QEMU } = options;
       refuseOldImages(dataDir, args);
-      const ram = new OwnRam(args);
+      const ram = new OwnRam(args, { directUnderKvm });
       const started = await launchQemu(
         ...([qemu, ram.args, runDirectory, '', ram.descriptors] as const),
       ).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
-      return await manage({ name, sharedDisks, runDirectory, args, monitors, ...started });
+      return await manage({ ...declared, args, monitors, ...started });
     } catch (error) {
       await killAll(runDirectory);
       removeRunDirectory(runDirectory);
@@ -114,11 +116,8 @@ function checkOptions(options: QemuGuestOptions): void {
   accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
 }
 
-export function qemuHypervisor(options: {
-  readonly dataDir: string;
-  readonly qemu?: QemuBinary;
-}): Hypervisor {
-  return new QemuHypervisor(options.dataDir, options.qemu ?? DEFAULT_QEMU);
+export function qemuHypervisor(options: GuestHost & { readonly qemu?: QemuBinary }): Hypervisor {
+  return new QemuHypervisor(options, options.qemu ?? DEFAULT_QEMU);
 }
 
 /** An incoming QEMU may not start programs, whatever its source asked for. */
@@ -128,8 +127,10 @@ class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly #dataDir: string;
   readonly #qemu: QemuBinary;
+  readonly #directUnderKvm: boolean;
 
-  constructor(dataDir: string, qemu: QemuBinary) {
+  constructor({ dataDir, directUnderKvm = false }: GuestHost, qemu: QemuBinary) {
+    this.#directUnderKvm = directUnderKvm;
     this.#dataDir = dataDir;
     this.#qemu = qemu;
   }
@@ -141,7 +142,12 @@ class QemuHypervisor implements Hypervisor {
         const message = `QEMU of "${reference.name}" (pid ${reference.pid}) is gone`;
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', message);
       }
-      return new QemuGuest({ reference, ...found, qmp: null });
+      return new QemuGuest({
+        reference,
+        ...found,
+        qmp: null,
+        directUnderKvm: this.#directUnderKvm,
+      });
     }, done);
   }
 
@@ -161,7 +167,7 @@ class QemuHypervisor implements Hypervisor {
       const runDirectory = makeRunDirectory(this.#dataDir);
       // Until there is a process that it is promised to.
       const releaseRoom = holdRoom(smallPagesBytes(wanted));
-      const ram = new OwnRam(terms.args, true);
+      const ram = new OwnRam(terms.args, { isTwin: true, directUnderKvm: this.#directUnderKvm });
       const wait = (): Promise<WaitingQemu> => this.#wait(options, { ...terms, ram }, runDirectory);
       try {
         const waiting = await wait().finally(releaseRoom);
@@ -201,6 +207,7 @@ class QemuHypervisor implements Hypervisor {
       runDirectory,
       args,
       monitors,
+      directUnderKvm: this.#directUnderKvm,
       ...started,
     });
     noteStanding(runDirectory, 'stopped');
@@ -242,6 +249,7 @@ interface Managed {
   readonly args: readonly string[];
   readonly sharedDisks: readonly string[];
   readonly monitors: readonly Monitor[];
+  readonly directUnderKvm: boolean;
 }
 
 /** Asks QEMU what it is and notes it, so that a restarted agent knows it without asking. */
@@ -259,7 +267,8 @@ async function manage(managed: Managed): Promise<QemuGuest> {
   writeRecord(runDirectory, record);
   noteStanding(runDirectory, 'own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
-  return new QemuGuest({ reference, record, runDirectory, qmp });
+  const { directUnderKvm } = managed;
+  return new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm });
 }
 
 function running(

@@ -108,13 +108,20 @@ export interface Guest {
   release?(done: Completion<void>): void;
 }
 
+/** What a host tells the guests that it opens. */
+export interface GuestHost {
+  readonly dataDir: string;
+  /** Guests under KVM may take the direct road; default false. */
+  readonly directUnderKvm?: boolean;
+}
+
 /** Made by `memoryGuest(...)` or `qemuGuest(...)`. */
 export interface GuestHandle {
   readonly kind: GuestKind;
   readonly name: string;
   /** Throws a coded error where its options are no good: before the group hears of it, or anything starts. */
   readonly check?: () => void;
-  readonly open: (host: { readonly dataDir: string }) => Promise<Guest>;
+  readonly open: (host: GuestHost) => Promise<Guest>;
   /**
    * Where a guest of this name is managed already: what is declared of it counts from now on. False when its process
    * `pid` is not the one that is meant.

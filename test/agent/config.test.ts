@@ -57,6 +57,7 @@ test('a minimal file gets documented defaults', () => {
     concurrent: 4,
     resumeGraceMs: 300_000,
     allowPostcopy: false,
+    directUnderKvm: false,
     maxCpuPercent: 0,
     maxBandwidth: 0,
   });
@@ -141,7 +142,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [
       `${MINIMAL}\nmigrations: { concurent: 1 }`,
       /unknown key migrations\.concurent/,
-      /concurrent, resumeGraceMs, allowPostcopy, maxCpuPercent, maxBandwidth/,
+      /concurrent, resumeGraceMs, allowPostcopy, directUnderKvm, maxCpuPercent, maxBandwidth/,
     ],
     [`${MINIMAL}\nlink: { maxBandwidth: fast }`, /link\.maxBandwidth/, /100MiB\/s/],
     [`${MINIMAL}\nlog: { level: loud }`, /log\.level/, /trace, debug, info/],

@@ -53,7 +53,7 @@ test('memory that somebody chose otherwise stays as chosen', () => {
 test('a twin gets memory of its own where its first host had a file by name, but never for a device', () => {
   const file = 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x';
   const isKept = (...args: readonly string[]): boolean => {
-    const ram = new OwnRam(args, true);
+    const ram = new OwnRam(args, { isTwin: true });
     ram.close();
     return ram.isKept;
   };
@@ -71,4 +71,14 @@ test('each NUMA node and each memory module gets a file, and one that cannot lea
   assert.match(ram.args.join(' '), /fd\/3.*fd\/4/);
   ram.close();
   assert.equal(backendOf('-m', '64M', ...node('n0', 'share=on'), ...node('n1', 'share=off')), null);
+});
+
+test("KVM's guests get a shared file only where the host allows them the direct road", () => {
+  for (const kvm of [['-enable-kvm'], ['-accel', 'kvm'], ['-machine', 'q35,accel=kvm']]) {
+    for (const directUnderKvm of [false, true]) {
+      const ram = new OwnRam(['-m', '64M', ...kvm], { directUnderKvm });
+      ram.close();
+      assert.equal(ram.isKept, directUnderKvm, kvm.join(' '));
+    }
+  }
 });

@@ -19,15 +19,26 @@ const MEMORY_BYTES = 192 * 2 ** 20;
 const PAGES = MEMORY_BYTES / 4096;
 /** CI asks for 50. */
 const MOVES = Number(process.env['DWCP_READER_MOVES'] ?? 6);
+const ACCEL = process.env['DWCP_READER_ACCEL'];
 const TRACKINGS = 1_000;
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
-test(`a guest that reads its disk past the page cache all the time is moved ${MOVES} times, and no page differs`, async () => {
+async function reader() {
   const { qemu, args } = await linuxMachine('reader', MEMORY_BYTES, '');
+  return {
+    qemu,
+    args: args.map((word, at) => (args[at - 1] === '-accel' ? (ACCEL ?? word) : word)),
+  };
+}
+
+test(`a guest that reads its disk past the page cache all the time is moved ${MOVES} times, and no page differs`, async () => {
+  const { qemu, args } = await reader();
   const disk = readerDisk(join(folder, 'moved.raw'));
-  const cluster = await startDemoCluster({ settings: { qemu, link: { mode: 'datacenter' } } });
+  const cluster = await startDemoCluster({
+    settings: { qemu, link: { mode: 'datacenter' }, migrations: { directUnderKvm: true } },
+  });
   const watch = new TickWatch(cluster.dataDirs);
   try {
     const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
@@ -51,7 +62,7 @@ test(`a guest that reads its disk past the page cache all the time is moved ${MO
 });
 
 test(`a QEMU with an iothread and a busy disk outlives that its writes are tracked ${TRACKINGS} times`, async () => {
-  const { qemu, args } = await linuxMachine('reader', MEMORY_BYTES, '');
+  const { qemu, args } = await reader();
   const ram = new OwnRam([...args, ...readerDisk(join(folder, 'tracked.raw'))]);
   const runDirectory = join(folder, 'qemu-guests', 'vm');
   const running = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors);

@@ -106,6 +106,7 @@ export const NODE_FORMS: Forms<OneValue> = {
   maxBandwidth: rate,
   allowPostcopy: flag,
   migrationBandwidth: rate,
+  directUnderKvm: flag,
   maxCpuPercent: whole({ min: 0, max: 6400 }),
 };
 

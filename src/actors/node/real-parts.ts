@@ -35,7 +35,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     ),
     hypervisors: new Map<GuestKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir })],
-      ['qemu', qemuHypervisor({ dataDir, ...(qemu === undefined ? {} : { qemu }) })],
+      ['qemu', qemuHypervisor(options)],
     ]),
     openStorage: FileStorage.open,
     makeControl: (identity) => createTlsControlTransport({ identity }),

@@ -44,7 +44,8 @@ export function isListening(path: string): boolean {
   return listeningSockets().some(({ name }) => name === path);
 }
 
-function descriptorLinks(pid: number): readonly string[] {
+/** What the open descriptors of a process lead to; empty when the process is gone. */
+export function descriptorLinks(pid: number): readonly string[] {
   const folder = `/proc/${pid}/fd`;
   try {
     return readdirSync(folder).map((fd) => linkOf(`${folder}/${fd}`));

@@ -53,6 +53,8 @@ export interface QemuGuestParts {
   readonly runDirectory: string;
   /** Null when nobody is connected yet. */
   readonly qmp: Qmp | null;
+  /** As the host is configured; default false. */
+  readonly directUnderKvm?: boolean;
 }
 
 export class QemuGuest implements Guest {
@@ -61,6 +63,7 @@ export class QemuGuest implements Guest {
   readonly runDirectory: string;
   memory: MemoryRoad | null = null;
   readonly #record: QemuRecord;
+  readonly #directUnderKvm: boolean;
   readonly #listener: QmpListener = {
     onEvent: (event) => this.#onEvent(event),
     onClose: () => this.#disconnected(),
@@ -72,10 +75,11 @@ export class QemuGuest implements Guest {
   #isDetached = false;
   #hasExited = false;
 
-  constructor({ reference, record, runDirectory, qmp }: QemuGuestParts) {
+  constructor({ reference, record, runDirectory, qmp, directUnderKvm = false }: QemuGuestParts) {
     this.reference = reference;
     this.runDirectory = runDirectory;
     this.#record = record;
+    this.#directUnderKvm = directUnderKvm;
     qmp?.subscribe(this.#listener);
     this.#qmp = qmp === null ? null : Promise.resolve(qmp);
     this.description = {
@@ -118,7 +122,7 @@ export class QemuGuest implements Guest {
     const { pid } = this.reference;
     const qmp = await this.qmp();
     const ram = await findRam(qmp, pid);
-    this.memory = await memoryRoad(qmp, pid, ram);
+    this.memory = await memoryRoad(qmp, pid, ram, this.#directUnderKvm);
     return { road: this.memory.road, ramBytes: 'files' in ram ? sizeOfAll(ram.files) : 0 };
   }
 

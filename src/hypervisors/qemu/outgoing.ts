@@ -473,7 +473,7 @@ function streamRoad(
   if (found?.road === 'stream') return found;
   const reason = mayPostcopy
     ? "post-copy was allowed, which needs QEMU's own stream"
-    : 'the destination runs a release of dwcp that does not know the direct road';
+    : 'the destination offers no direct road: its release is older, or lacks migrations.directUnderKvm';
   return { road: 'stream', reason };
 }
 

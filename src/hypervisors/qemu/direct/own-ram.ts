@@ -16,15 +16,21 @@ import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '.
 const INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
+export interface OwnRamUse {
+  /** A file that the guest's first host had by name is not for a twin. */
+  readonly isTwin?: boolean;
+  /** KVM's guests get such RAM as well. */
+  readonly directUnderKvm?: boolean;
+}
+
 export class OwnRam {
   /** For this one QEMU; what travels to other hosts and releases are the arguments of before. */
   readonly args: readonly string[];
   readonly #regions: readonly NativeRegion[];
 
-  /** `isTwin`: a file that the guest's first host had by name is not for this one. */
-  constructor(args: readonly string[], isTwin = false) {
+  constructor(args: readonly string[], { isTwin = false, directUnderKvm = false }: OwnRamUse = {}) {
     const options = readCommandLine(args);
-    const wanted = ofBackends(options, isTwin) ?? ofNothingSaid(options);
+    const wanted = ofBackends(options, isTwin) ?? ofNothingSaid(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
     const name = 'dwcp-guest-ram';
     this.#regions = (wanted?.files ?? []).map((file) => createRegion({ name, ...file }));
@@ -91,14 +97,17 @@ function inherited(index: number): Readonly<Record<string, string | null>> {
  * Who says nothing but how much gets it, too, by the name that QEMU would have given it: a twin looks for that. KVM's
  * guests keep private memory, which has huge pages on more hosts, while they take no direct road.
  */
-function ofNothingSaid(options: readonly CommandOption[]): WantedRam | null {
+function ofNothingSaid(
+  options: readonly CommandOption[],
+  directUnderKvm: boolean,
+): WantedRam | null {
   const machine = options.filter(({ name }) => name === 'machine' || name === 'M');
   const types = machine.map(({ value }) => Settings.read(value ?? '', 'type'));
   const type = types.findLast((each) => each.get('type') !== null)?.get('type') ?? 'pc';
   const isSaid =
     options.some((option) => isBackend(option) || SAYS_MORE.has(option.name)) ||
     types.some((each) => each.get('memory-backend') !== null) ||
-    options.some(({ name, value }) => KVM_IN.has(name) && /kvm/.test(value ?? ''));
+    (!directUnderKvm && options.some(asksForKvm));
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
   const sizeBytes = sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB);
   if (isSaid || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
@@ -114,5 +123,9 @@ function ofNothingSaid(options: readonly CommandOption[]): WantedRam | null {
   return { options: [...options, ...added], files: [{ sizeBytes, hugePageBytes: 0 }] };
 }
 
-const SAYS_MORE: ReadonlySet<string> = new Set(['numa', 'mem-path', 'mem-prealloc', 'enable-kvm']);
+function asksForKvm({ name, value }: CommandOption): boolean {
+  return name === 'enable-kvm' || (KVM_IN.has(name) && /kvm/.test(value ?? ''));
+}
+
+const SAYS_MORE: ReadonlySet<string> = new Set(['numa', 'mem-path', 'mem-prealloc']);
 const KVM_IN: ReadonlySet<string> = new Set(['accel', 'machine', 'M']);

@@ -3,7 +3,7 @@ import { closeSync, constants, openSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { joinRegions, type NativeRegion, trackOutside } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
-import { folderOf } from '../find-process.ts';
+import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 
@@ -103,9 +103,10 @@ export interface TrackedRam {
 }
 
 export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
+  const hasOwnTables = descriptorLinks(pid).includes('/dev/kvm');
   const region = mapRam(files);
   try {
-    return { region, tracker: trackOutside({ pid, ranges: files, hasOwnTables: false }) };
+    return { region, tracker: trackOutside({ pid, ranges: files, hasOwnTables }) };
   } catch (error) {
     region.close();
     throw error;

@@ -2,10 +2,10 @@
  * Which road a QEMU guest's memory takes to another host, found by trying, on the very process. The direct one needs
  * RAM in a shared file that nobody but QEMU writes to, and a kernel that tells what QEMU wrote.
  */
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type { MemoryRoad } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { allPids } from '../find-process.ts';
+import { allPids, descriptorLinks } from '../find-process.ts';
 import type { Qmp } from '../qmp.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
@@ -20,11 +20,19 @@ const WRITERS: ReadonlyMap<string, string> = new Map([
 const SHARED_RAM =
   '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm/NAME -machine memory-backend=ram0';
 
-/** Says what keeps it from the direct road, and what to do where something can be done. */
-export async function memoryRoad(qmp: Qmp, pid: number, ram: FoundRam): Promise<MemoryRoad> {
+const UNDER_KVM =
+  'it runs under KVM, where the direct road is not proven yet; migrations.directUnderKvm allows it';
+
+/** Says what keeps the guest from the direct road, and what to do where something can be done. */
+export async function memoryRoad(
+  qmp: Pick<Qmp, 'ask'>,
+  pid: number,
+  ram: FoundRam,
+  directUnderKvm: boolean,
+): Promise<MemoryRoad> {
   if ('reason' in ram) return stream(`${ram.reason}; what gives it one: ${SHARED_RAM}`);
   const { enabled } = await qmp.ask<{ readonly enabled: boolean }>('query-kvm');
-  if (enabled) return stream('it runs under KVM, where the direct road is not proven yet');
+  if (enabled && !directUnderKvm) return stream(UNDER_KVM);
   const writer = otherWriter(pid, ram.files);
   if (writer !== null) return stream(`${writer} writes to its RAM past QEMU`);
   return tryTracking(pid, ram.files);
@@ -35,8 +43,7 @@ function stream(reason: string): MemoryRoad {
 }
 
 function otherWriter(pid: number, files: readonly RamFile[]): string | null {
-  for (const fd of readdirSync(`/proc/${pid}/fd`)) {
-    const link = linkOf(`/proc/${pid}/fd/${fd}`);
+  for (const link of descriptorLinks(pid)) {
     for (const [prefix, name] of WRITERS) if (link.startsWith(prefix)) return name;
   }
   // As `/proc/PID/maps` names them.
@@ -52,14 +59,6 @@ function maps(pid: number, marks: readonly string[]): boolean {
     return marks.some((mark) => text.includes(mark));
   } catch {
     return false; // Gone meanwhile.
-  }
-}
-
-function linkOf(path: string): string {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return '';
   }
 }
 
