@@ -75,6 +75,7 @@ before(async () => {
         concurrent: 4,
         resumeGraceMs: 0,
         allowPostcopy: false,
+        directUnderKvm: false,
         maxCpuPercent: 0,
         maxBandwidth: 0,
       },
