@@ -2,6 +2,7 @@
 //
 //   node scripts/qemu.mjs            the QEMU
 //   node scripts/qemu.mjs --present  the one that is here already, or null
+//   node scripts/qemu.mjs --suite S  the QEMU of another Debian suite, such as bookworm or sid
 //   node scripts/qemu.mjs --kernel   a Linux kernel for the Linux guest: JSON {kernel, version, modules}
 //
 // Without KVM a guest runs under TCG, and QEMU 7.2 (Debian 12) then leaves most migrated guests dead, with or
@@ -31,8 +32,12 @@ const apt = join(cache, 'apt');
 export function findQemu() {
   const present = presentQemu();
   if (present !== null && (process.env.DWCP_QEMU || isRecent(present))) return present;
-  const needed = ['qemu-system-x86', 'qemu-system-data', 'seabios'];
-  return unpackedQemu(fetched('qemu', 'qemu-system-x86', needed, QEMU_HINT));
+  return fetchedQemu('qemu', 'bookworm-backports');
+}
+
+function fetchedQemu(name, suite) {
+  const needed = ['qemu-system-common', 'qemu-system-data', 'seabios', 'ipxe-qemu'];
+  return unpackedQemu(fetched(name, 'qemu-system-x86', needed, QEMU_HINT, suite));
 }
 
 /** The best that is here already, `null` when none is: what DWCP_QEMU names, a recent one, then any. */
@@ -57,11 +62,13 @@ function unpackedQemu(tree) {
   const places = ['usr/share/qemu', 'usr/share/seabios', 'usr/lib/ipxe/qemu'];
   const data = places.map((path) => join(tree, path));
   const modules = join(tree, 'usr/lib/x86_64-linux-gnu/qemu');
-  return described(
-    join(tree, 'usr/bin/qemu-system-x86_64'),
-    { LD_LIBRARY_PATH: libraries.join(':'), QEMU_MODULE_DIR: modules },
-    data.flatMap((path) => ['-L', path]),
-  );
+  const env = { LD_LIBRARY_PATH: libraries.join(':'), QEMU_MODULE_DIR: modules };
+  const args = data.flatMap((path) => ['-L', path]);
+  const binary = join(tree, 'usr/bin/qemu-system-x86_64');
+  // A newer suite brings its own C library, which only its own loader can load.
+  const loader = join(tree, 'usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2');
+  if (!existsSync(loader)) return described(binary, env, args);
+  return described(loader, env, [binary, ...args]);
 }
 
 /**
@@ -99,7 +106,7 @@ function unpackedKernel(boot, version) {
 }
 
 function described(binary, env, args) {
-  const run = spawnSync(binary, ['--version'], {
+  const run = spawnSync(binary, [...args, '--version'], {
     encoding: 'utf8',
     env: { ...process.env, ...env },
   });
@@ -114,24 +121,24 @@ function described(binary, env, args) {
  * The unpacked tree of a package and of all that it needs and the machine lacks. Made once, then moved in
  * place. Throws with the reason and `hint`.
  */
-export function fetched(name, wanted, needed, hint) {
+export function fetched(name, wanted, needed, hint, suite = null) {
   try {
-    return madeOnce(name, wanted, needed);
+    return madeOnce(name, wanted, needed, suite);
   } catch (error) {
     throw new Error(`${error.message}\n${hint}`);
   }
 }
 
-function madeOnce(name, wanted, needed) {
+function madeOnce(name, wanted, needed, suite) {
   const tree = join(cache, name);
   if (existsSync(join(tree, 'complete'))) return tree;
   return locked(() => {
     if (existsSync(join(tree, 'complete'))) return tree;
     console.error(`dwcp: fetching ${wanted} into ${cache} (once)`);
-    updateLists();
+    updateLists(suite);
     const archives = join(cache, `${name}-archives`);
     mkdirSync(join(archives, 'partial'), { recursive: true });
-    const release = name === 'qemu' ? ['-t', `${codename()}-backports`] : [];
+    const release = suite === null ? [] : ['-t', suite];
     aptGet([
       ...['-o', `Dir::Cache::archives=${archives}/`, '-y', '-d', '--no-install-recommends'],
       ...[
@@ -155,10 +162,11 @@ function madeOnce(name, wanted, needed) {
   });
 }
 
-function updateLists() {
+function updateLists(wantedSuite) {
   mkdirSync(join(apt, 'lists/partial'), { recursive: true });
   mkdirSync(join(apt, 'cache'), { recursive: true });
   const suites = [codename(), `${codename()}-updates`, `${codename()}-backports`];
+  if (wantedSuite !== null && !suites.includes(wantedSuite)) suites.push(wantedSuite);
   const line = (uri, suite) =>
     `deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${uri} ${suite} main\n`;
   const lines = suites.map((suite) => line('http://deb.debian.org/debian', suite));
@@ -238,8 +246,10 @@ function foldersOf(path) {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   try {
+    const [, , flag, suite] = process.argv;
+    const ofSuite = () => fetchedQemu(`qemu-${suite}`, suite);
     const find =
-      { '--kernel': () => findKernel(), '--present': presentQemu }[process.argv[2]] ?? findQemu;
+      { '--kernel': findKernel, '--present': presentQemu, '--suite': ofSuite }[flag] ?? findQemu;
     console.log(JSON.stringify(find()));
   } catch (error) {
     console.error(`dwcp: ${error.message}`);
