@@ -29,7 +29,7 @@ constexpr uint64_t kPageBytes = 4096;
 constexpr uint64_t kPageWords = kPageBytes / sizeof(uint64_t);
 constexpr uint64_t kTickNs = 20'000'000;
 /// The kernel keeps this much to live on; without it an allocation of its own ends in a panic.
-constexpr uint64_t kReserveBytes = 6ULL << 20;
+constexpr uint64_t kReserveBytes = 8ULL << 20;
 /// Whole pages whose content is checked per tick: little beside 20 ms, and every page comes up in
 /// time.
 constexpr uint64_t kPagesCheckedPerTick = 8;
@@ -214,8 +214,9 @@ int main() {
   }
   const uint64_t ram = ram_bytes();
   const uint64_t percent = std::min<uint64_t>(number_after(asked, "dwcp.fill=", 78), 100);
-  const uint64_t available = number_after(text_of("/proc/meminfo"), "MemAvailable:", 0) * 1024;
-  const uint64_t room = available > kReserveBytes ? available - kReserveBytes : kPageBytes;
+  // MemAvailable counts caches of the kernel that a machine without a disk never gives back.
+  const uint64_t unused = number_after(text_of("/proc/meminfo"), "MemFree:", 0) * 1024;
+  const uint64_t room = unused > kReserveBytes ? unused - kReserveBytes : kPageBytes;
   const uint64_t fill = std::min(ram / 100 * percent, room);
   Pages pages(std::max<uint64_t>(fill / kPageBytes, 2), number_after(asked, "dwcp.seed=", 1));
   say("filled %llu of %llu\n", static_cast<unsigned long long>(fill),

@@ -21,6 +21,8 @@ const TICK = /^tick ([0-9a-f]{8})(?: \d+)?$/;
 const SEARCH_INTERVAL_MS = 10;
 const READY_WITHIN_MS = 120_000;
 const READ_BYTES = 64 * 1024;
+/** A kernel's panic has room in so many. */
+const LAST_WORDS_BYTES = 3000;
 const LINE_BYTES_MAX = 4096;
 
 export class TickWatch {
@@ -28,6 +30,7 @@ export class TickWatch {
   readonly #search: NodeJS.Timeout;
   readonly #readers = new Map<string, SerialReader>();
   #text = '';
+  #lastWords = '';
   #count: number | null = null;
   #lastAtMs = 0;
   #longestGapMs = 0;
@@ -45,7 +48,7 @@ export class TickWatch {
     while (this.#count === null) {
       if (performance.now() > deadlineMs) {
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the guest does not count', {
-          hint: `The last that it said: ${this.#text.slice(-200)}`,
+          hint: `The last that it said: ${this.#lastWords}`,
         });
       }
       this.#findSerials();
@@ -92,6 +95,7 @@ export class TickWatch {
 
   #read(text: string): void {
     const atMs = performance.now();
+    this.#lastWords = (this.#lastWords + text).slice(-LAST_WORDS_BYTES);
     const lines = (this.#text + text).split('\n');
     this.#text = (lines.pop() ?? '').slice(-LINE_BYTES_MAX);
     for (const line of lines) this.#line(line.replace('\r', ''), atMs);
