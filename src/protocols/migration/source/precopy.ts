@@ -82,6 +82,7 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
   const { terms, isVerifyAsked } = state.options;
   if (isBefore && mayCompareBefore(terms, isVerifyAsked)) state.verify = 'strict';
+  state.isBeyondComparison = isBefore && state.verify === 'after' && !isVerifyAsked;
   // What was said before this was of another stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);

@@ -60,7 +60,7 @@ function finish(state: SourceState): void {
 
 function verificationOf(state: SourceState): Verification | null {
   // In post-copy the guest writes while its memory comes: there is nothing to compare.
-  if (state.verify === 'off' || state.isPostcopy) return null;
+  if (state.verify === 'off' || state.isPostcopy || state.isBeyondComparison) return null;
   const { comparedPages, differentPages, pageCount, stretches } = state;
   const disks = stretches.flatMap(({ disk, endPage }, index) => {
     const isEqual = comparedPages < endPage ? null : state.differentIn[index] === 0;

@@ -52,6 +52,8 @@ export class SourceState {
   isLoaded = false;
   /** As the guest's hypervisor can. */
   verify: VerifyMode;
+  /** Nobody named a comparison, and none is possible within the downtime: its failure is no verdict. */
+  isBeyondComparison = false;
 
   // a broken link
   /** Null while it stands, or while nobody waits for it. */
