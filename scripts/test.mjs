@@ -24,6 +24,7 @@ const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 const ON_DEMAND = [
   ...['dist/test/rdma/', 'dist/test/rdma-devices/', 'dist/test/lab/rdma/'],
   'dist/test/lab/libvirt/',
+  'dist/test/qemu-matrix/',
 ];
 const files = readdirSync(join(root, 'dist/test'), { recursive: true })
   // The compiler leaves what it made of files that are gone.

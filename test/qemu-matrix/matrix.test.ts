@@ -1,0 +1,79 @@
+/**
+ * Three releases of QEMU x private and shared memory x the three modes, all with default options. The stop is judged by
+ * the clock, so this file runs by hand on a quiet machine: `npm run test:qemu-matrix`.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import { comesTo } from '../integration/operator.ts';
+
+const MAX_DOWNTIME_MS = 300;
+/** The noise takes three seconds at this rate, so a guest that is stopped too early stands out. */
+const BYTES_PER_SEC = 2 ** 24;
+const NOISE_BYTES = 3 * BYTES_PER_SEC;
+
+/** `stages`: QEMU leaves the stop to dwcp, so that pages of private memory can be staged and compared afterwards. */
+const RELEASES = [
+  { words: ['--suite', 'bookworm'], stages: false },
+  { words: [], stages: true },
+  { words: ['--suite', 'sid'], stages: false },
+];
+const MEMORIES = [
+  { memory: 'private', backend: 'memory-backend-ram', road: 'stream' },
+  { memory: 'shared', backend: 'memory-backend-memfd,share=on', road: 'direct' },
+];
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-matrix-'));
+after(() => rmSync(folder, { recursive: true, force: true }));
+const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin')];
+execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
+writeFileSync(noise, randomBytes(NOISE_BYTES));
+
+for (const { words, stages } of RELEASES) {
+  const found = execFileSync('node', ['scripts/qemu.mjs', ...words], { encoding: 'utf8' });
+  const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
+  for (const { memory, backend, road } of MEMORIES) {
+    for (const mode of ['datacenter', 'hybrid', 'internet']) {
+      test(`QEMU ${version}, ${memory} memory, ${mode}: the stop is within the downtime`, async (t) => {
+        const { receipt, longestGapMs } = await move(qemu, backend, mode);
+        const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
+        t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
+        assert.equal(receipt.memory, road, receipt.memoryReason ?? '');
+        assert.equal(receipt.verified, road === 'direct' || stages ? true : null);
+        assert.ok(longestGapMs <= MAX_DOWNTIME_MS, stop);
+      });
+    }
+  }
+}
+
+async function move(qemu: QemuBinary, backend: string, mode: string) {
+  const args = [
+    ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', '256M', '-nodefaults'],
+    ...['-object', `${backend},id=mem0,size=256M`, '-display', 'none'],
+    ...['-bios', firmware, '-serial', 'file:@RUN@/serial'],
+    ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
+  ];
+  const cluster = await startDemoCluster({ nodes: ['a', 'b'], settings: { qemu, link: { mode } } });
+  const watch = new TickWatch(cluster.dataDirs);
+  try {
+    const a = cluster.clients.get('a') ?? assert.fail();
+    await a.startGuest('qemu', 'vm', { args });
+    await watch.ready();
+    watch.reset();
+    const receipt = await a.migrate('vm', { to: 'b', maxBandwidth: BYTES_PER_SEC }, () => {});
+    const { operations } = watch.report();
+    await comesTo(() => watch.report().operations > operations + 10, 'the guest counts on');
+    assert.equal(watch.fault, null);
+    return { receipt, ...watch.report() };
+  } finally {
+    watch.close();
+    await cluster.stop();
+  }
+}
