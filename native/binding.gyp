@@ -70,6 +70,7 @@
         'binding/region_wrap.cc',
         'binding/tracker_wrap.cc',
         'memory/dirty_tracker.cc',
+        'memory/file_holes.cc',
         'memory/huge_region.cc',
         'memory/injected_calls.cc',
         'memory/outside_tracker.cc',

@@ -7,6 +7,7 @@
 #include "binding/page_set_wrap.h"
 #include "binding/region_wrap.h"
 #include "binding/tracker_wrap.h"
+#include "memory/file_holes.h"
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
@@ -71,14 +72,30 @@ struct PageRange {
   double count;
 };
 
+// addHoles(fd, firstPage, pageCount, set)
+void AddFileHoles(const Napi::CallbackInfo& info) {
+  WithNativeErrors(info.Env(), [&] {
+    AddHoles(info[0].As<Napi::Number>(), info[1].As<Napi::Number>().Int64Value(),
+             info[2].As<Napi::Number>().Int64Value(), &PageSetWrap::From(info[3]).set());
+  });
+}
+
+// digestPages(region, firstPage, pageCount, holes or null)
 Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
   const PageRange range(info, *region);
   const auto first = static_cast<uint64_t>(range.first);
   const auto count = static_cast<size_t>(range.count);
   Napi::Uint8Array digests = Napi::Uint8Array::New(info.Env(), count * sizeof(PageDigest));
+  const PageSet* holes = info[3].IsNull() ? nullptr : &PageSetWrap::From(info[3]).set();
+  if (holes != nullptr && holes->page_count() != region->page_count()) {
+    throw Napi::RangeError::New(info.Env(), "holes of another region");
+  }
+  alignas(64) static constexpr uint8_t kZeros[kPageBytes] = {};
+  const PageDigest of_zeros = DigestPage(kZeros);
   for (size_t i = 0; i < count; i++) {
-    const PageDigest digest = DigestPage(region->page(first + i));
+    const bool is_hole = holes != nullptr && holes->Has(first + i);
+    const PageDigest digest = is_hole ? of_zeros : DigestPage(region->page(first + i));
     std::memcpy(digests.Data() + i * sizeof digest, &digest, sizeof digest);
   }
   return digests;
@@ -237,6 +254,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   exports.Set("removeEqualPages", Napi::Function::New<RemoveEqualPages>(env));
   exports.Set("digestPages", Napi::Function::New<DigestPages>(env));
   exports.Set("digestProcessPages", Napi::Function::New<DigestPagesOfProcess>(env));
+  exports.Set("addHoles", Napi::Function::New<AddFileHoles>(env));
   exports.Set("probeWriteTracking", Napi::Function::New<TryWriteTracking>(env));
   exports.Set("fillRegion", Napi::Function::New<FillRegion>(env));
 

@@ -22,6 +22,11 @@ export interface WrittenMemory {
    * before a page was protected, of which no later scan tells. Absent where only the guest itself writes.
    */
   readonly settle?: (done: Completion<void>) => void;
+  /**
+   * Lists the pages that nobody touched, which are then neither read nor sent. Absent unless the destination's memory
+   * is all zeros.
+   */
+  readonly holes?: () => PageSet;
 }
 
 export type PageRoundsOptions = Pick<
@@ -44,6 +49,9 @@ export class PageRounds {
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
+  #skippedPages = 0;
+  /** Of the guest that stands still for its comparison. */
+  #lastHoles: PageSet | null = null;
   #isScanned = false;
   #isClosed = false;
 
@@ -96,14 +104,18 @@ export class PageRounds {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const digested = attempt(() => digestPages(this.#memory.region, firstPage, pageCount));
+    const digested = attempt(() => {
+      this.#lastHoles ??= this.#memory.holes?.() ?? null;
+      return digestPages(this.#memory.region, firstPage, pageCount, this.#lastHoles);
+    });
     setImmediate(() => done(digested));
   }
 
   progress(): TransferProgress {
     const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
     const remainingBytes = pendingPages * PAGE_BYTES;
-    return { ...counters, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
+    const zeroPages = counters.zeroPages + this.#skippedPages;
+    return { ...counters, zeroPages, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
   }
 
   aborted(): DwcpError {
@@ -161,8 +173,20 @@ export class PageRounds {
   }
 
   #scan(): Outcome<void> {
+    const isFirst = !this.#isScanned;
     this.#isScanned = true;
-    return attempt(() => void this.#memory.tracker.scan(this.#dirty));
+    return attempt(() => {
+      this.#memory.tracker.scan(this.#dirty);
+      if (isFirst) this.#skipHoles();
+    });
+  }
+
+  /** Holes are listed behind the protection, so a write that fills a hole is in the next scan. */
+  #skipHoles(): void {
+    const holes = this.#memory.holes?.();
+    if (holes === undefined) return;
+    this.#dirty.exclude(holes);
+    this.#skippedPages = holes.size();
   }
 
   #failed(error: DwcpError): void {

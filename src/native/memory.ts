@@ -40,7 +40,13 @@ export interface MemoryAddon {
   createScratchRegion(sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
   joinRegions(fdsAndSizes: readonly number[]): NativeRegion;
-  digestPages(region: Region, firstPage: number, pageCount: number): Uint8Array;
+  addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void;
+  digestPages(
+    region: Region,
+    firstPage: number,
+    pageCount: number,
+    holes: PageSet | null,
+  ): Uint8Array;
   digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array;
   hashPages(region: Region, firstPage: number, pageCount: number, key: Uint8Array): Uint8Array;
   removeEqualPages(
@@ -92,6 +98,11 @@ export function joinRegions(
 
 export function createPageSet(pageCount: number): NativePageSet {
   return coded(() => new addon.PageSet(pageCount));
+}
+
+/** Adds the pages that nobody touched of the file `fd`, whose `pageCount` pages begin at `firstPage` of `set`. */
+export function addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void {
+  coded(() => addon.addHoles(fd, firstPage, pageCount, set));
 }
 
 export interface CreateTrackerOptions {
@@ -158,9 +169,14 @@ function isTracked(backend: KernelTracking): boolean {
   }
 }
 
-/** `PAGE_DIGEST_BYTES` per page, little-endian, of the memory as it is now. */
-export function digestPages(region: Region, firstPage: number, pageCount: number): Uint8Array {
-  return coded(() => addon.digestPages(region, firstPage, pageCount));
+/** `PAGE_DIGEST_BYTES` per page, little-endian, of the memory as it is now. `holes` count as zeros, and are not touched. */
+export function digestPages(
+  region: Region,
+  firstPage: number,
+  pageCount: number,
+  holes: PageSet | null = null,
+): Uint8Array {
+  return coded(() => addon.digestPages(region, firstPage, pageCount, holes));
 }
 
 /** As {@link digestPages}, of memory that is private to the process `pid`. Throws without the right to trace that process. */

@@ -12,6 +12,7 @@ import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.t
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import { launchQemu, qmpArgument } from '../../src/hypervisors/qemu/launch.ts';
+import { filledBytes } from '../../src/hypervisors/qemu/memory.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { kill } from '../hypervisors/waiting.ts';
 
@@ -143,6 +144,38 @@ async function movesThereAndBack(hosts: Hosts, road: Road, mode: Mode): Promise<
     await countsOn(watch, 30);
   }
 }
+
+test('memory that a guest never touched takes none at its destination, and is compared all the same', () =>
+  withHosts(async (hosts) => {
+    await start(
+      hosts,
+      NOISY.map((word) => word.replace(/64M(?=,|$)/, '1G')),
+    );
+    const receipt = await hosts.a.migrate('vm', { to: 'b' }, () => {});
+    assert.deepEqual([receipt.comparedPages, receipt.differentPages], [16 * PAGES, 0]);
+    assert.ok(receipt.zeroPages > 15 * PAGES, `${receipt.zeroPages} pages of zeros`);
+    const filled = filledBytes((await hosts.b.guests())[0]?.pid ?? 0);
+    assert.ok(filled >= 2 ** 20 && filled < 2 ** 25, `${filled} bytes are filled`);
+    await countsOn(hosts.watch, 10);
+  }));
+
+test('private memory is compared before the resume where that fits the downtime, else afterwards', () =>
+  withHosts(async (hosts) => {
+    const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
+    await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);
+    for (const [from, to, maxDowntimeMs, isBefore] of [
+      [hosts.a, 'b', 5_000, true],
+      [hosts.b, 'a', 250, false],
+    ] as const) {
+      const said: string[] = [];
+      const receipt = await from.migrate('vm', { to, maxDowntimeMs }, (now) =>
+        said.push(now.reason),
+      );
+      assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+      assert.equal(said.includes('comparing memory before the guest resumes'), isBefore);
+      await countsOn(hosts.watch, 10);
+    }
+  }));
 
 test('over a slow link a round lasts until its pages are there, so that the move converges', () =>
   withHosts(async ({ a, b, watch }) => {

@@ -11,11 +11,9 @@ import {
   type NativeQemuTarget,
   type NativeRegion,
   openQemuTarget,
-  pageKernels,
   type QemuTargetEvent,
 } from '../../native.ts';
 import type { IncomingOptions } from '../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../ports/transport.ts';
 import { Feeding, type PagesToFeed, weightOfZeros } from '../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../protocols/qemu/return-frames.ts';
@@ -23,14 +21,11 @@ import { pagesTransferId, stagingBytes } from '../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { holdRoom } from '../room.ts';
 import { WINDOW_BYTES } from './carrier.ts';
+import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from './landed-digests.ts';
 import { PAGE_BYTES } from './memory.ts';
 
-const NEVER = 0xffffffffffffffffn;
 /** Of the first round, which may take minutes. */
 const LOOK_EVERY_MS = 250;
-
-/** `PAGE_DIGEST_BYTES` for each of so many pages. */
-export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;
 
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
@@ -120,11 +115,10 @@ export class QemuFeeder {
     if (this.#feeding === null || (this.#target.counters()?.pages ?? 0) < pageCount) return null;
     const landed = digestsIn(this.#pages.digests(0, pageCount));
     const fed = digestsIn(this.#target.fed(0, pageCount) ?? new Uint8Array(0));
-    const zero = pageKernels.digestPage(new Uint8Array(PAGE_BYTES), false);
     return (firstPage, count) => {
       const digests = landed.slice(firstPage, firstPage + count);
       for (const [index, digest] of digests.entries()) {
-        const expected = digest === NEVER ? zero : digest;
+        const expected = zerosIfNever(digest);
         digests[index] = fed[firstPage + index] === expected ? expected : NEVER;
       }
       return new Uint8Array(digests.buffer);
@@ -250,8 +244,4 @@ export class QemuFeeder {
       }),
     );
   }
-}
-
-function digestsIn(bytes: Uint8Array): BigUint64Array {
-  return new BigUint64Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / PAGE_DIGEST_BYTES);
 }

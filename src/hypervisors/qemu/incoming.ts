@@ -19,8 +19,9 @@ import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from './carrier.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import type { RamFile } from './direct/ram-files.ts';
-import { type LandedDigests, QemuFeeder } from './feeder.ts';
+import { QemuFeeder } from './feeder.ts';
 import type { QemuGuest } from './guest.ts';
+import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
@@ -91,11 +92,11 @@ export class QemuIncoming implements IncomingGuest {
     const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
     const onLost = (): void => this.#died();
     const { ram: files } = waiting;
+    this.#arriving = files === null ? null : new ArrivingMemory(files, options);
     this.endpoint = {
-      ...(files === null ? {} : { memory: 'direct' }),
+      ...(this.#arriving === null ? {} : { memory: 'direct', isEmpty: this.#arriving.wasEmpty }),
       ...(byPages ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
     };
-    this.#arriving = files === null ? null : new ArrivingMemory(files, options);
     this.#feeder = byPages
       ? new QemuFeeder({ incoming: options, qemuPath, onEvent, onLost })
       : null;

@@ -1,13 +1,12 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
 import { digestPages, type NativeRegion } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { LandedDigests } from '../feeder.ts';
+import { digestsIn, type LandedDigests, zerosIfNever } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import { mapRam, type RamFile } from './ram-files.ts';
+import { holesOf, mapRam, type RamFile } from './ram-files.ts';
 
 /** The source found that it can, and both ends may: post-copy needs QEMU's own stream. */
 export function goesDirect({ description, mayPostcopy = false }: IncomingOptions): boolean {
@@ -15,12 +14,16 @@ export function goesDirect({ description, mayPostcopy = false }: IncomingOptions
 }
 
 export class ArrivingMemory {
+  /** Nobody had touched the RAM, so the source may leave out what its guest never touched. */
+  readonly wasEmpty: boolean;
   readonly #region: NativeRegion;
   readonly #receiver: PageReceiver;
   #isClosed = false;
 
   constructor(ram: readonly RamFile[], options: IncomingOptions) {
     const { link, transferId, epoch, onFailure } = options;
+    const holes = holesOf(ram);
+    this.wasEmpty = holes.size() === holes.pageCount;
     const region = mapRam(ram);
     this.#region = region;
     try {
@@ -51,10 +54,10 @@ export class ArrivingMemory {
 
   /** Of what landed, once the guest writes there. Holds when this is closed. */
   landedDigests(): LandedDigests {
-    const digests = this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES);
+    const digests = digestsIn(this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES));
     return (firstPage, pageCount) => {
-      const first = firstPage * PAGE_DIGEST_BYTES;
-      return digests.subarray(first, first + pageCount * PAGE_DIGEST_BYTES);
+      const block = digests.slice(firstPage, firstPage + pageCount);
+      return new Uint8Array((this.wasEmpty ? block.map(zerosIfNever) : block).buffer);
     };
   }
 

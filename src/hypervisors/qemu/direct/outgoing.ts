@@ -23,7 +23,7 @@ import type { QemuGuest } from '../guest.ts';
 import { isRunning, prepareMigration, queryMigration } from '../migrate.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
-import { findRam, type RamFile, sizeOfAll, trackRam } from './ram-files.ts';
+import { findRam, holesOf, type RamFile, sizeOfAll, trackRam } from './ram-files.ts';
 
 /** What is left of other memory, such as a screen's, may take so long once the guest stands still. */
 const OWN_MEMORY_MS = 20;
@@ -75,10 +75,11 @@ class DirectOutgoing implements OutgoingMigration {
     const { pid, name } = guest.reference;
     this.#ramBytes = sizeOfAll(ram);
     const memory = trackRam(pid, ram);
+    const sparse = options.endpoint['isEmpty'] === true ? { holes: () => holesOf(ram) } : {};
     const settle = (done: Completion<void>): void => this.#settle(done);
     const onFailure = (error: DwcpError): void => this.#stopped(error);
     this.#rounds = new PageRounds(
-      { guestName: name, ...memory, settle },
+      { guestName: name, ...memory, settle, ...sparse },
       { link, epoch, profile, transferId: pagesTransferId(transferId), onFailure },
     );
     this.#socketPath = join(guest.runDirectory, `out-${transferId.toString(36)}`);

@@ -1,10 +1,16 @@
 /** The shared files that hold a QEMU guest's RAM: one as a rule, more with NUMA nodes or memory modules. */
 import { closeSync, constants, openSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { joinRegions, type NativeRegion, trackOutside } from '../../../native.ts';
-import type { DirtyTracker } from '../../../ports/memory.ts';
+import {
+  addHoles,
+  createPageSet,
+  joinRegions,
+  type NativeRegion,
+  trackOutside,
+} from '../../../native.ts';
+import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
-import { deviceName, type MappedFile, sharedFiles } from '../memory.ts';
+import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 
 export interface RamFile extends MappedFile {
@@ -82,18 +88,38 @@ function identityOf(path: string, pid: number): string | null {
   }
 }
 
-/** All of it as one region. */
+/** All files as one region. */
 export function mapRam(files: readonly RamFile[]): NativeRegion {
-  const open: number[] = [];
+  return withOpen(files, joinRegions);
+}
+
+/** The pages of that region that nobody touched so far. */
+export function holesOf(files: readonly RamFile[]): PageSet {
+  return withOpen(files, (parts) => {
+    const holes = createPageSet(sizeOfAll(files) / PAGE_BYTES);
+    let firstPage = 0;
+    for (const { fd, sizeBytes } of parts) {
+      addHoles(fd, firstPage, sizeBytes / PAGE_BYTES, holes);
+      firstPage += sizeBytes / PAGE_BYTES;
+    }
+    return holes;
+  });
+}
+
+interface OpenFile {
+  readonly fd: number;
+  readonly sizeBytes: number;
+}
+
+function withOpen<T>(files: readonly RamFile[], use: (parts: readonly OpenFile[]) => T): T {
+  const parts: OpenFile[] = [];
   try {
-    const parts = files.map(({ path, sizeBytes }) => {
-      const fd = openSync(path, constants.O_RDWR);
-      open.push(fd);
-      return { fd, sizeBytes };
-    });
-    return joinRegions(parts);
+    for (const { path, sizeBytes } of files) {
+      parts.push({ fd: openSync(path, constants.O_RDWR), sizeBytes });
+    }
+    return use(parts);
   } finally {
-    for (const fd of open) closeSync(fd);
+    for (const { fd } of parts) closeSync(fd);
   }
 }
 

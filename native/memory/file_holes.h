@@ -1,0 +1,14 @@
+// The pages of a file that nobody touched. Reading such a page through a shared mapping allocates
+// it, so a mover that reads all of an idle guest's RAM fills both hosts.
+#pragma once
+#include <cstdint>
+
+#include "memory/page_set.h"
+
+namespace dwcp {
+
+// Adds the holes of `fd`, whose `page_count` pages begin at `first_page` of `into`. A file system
+// that lists no holes, such as hugetlbfs, has none. Throws std::system_error.
+void AddHoles(int fd, uint64_t first_page, uint64_t page_count, PageSet* into);
+
+}  // namespace dwcp
