@@ -1,4 +1,5 @@
 /** Between the node's own types and the Admin messages. Absent on the wire is null here. */
+
 import type { dwcp } from '#wire';
 import type {
   ContentCacheCounters,
@@ -12,6 +13,7 @@ import type {
   Problem,
   VmOwner,
 } from '../api.ts';
+import { GUEST_KINDS } from '../ports/guest-kinds.ts';
 import { LINK_MODES, type LinkMode } from '../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../ports/memory.ts';
 import type { BulkRdmaCounters } from '../ports/rdma.ts';
@@ -120,7 +122,7 @@ export function guestFromWire(wire: dwcp.AdminGuest.$Properties): GuestStatus {
   const workload = wire.workload ?? null;
   return {
     name: wire.name ?? '',
-    kind: wire.kind === 'qemu' ? 'qemu' : 'memory',
+    kind: GUEST_KINDS.find((kind) => kind === wire.kind) ?? 'memory',
     state: (wire.state ?? 'outcomeUnknown') as GuestStatus['state'],
     memoryBytes: wire.memoryBytes ?? 0,
     pid: wire.pid ?? 0,

@@ -14,6 +14,7 @@
  *   source  openOutgoing -> held* -> round* ...      target  [adopt, or suspend] -> resumeIncoming -> held* ...
  */
 import type { Completion, DwcpError } from '../util/errors.ts';
+import type { GuestKind } from './guest-kinds.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, TransferName } from './transport.ts';
 
@@ -30,7 +31,7 @@ export interface Hypervisor {
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
 
-export type GuestKind = 'memory' | 'qemu';
+export type { GuestKind };
 
 /** What finds a guest again after its agent restarted. Plain JSON, kept in the data directory. */
 export interface GuestReference {
@@ -71,13 +72,19 @@ export interface DiskDescription {
 export const DISK_POLICIES = ['shared', 'copy'] as const;
 export type DiskPolicy = (typeof DISK_POLICIES)[number];
 
+/** The options of a move that decide what its guest takes along, and by which road. */
+export interface MoveWishes {
+  readonly disks: DiskPolicy;
+  readonly mayThrottle: boolean;
+}
+
 export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   /** As the last look at its process found it; null before that, absent where no other road is than the direct one. */
   readonly memory?: MemoryRoad | null;
   /** As it is now, with the disks that go along. Absent where nothing of `description` can change. */
-  describe?(disks: DiskPolicy, done: Completion<GuestDescription>): void;
+  describe?(wishes: MoveWishes, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   state(done: Completion<GuestState>): void;

@@ -159,6 +159,14 @@ test('memory that a guest never touched takes none at its destination, and is co
     await countsOn(hosts.watch, 10);
   }));
 
+test('a guest that may be slowed down takes the road on which QEMU can do that', () =>
+  withHosts(async (hosts) => {
+    await start(hosts, GUEST);
+    const receipt = await hosts.a.migrate('vm', { to: 'b', throttlePercentMax: 50 }, () => {});
+    assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+    assert.match(receipt.memoryReason ?? '', /throttling/);
+  }));
+
 test('private memory is compared before the resume where that fits the downtime, else afterwards', () =>
   withHosts(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];

@@ -1,9 +1,9 @@
 /** The destination's session actor: performs what its machine decides, and reports. */
+
 import type { dwcp } from '#wire';
 import type { MigrationPhase } from '../../api.ts';
 import type {
   Guest,
-  GuestDescription,
   GuestReference,
   Hypervisor,
   IncomingGuest,
@@ -35,6 +35,7 @@ import {
   type SessionStatus,
   tooLate,
 } from './shell.ts';
+import { descriptionOf } from './terms.ts';
 import { sessionPath } from './wire.ts';
 
 export interface DestinationSessionOptions extends SessionParts {
@@ -287,7 +288,7 @@ export class DestinationSession {
       epoch,
       verify,
       link: link.bulk,
-      description: describe(terms),
+      description: descriptionOf(terms),
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
@@ -404,17 +405,4 @@ function toInput(input: DestinationInput): DestinationMessage {
 function prepared(incoming: IncomingGuest | null): IncomingGuest {
   assert(incoming !== null, 'the incoming guest was prepared');
   return incoming;
-}
-
-function describe(terms: MigrationTerms): GuestDescription {
-  return {
-    kind: terms.guestKind,
-    name: terms.guestName,
-    memoryBytes: terms.memoryBytes,
-    pageBytes: terms.pageBytes,
-    machine: terms.machine,
-    // Checked when the request was decoded.
-    launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
-    ...(terms.disks === undefined ? {} : { disks: terms.disks }),
-  };
 }

@@ -1,5 +1,7 @@
 /** Durable records of migrations as JSON, and back with every field checked. */
+
 import type { MigrateOptions } from '../../api.ts';
+import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import type {
@@ -123,8 +125,8 @@ function reference(record: StoredRecord, fields: Fields): GuestReference {
   const value = fields['reference'];
   if (typeof value !== 'object' || value === null) throw damaged(record, 'reference');
   const inner = value as Fields;
-  const kind = text(record, inner, 'kind');
-  if (kind !== 'memory' && kind !== 'qemu') throw damaged(record, 'kind');
+  const kind = GUEST_KINDS.find((each) => each === inner['kind']);
+  if (kind === undefined) throw damaged(record, 'kind');
   return {
     // A kind of guest may keep more in its reference than the session knows of.
     ...inner,

@@ -2,7 +2,9 @@
  * The conversation of one migration between its wire form and the machines' form. Everything that
  * comes from a peer is checked here once; what does not fit is `ERR_DWCP_PROTOCOL`.
  */
+
 import { dwcp } from '#wire';
+import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
@@ -211,9 +213,10 @@ function decodeHeldPages(held: dwcp.IHeldPages): MigrationMessage {
 }
 
 export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest): MigrationTerms {
-  const { guestKind, guestName, pageBytes, launchJson } = request;
+  const { guestName, pageBytes, launchJson } = request;
+  const guestKind = GUEST_KINDS.find((kind) => kind === request.guestKind);
   const machine = request.machine ?? {};
-  check(guestKind === 'memory' || guestKind === 'qemu', `guest kind "${guestKind}"`);
+  check(guestKind !== undefined, `guest kind "${request.guestKind}"`);
   check(pageBytes === 4096, `page size ${pageBytes}`);
   check(Object.keys(machine).length <= MACHINE_KEYS_MAX, 'too many machine keys');
   const memoryBytes = integer(request.memoryBytes, 'memoryBytes');
@@ -226,7 +229,7 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
   return {
     migrationId,
     guestName: accept(guestNameForm, 'the guest name of the peer', guestName, 'ERR_DWCP_PROTOCOL'),
-    guestKind: guestKind === 'qemu' ? 'qemu' : 'memory',
+    guestKind,
     transferId: integer(request.transferId, 'transferId'),
     epoch: integer(request.epoch, 'epoch'),
     memoryBytes,
@@ -235,7 +238,7 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
     launchJson: launchJson ?? '{}',
     maxDowntimeMs: integer(request.maxDowntimeMs, 'maxDowntimeMs'),
     resumeGraceMs: resumeGrace(request.resumeGraceMs),
-    verify: verify ?? 'after',
+    verify,
     allowPostcopy: request.allowPostcopy ?? false,
     ...(request.disks?.length ? { disks: decodeDisks(request.disks) } : {}),
   };
@@ -317,6 +320,6 @@ function integer(value: number | null | undefined, name: string): number {
   return number;
 }
 
-function check(condition: boolean, what: string): void {
+function check(condition: boolean, what: string): asserts condition {
   if (!condition) throw new DwcpError('ERR_DWCP_PROTOCOL', `the peer sent ${what}`);
 }

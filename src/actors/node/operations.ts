@@ -1,7 +1,5 @@
 /** What an operator asks of the migrations of a node: begin, limit, cancel, claim. */
-import type { MigrateOptions } from '../../api.ts';
-import type { Guest, GuestDescription, GuestKind } from '../../ports/hypervisor.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
@@ -9,6 +7,7 @@ import { askedId } from '../migration/new-id.ts';
 import type { MoveQueue } from '../migration/queue.ts';
 import type { SessionTable } from '../migration/sessions.ts';
 import { nothingToClaim, tooLate } from '../migration/shell.ts';
+import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
 import type { BandwidthTable } from './bandwidth.ts';
 import type { GuestTable, ManagedGuest } from './guests.ts';
 import type { LinkTable } from './links.ts';
@@ -20,8 +19,6 @@ import type {
   NodeMessage,
 } from './messages.ts';
 import type { NodeActorOptions } from './options.ts';
-
-export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
 /** An operator waits for the answer. */
 const CLAIM_PATIENCE_MS = 5_000;
@@ -70,33 +67,11 @@ export class Operations {
     }
     const { guest, epoch } = managed;
     if (!described.ok) return queue.settle(migrationId, described.error, context);
-    const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = described.value;
-    const unfit = unfitForPostcopy(kind, options, disks.length > 0);
-    if (unfit !== null) return queue.settle(migrationId, unfit, context);
-    const isAllowed = options.allowPostcopy ?? this.#parts.options.allowPostcopy ?? false;
-    // Its disks must be there before it runs.
-    const mayPostcopy = isAllowed && disks.length === 0;
-    const terms: MigrationTerms = {
-      migrationId: begun.id,
-      guestName,
-      guestKind: kind,
-      transferId: command.transferId,
-      epoch: epoch + 1,
-      memoryBytes,
-      pageBytes,
-      machine,
-      launchJson: JSON.stringify(launch),
-      maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
-      resumeGraceMs: this.#parts.options.resumeGraceMs,
-      verify: options.verify ?? 'after',
-      // Whoever asks for a comparison by name gets one.
-      allowPostcopy: kind === 'qemu' && mayPostcopy && options.verify !== 'strict',
-      ...(disks.length === 0 ? {} : { disks }),
-    };
-    links.willSend(
-      to,
-      disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes),
-    );
+    const name = { migrationId: begun.id, transferId: command.transferId, epoch: epoch + 1 };
+    const agreed = termsOf(name, described.value, options, this.#parts.options);
+    if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
+    const terms = agreed.value;
+    links.willSend(to, bytesOf(terms));
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
     const { reference } = guest;
     const { profile = 'v3' } = options;
@@ -211,35 +186,7 @@ function describe(guest: Guest, command: MigrateCommand, context: NodeContext): 
   const answered = context.completion<GuestDescription>((described) => {
     return { type: 'described', migrationId, described };
   });
-  context.effect(() => {
-    if (guest.describe === undefined) answered(succeeded(guest.description));
-    else guest.describe(command.options.disks ?? 'shared', answered);
-  });
-}
-
-/** Asked for by name where it cannot be had; the configuration's default merely does not apply there. */
-function unfitForPostcopy(
-  kind: GuestKind,
-  options: MigrateOptions,
-  hasDisks: boolean,
-): DwcpError | null {
-  if (options.allowPostcopy !== true) return null;
-  if (hasDisks) {
-    const what = 'a guest whose disks move along cannot run before they are there';
-    return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'Leave --allow-postcopy out, or put the disks on shared storage.',
-    });
-  }
-  if (kind !== 'qemu') {
-    return new DwcpError('ERR_DWCP_UNSUPPORTED', `a ${kind} guest cannot be moved by post-copy`, {
-      hint: 'Leave --allow-postcopy out; only QEMU guests know it.',
-    });
-  }
-  if (options.verify !== 'strict') return null;
-  const what = 'a guest that runs before its memory came cannot be compared before it runs';
-  return new DwcpError('ERR_DWCP_USAGE', what, {
-    hint: 'Choose --allow-postcopy or --verify strict.',
-  });
+  context.effect(() => describeFor(guest, command.options, answered));
 }
 
 function unknownVm(guestName: string): DwcpError {

@@ -1,12 +1,12 @@
 /** A QEMU process that an agent manages over QMP and that outlives it. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
-  DiskPolicy,
   Guest,
   GuestDescription,
   GuestReference,
   GuestState,
   MemoryRoad,
+  MoveWishes,
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
@@ -92,7 +92,7 @@ export class QemuGuest implements Guest {
     };
   }
 
-  describe(policy: DiskPolicy, done: Completion<GuestDescription>): void {
+  describe({ disks: policy, mayThrottle }: MoveWishes, done: Completion<GuestDescription>): void {
     complete(async () => {
       const qmp = await this.qmp();
       const { args: words, sharedDisks, monitors = [] } = this.#recordNow();
@@ -111,7 +111,9 @@ export class QemuGuest implements Guest {
         const told = copied.map(toldDisk);
         return { ...this.description, launch: withPlaceholders(launch, copied), disks: told };
       }
-      const { road: memory, ramBytes } = await this.#lookAtMemory();
+      const { road, ramBytes } = await this.#lookAtMemory();
+      // QEMU slows a guest down only while its own stream carries the memory.
+      const memory = mayThrottle ? 'stream' : road;
       // Memory modules count where they move as all other RAM does.
       const memoryBytes = memory === 'direct' ? ramBytes : this.description.memoryBytes;
       return { ...this.description, memoryBytes, launch: { ...launch, memory } };

@@ -468,12 +468,13 @@ class QemuOutgoing implements OutgoingMigration {
 /** Both ends take the direct road, or neither does. */
 function streamRoad(
   found: MemoryRoad | null,
-  { mayPostcopy = false }: OutgoingOptions,
+  { mayPostcopy = false, mayThrottle = false }: OutgoingOptions,
 ): MemoryRoad {
   if (found?.road === 'stream') return found;
-  const reason = mayPostcopy
-    ? "post-copy was allowed, which needs QEMU's own stream"
-    : 'the destination offers no direct road: its release is older, or lacks migrations.directUnderKvm';
+  const reason =
+    mayPostcopy || mayThrottle
+      ? `${mayPostcopy ? 'post-copy' : 'throttling'} was allowed, which needs QEMU's own stream`
+      : 'the destination offers no direct road: its release is older, or lacks migrations.directUnderKvm';
   return { road: 'stream', reason };
 }
 

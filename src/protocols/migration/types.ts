@@ -7,6 +7,7 @@
  * Ownership in one line: the replicated log says who owns the guest, each host acts only on what it
  * has applied of it, and no clock, error or word of the peer decides in its place.
  */
+import { ABILITIES } from '../../ports/guest-kinds.ts';
 import type {
   DiskDescription,
   GuestKind,
@@ -212,9 +213,9 @@ export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
   return resumeGraceMs > 0;
 }
 
-/** Whether what came of it outlives them, too: a QEMU ends with the stream that it loads, and is sent anew. */
+/** Whether the pages that arrived outlive the agents, too; else all pages are sent anew. */
 export function isRegainable(terms: MigrationTerms): boolean {
-  return terms.guestKind === 'memory' && outlivesAgents(terms);
+  return ABILITIES[terms.guestKind].regain && outlivesAgents(terms);
 }
 
 export function recordKey(kind: MigrationRecord['kind'], id: string): string {

@@ -1,0 +1,15 @@
+/** What each kind of guest can do. Code outside of the hypervisors asks this table, never for a kind's name. */
+export const GUEST_KINDS = ['memory', 'qemu'] as const;
+export type GuestKind = (typeof GUEST_KINDS)[number];
+
+export interface GuestAbilities {
+  /** The guest can run at its destination before all of its memory is there. */
+  readonly postcopy: boolean;
+  /** Pages that arrived outlive the agents. A QEMU ends with the stream that it loads. */
+  readonly regain: boolean;
+}
+
+export const ABILITIES: Readonly<Record<GuestKind, GuestAbilities>> = {
+  memory: { postcopy: false, regain: true },
+  qemu: { postcopy: true, regain: false },
+};
