@@ -14,6 +14,7 @@ import type {
   WorkloadReport,
 } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
+import type { MoveCheck } from './ports/move-check.ts';
 import type { GroupView } from './ports/ownership.ts';
 import type { Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
@@ -27,6 +28,7 @@ export type { Cipher } from './ports/encryption.ts';
 export type { GroupChange, GroupMember, HostHealth } from './ports/group.ts';
 export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
+export type { MoveCheck } from './ports/move-check.ts';
 export type { GroupView } from './ports/ownership.ts';
 export type * from './ports/placement.ts';
 export type { CallOptions } from './util/open-calls.ts';
@@ -207,6 +209,8 @@ export interface DwcpNode extends AsyncDisposable {
   owners(): readonly VmOwner[];
   /** Whoever gives it up by signal or time cancels it, where that is still possible. */
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession;
+  /** A dry run of `migrate`: rejects with the error that would refuse the move, and changes nothing. */
+  checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck>;
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
   /** Operator's word that the guest's owner is dead or fenced: in the log, this host owns it then. */

@@ -23,6 +23,7 @@ export type {
   MigrationReceipt,
   MigrationSession,
   MigrationStatus,
+  MoveCheck,
   NodeEvent,
   PeerStatus,
   QemuBinary,

@@ -12,6 +12,7 @@ import type {
   MigrationProgress,
   MigrationReceipt,
   MigrationStatus,
+  MoveCheck,
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
@@ -26,6 +27,7 @@ import {
   type AgentStatus,
   guestFromWire,
   migrationFromWire,
+  moveCheckFromWire,
   progressFromWire,
   receiptFromWire,
   statusFromWire,
@@ -68,6 +70,10 @@ export class AdminClient {
 
   async migrations(): Promise<readonly MigrationStatus[]> {
     return (await this.#call(adminMethods.listMigrations, {})).migrations.map(migrationFromWire);
+  }
+
+  async checkMove(guest: string, options: MigrateOptions): Promise<MoveCheck> {
+    return moveCheckFromWire(await this.#call(adminMethods.checkMove, { guest, ...options }));
   }
 
   async cancel(migrationId: string): Promise<void> {

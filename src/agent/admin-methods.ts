@@ -25,6 +25,7 @@ export interface AdminMethods {
   readonly listGuests: AdminMethod<Empty, typeof dwcp.AdminGuests>;
   readonly listMigrations: AdminMethod<Empty, typeof dwcp.AdminMigrations>;
   readonly migrate: AdminMethod<typeof dwcp.AdminMigrateRequest, typeof dwcp.AdminMigrateEvent>;
+  readonly checkMove: AdminMethod<typeof dwcp.AdminMigrateRequest, typeof dwcp.AdminMoveCheck>;
   readonly cancel: AdminMethod<typeof dwcp.AdminCancelRequest, Empty>;
   readonly claim: AdminMethod<typeof dwcp.AdminClaimRequest, typeof dwcp.AdminClaimReply>;
   readonly setMaxBandwidth: AdminMethod<typeof dwcp.AdminSetMaxBandwidthRequest, Empty>;
@@ -54,6 +55,7 @@ export const adminMethods: AdminMethods = {
   listGuests: method('ListGuests', dwcp.AdminEmpty, dwcp.AdminGuests),
   listMigrations: method('ListMigrations', dwcp.AdminEmpty, dwcp.AdminMigrations),
   migrate: method('Migrate', dwcp.AdminMigrateRequest, dwcp.AdminMigrateEvent, true),
+  checkMove: method('CheckMove', dwcp.AdminMigrateRequest, dwcp.AdminMoveCheck),
   cancel: method('Cancel', dwcp.AdminCancelRequest, dwcp.AdminEmpty),
   claim: method('Claim', dwcp.AdminClaimRequest, dwcp.AdminClaimReply),
   setMaxBandwidth: method('SetMaxBandwidth', dwcp.AdminSetMaxBandwidthRequest, dwcp.AdminEmpty),

@@ -112,6 +112,10 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
     listMigrations: unary(adminMethods.listMigrations, () => ({
       migrations: node.migrations().map(migrationToWire),
     })),
+    checkMove: unary(adminMethods.checkMove, async (request) => {
+      const check = await node.checkMove(request.guest, migrateOptions(request));
+      return { ...check, disks: [...check.disks] };
+    }),
     cancel: unary(adminMethods.cancel, async (request) => {
       await node.cancel(request.migrationId);
       return {};

@@ -9,6 +9,7 @@ import type {
   MigrationProgress,
   MigrationReceipt,
   MigrationStatus,
+  MoveCheck,
   PeerStatus,
   Problem,
   VmOwner,
@@ -115,6 +116,28 @@ function ownerFromWire(wire: dwcp.AdminOwner.$Properties): VmOwner {
     owner: wire.owner ?? '',
     epoch: wire.epoch ?? 0,
     movingTo: wire.movingTo || null,
+  };
+}
+
+export function moveCheckFromWire(wire: dwcp.AdminMoveCheck): MoveCheck {
+  const { guest, from, to, totalBytes, wouldWait } = wire;
+  return {
+    guest,
+    from,
+    to,
+    memory: wire.memory === 'direct' ? 'direct' : 'stream',
+    memoryReason: wire.memoryReason ?? null,
+    disks: wire.disks.map((disk) => ({
+      name: disk.name ?? '',
+      format: disk.format ?? '',
+      sizeBytes: disk.sizeBytes ?? 0,
+      usedBytes: disk.usedBytes ?? 0,
+    })),
+    totalBytes,
+    wouldWait,
+    bytesPerSec: wire.bytesPerSec ?? null,
+    dirtyBytesPerSec: wire.dirtyBytesPerSec ?? null,
+    totalMs: wire.totalMs ?? null,
   };
 }
 

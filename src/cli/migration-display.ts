@@ -1,6 +1,6 @@
 /** A running migration on stderr: a bar on a terminal, one line per round elsewhere. */
 import { Presets, SingleBar } from 'cli-progress';
-import type { MigrationProgress } from '../api.ts';
+import type { MigrationProgress, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 
 export interface MigrationDisplay {
@@ -68,4 +68,26 @@ export function describeProgress(progress: MigrationProgress): string {
 
 function seconds(ms: number): string {
   return (ms / 1000).toFixed(1);
+}
+
+export function describeCheck(check: MoveCheck): string {
+  const { guest, from, to, memoryReason, disks, dirtyBytesPerSec } = check;
+  const writes =
+    dirtyBytesPerSec === null ? '' : `; the guest writes ${formatRate(dirtyBytesPerSec)}`;
+  return [
+    `${guest} can move ${from} -> ${to}${check.wouldWait ? ', after other moves have ended' : ''}`,
+    `memory  ${memoryReason === null ? 'direct' : `within QEMU's stream: ${memoryReason}`}`,
+    ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
+    `size    ${formatBytes(check.totalBytes)} before zeros and encoding${writes}`,
+    `time    ${describeTime(check)}`,
+    ...(disks.length === 0 ? [] : [`not checked: the devices, and the room for disks on ${to}`]),
+  ].join('\n');
+}
+
+function describeTime({ bytesPerSec, totalMs }: MoveCheck): string {
+  if (bytesPerSec === null)
+    return 'unknown: no move measured this link yet; name its rate with --max-bandwidth';
+  const rate = formatRate(bytesPerSec);
+  if (totalMs !== null) return `about ${(totalMs / 1000).toFixed(1)} s at ${rate}`;
+  return `rounds at ${rate} may never catch up; see --throttle and --max-downtime-ceiling`;
 }

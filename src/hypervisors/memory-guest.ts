@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type {
   Guest,
+  GuestDescription,
   GuestHandle,
   GuestReference,
   Hypervisor,
@@ -111,7 +112,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const refusal = preflight(options);
+    const refusal = preflight(options.description);
     if (refusal !== null) {
       setImmediate(() => done(failed(refusal)));
       return;
@@ -128,6 +129,11 @@ class MemoryHypervisor implements Hypervisor {
         });
       },
     );
+  }
+
+  checkIncoming(description: GuestDescription, done: Completion<void>): void {
+    const refusal = preflight(description);
+    setImmediate(() => done(refusal === null ? succeeded(undefined) : failed(refusal)));
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
@@ -158,7 +164,7 @@ function silent(reference: GuestReference, cause: DwcpError): DwcpError {
   );
 }
 
-function preflight({ description }: IncomingOptions): DwcpError | null {
+function preflight(description: GuestDescription): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES || description.memoryBytes % PAGE_BYTES !== 0) {
     const message = `page size ${description.pageBytes} of "${description.name}" is not ${PAGE_BYTES}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message);

@@ -83,9 +83,9 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const { args, qemu = DEFAULT_QEMU } = options;
       refuseOldImages(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
-      const started = await launchQemu(
-        ...([qemu, ram.args, runDirectory, '', ram.descriptors] as const),
-      ).finally(() => ram.close());
+      const started = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors).finally(
+        () => ram.close(),
+      );
       const monitors = readMonitors(readCommandLine(args), '/', '');
       return await manage({ ...declared, args, monitors, ...started });
     } catch (error) {
@@ -122,6 +122,8 @@ export function qemuHypervisor(options: GuestHost & { readonly qemu?: QemuBinary
 
 /** An incoming QEMU may not start programs, whatever its source asked for. */
 const SANDBOX = ['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'];
+
+type TwinWithRam = TwinTerms & { readonly ram: OwnRam };
 
 class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
@@ -190,17 +192,33 @@ class QemuHypervisor implements Hypervisor {
 
   async #wait(
     options: IncomingOptions,
-    { ram, ...terms }: TwinTerms & { readonly ram: OwnRam },
+    terms: TwinWithRam,
     runDirectory: string,
   ): Promise<WaitingQemu> {
     const { description, mayPostcopy = false } = options;
+    const guest = await this.#startTwin(description, terms, runDirectory);
+    const { pid } = guest.reference;
+    const qmp = await guest.qmp();
+    await connectTaps(qmp, pid, terms.taps);
+    const found = goesDirect(options) ? await findRam(qmp, pid) : null;
+    const files = found !== null && 'files' in found ? found.files : null;
+    await prepareMigration(qmp, 'destination', { mayPostcopy, isDirect: files !== null });
+    const qemuPath = join(runDirectory, 'in');
+    await qmp.ask('migrate-incoming', { uri: `unix:${qemuPath}` });
+    return { guest, qmp, qemuPath, ram: files };
+  }
+
+  /** Rejects unless the QEMU that came to be is the VM that runs at the source. */
+  async #startTwin(
+    description: GuestDescription,
+    terms: TwinWithRam,
+    runDirectory: string,
+  ): Promise<QemuGuest> {
     const { name } = description;
-    const { args, folder, monitors, sharedDisks, taps, vm } = terms;
+    const { args, folder, monitors, sharedDisks, ram, vm } = terms;
     const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];
     const words = [...ram.args, ...monitorWords(monitors), ...waiting];
-    const started = await launchQemu(
-      ...([this.#qemu, words, runDirectory, folder, ram.descriptors] as const),
-    );
+    const started = await launchQemu(this.#qemu, words, runDirectory, folder, ram.descriptors);
     const guest = await manage({
       name,
       sharedDisks,
@@ -215,13 +233,27 @@ class QemuHypervisor implements Hypervisor {
     const qmp = await guest.qmp();
     if (vm === null) checkTwin(description, guest.description);
     else checkDefinition(name, vm, await readDefinition(qmp, folderOf(pid)));
-    await connectTaps(qmp, pid, taps);
-    const found = goesDirect(options) ? await findRam(qmp, pid) : null;
-    const files = found !== null && 'files' in found ? found.files : null;
-    await prepareMigration(qmp, 'destination', { mayPostcopy, isDirect: files !== null });
-    const qemuPath = join(runDirectory, 'in');
-    await qmp.ask('migrate-incoming', { uri: `unix:${qemuPath}` });
-    return { guest, qmp, qemuPath, ram: files };
+    return guest;
+  }
+
+  /** Only QEMU knows which files and devices a VM needs, so a twin is started and ended. */
+  checkIncoming(description: GuestDescription, done: Completion<void>): void {
+    complete(async () => {
+      const terms = readTwinTerms(description.launch);
+      const refusal = lacksRoom(description.name, ramParts(terms.args, null));
+      if (refusal !== null) throw refusal;
+      // A twin opens the images of the disks that come along, and a dry run makes none.
+      if (description.disks !== undefined) return;
+      const ram = new OwnRam(terms.args, { isTwin: true });
+      const runDirectory = makeRunDirectory(this.#dataDir);
+      try {
+        (await this.#startTwin(description, { ...terms, ram }, runDirectory)).detach();
+      } finally {
+        ram.close();
+        await killAll(runDirectory);
+        removeRunDirectory(runDirectory);
+      }
+    }, done);
   }
 
   /** Only QEMUs that we started: one adopted by its socket is its owner's to end. */

@@ -27,6 +27,8 @@ export interface Hypervisor {
   adopt(reference: GuestReference, done: Completion<Guest>): void;
   /** Fails with a preflight code when this host cannot take the guest. One per attempt. */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
+  /** Fails where `prepareIncoming` would, and leaves nothing behind. Absent in models, which have no dry runs. */
+  checkIncoming?(description: GuestDescription, done: Completion<void>): void;
   /** Kills incoming guests that earlier attempts of this host left behind, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
@@ -90,6 +92,8 @@ export interface Guest {
   state(done: Completion<GuestState>): void;
   /** The workload's own account of itself, where the guest has one. */
   workload(done: Completion<WorkloadReport | null>): void;
+  /** Measures for a moment how many bytes a second the guest writes. Absent where `workload` tells. */
+  dirtyRate?(done: Completion<number>): void;
   /** Refuses with a preflight code what cannot be moved, before the destination hears of it. */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**

@@ -303,6 +303,10 @@ export class FakeNode implements DwcpNode {
     });
     return { id: 'm1', progress$, done, cancel: () => {} };
   }
+  checkMove(): never {
+    throw new Error('dry runs are tested with real nodes');
+  }
+
   migrations(): readonly MigrationStatus[] {
     return this.migrationList;
   }

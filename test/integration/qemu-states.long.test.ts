@@ -1,4 +1,5 @@
 /** A VM arrives in the state in which it was, whatever happens to it and whenever. */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -9,6 +10,7 @@ import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { allPids, commandLine } from '../../src/hypervisors/qemu/find-process.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { comesTo, OPERATORS_MONITOR, statusOf, tell } from './operator.ts';
 
@@ -98,6 +100,29 @@ test('one that was paused, or never let run, arrives so, moves on, and runs when
     assert.equal(await statusOf(dirOf(1)), 'running');
     await end(b, 1);
   }
+});
+
+test('a dry run tells what a move would take or why it would be refused, and leaves nothing behind', async () => {
+  const rom = join(folder, 'rom.bin');
+  writeFileSync(rom, randomBytes(4096));
+  const loader = ['-device', `loader,file=${rom},addr=0x2000000,force-raw=on`];
+  await a.startGuest('qemu', 'dry', { args: [...GUEST, ...loader] });
+  const { owners } = await a.status();
+  const check = await a.checkMove('dry', { to: 'b', maxBandwidth: 2 ** 16 });
+  assert.deepEqual([check.memory, check.totalBytes, check.totalMs], ['direct', 2 ** 26, 1_024_000]);
+  await assert.rejects(a.checkMove('wet', { to: 'b' }), { code: 'ERR_DWCP_GUEST_UNKNOWN' });
+  await assert.rejects(a.checkMove('dry', { to: 'z' }), { code: 'ERR_DWCP_PEER_UNREACHABLE' });
+  rmSync(rom);
+  await assert.rejects(a.checkMove('dry', { to: 'b' }), /QEMU did not start.*rom\.bin/s);
+  assert.deepEqual((await a.status()).owners, owners);
+  const twins = allPids().filter((pid) =>
+    commandLine(pid)
+      .join()
+      .includes(`${dirOf(1)}/qemu-guests`),
+  );
+  assert.deepEqual(twins, []);
+  assert.equal(await statusOf(dirOf(0)), 'running');
+  await end(a, 0);
 });
 
 test('what happens in the midst of a move goes with the VM', async () => {

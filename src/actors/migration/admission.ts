@@ -31,6 +31,11 @@ export class Admission {
       const what = `"${guestName}" is in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what);
     }
+    if (to === this.#options.id) {
+      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is on "${to}" already`, {
+        hint: 'Name another host: dwcp host list',
+      });
+    }
     if (this.#links.get(to) === null) {
       const { leader, problem } = this.#options.ownership.group();
       if (leader === null && problem !== null) return noMajority(guestName, problem);
@@ -43,8 +48,15 @@ export class Admission {
 
   /** Null when this host may be the destination. */
   refusalToReceive(guestName: string): DwcpError | null {
-    const { id, view, maxConcurrentMigrations } = this.#options;
-    if (this.isFull()) return limitReached(id, maxConcurrentMigrations);
+    const { id, maxConcurrentMigrations } = this.#options;
+    return this.isFull()
+      ? limitReached(id, maxConcurrentMigrations)
+      : this.refusalOfName(guestName);
+  }
+
+  /** Null when no guest of this host has the name. */
+  refusalOfName(guestName: string): DwcpError | null {
+    const { id, view } = this.#options;
     const pid = view.silent.get(guestName);
     if (pid !== undefined) return mayRun(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;

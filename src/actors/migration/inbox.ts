@@ -1,13 +1,17 @@
 /** Envelopes from peers: to the session they are about, or they begin one, or are answered without. */
+
 import type { dwcp } from '#wire';
-import type { MigrationMessage } from '../../protocols/migration/types.ts';
-import { DwcpError, failed } from '../../util/errors.ts';
+import type { MigrationMessage, MigrationTerms } from '../../protocols/migration/types.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 import type { Admission } from './admission.ts';
+import { DRY_RUNS_MAX, type DryRuns, tooManyDryRuns } from './dry-run.ts';
 import type { SessionTable } from './sessions.ts';
+import { descriptionOf } from './terms.ts';
 import { decodeMessage, encodeMessage, migrationIdOf } from './wire.ts';
 
 export interface InboxParts {
@@ -15,11 +19,21 @@ export interface InboxParts {
   readonly links: LinkTable;
   readonly sessions: SessionTable;
   readonly admission: Admission;
+  readonly dryRuns: DryRuns;
+}
+
+/** This host's hypervisor has judged a guest for the dry run of `peer`. */
+export interface IncomingChecked {
+  readonly type: 'incomingChecked';
+  readonly peer: string;
+  readonly id: string;
+  readonly outcome: Outcome<void>;
 }
 
 export class NodeInbox {
   readonly #options: NodeActorOptions;
   readonly #parts: InboxParts;
+  #checkCount = 0;
 
   constructor(options: NodeActorOptions, parts: InboxParts) {
     this.#options = options;
@@ -36,13 +50,46 @@ export class NodeInbox {
       if (session.peer === peer) sessions.tell(migrationId, envelope);
       return;
     }
-    if (envelope.prepareRequest) return this.#prepare(peer, migrationId, envelope, context);
+    const { prepareRequest, checkRequest, prepareReply } = envelope;
+    if (prepareRequest) return this.#prepare(peer, migrationId, prepareRequest, context);
+    if (checkRequest) return this.#check(peer, migrationId, checkRequest, context);
+    if (prepareReply) return this.#parts.dryRuns.replied(peer, migrationId, envelope, context);
     if (envelope.resumedQuery) return this.#answerQuery(peer, migrationId, context);
     const { fenced, digestBlock, reattach, regain } = envelope;
     if (fenced || digestBlock || reattach || regain) {
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `no migration ${migrationId} here`);
       this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
     }
+  }
+
+  checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
+    this.#checkCount -= 1;
+    const answer = outcome.ok ? succeeded({ isFull: this.#parts.admission.isFull() }) : outcome;
+    this.#send(peer, id, { type: 'prepareReply', outcome: answer }, context);
+  }
+
+  #check(peer: string, id: string, request: dwcp.IPrepareRequest, context: NodeContext): void {
+    const terms = termsIn(id, request);
+    if (!terms.ok) return this.#refuse(peer, id, terms.error, context);
+    const { guestName, guestKind } = terms.value;
+    const refusal =
+      this.#checkCount < DRY_RUNS_MAX
+        ? this.#parts.admission.refusalOfName(guestName)
+        : tooManyDryRuns(this.#options.id);
+    if (refusal !== null) return this.#refuse(peer, id, refusal, context);
+    const hypervisor = this.#options.hypervisors.get(guestKind);
+    if (hypervisor?.checkIncoming === undefined) {
+      const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `no check of ${guestKind} guests here`);
+      return this.#refuse(peer, id, error, context);
+    }
+    this.#checkCount += 1;
+    const done = context.completion<void>((outcome) => ({
+      type: 'incomingChecked',
+      peer,
+      id,
+      outcome,
+    }));
+    context.effect(() => hypervisor.checkIncoming?.(descriptionOf(terms.value), done));
   }
 
   /** Nothing is said of what this host has not applied, what moved on (its source applies that), or does not answer. */
@@ -65,16 +112,12 @@ export class NodeInbox {
   #prepare(
     peer: string,
     migrationId: string,
-    envelope: dwcp.IEnvelope,
+    request: dwcp.IPrepareRequest,
     context: NodeContext,
   ): void {
-    const decoded = decodeMessage(migrationId, envelope);
-    const message = decoded.ok ? decoded.value : null;
-    if (message?.type !== 'prepareRequest') {
-      const error = decoded.ok ? new DwcpError('ERR_DWCP_PROTOCOL', 'no request') : decoded.error;
-      return this.#refuse(peer, migrationId, error, context);
-    }
-    const { terms } = message;
+    const decoded = termsIn(migrationId, request);
+    if (!decoded.ok) return this.#refuse(peer, migrationId, decoded.error, context);
+    const terms = decoded.value;
     const { admission, sessions } = this.#parts;
     const refusal = admission.refusalToReceive(terms.guestName);
     if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
@@ -90,4 +133,11 @@ export class NodeInbox {
     const envelope = encodeMessage(migrationId, message);
     context.effect(() => this.#parts.links.send(peer, envelope));
   }
+}
+
+function termsIn(id: string, prepareRequest: dwcp.IPrepareRequest): Outcome<MigrationTerms> {
+  const decoded = decodeMessage(id, { prepareRequest });
+  if (!decoded.ok) return decoded;
+  assert(decoded.value?.type === 'prepareRequest', 'a request decodes as a request');
+  return succeeded(decoded.value.terms);
 }

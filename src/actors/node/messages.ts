@@ -11,6 +11,8 @@ import type {
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
+import type { DryRunMessage } from '../migration/dry-run.ts';
+import type { IncomingChecked } from '../migration/inbox.ts';
 import type { SourceSessionResult } from '../migration/source.ts';
 import type { Searched, SilentGuest } from './search.ts';
 
@@ -149,6 +151,8 @@ export type LogReport =
 
 export type SessionReport =
   | DescribedMove
+  | DryRunMessage
+  | IncomingChecked
   | {
       readonly type: 'received';
       readonly guest: Guest;

@@ -1,20 +1,10 @@
-/**
- * The node's actor: deals every message to the room that it concerns.
- *
- *   node-guests      the guests of this host        node-links       the links that are up
- *   node-sessions    the migrations that run        node-inbox       envelopes of peers
- *   node-operations  what an operator asks          node-admission   whether a migration may begin
- *   node-queue       moves that wait for their turn
- *   node-ownership   what it says to the log of the group, and hears of it
- *   node-bandwidth   what each link may carry       node-governor    the CPU limit
- *   node-modes       what operators said of the modes of links
- *   node-search      guests that did not answer when it started
- */
+/** The node's actor: deals every message to the table or the helper that it concerns. */
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
 import { Admission } from '../migration/admission.ts';
+import { DryRuns } from '../migration/dry-run.ts';
 import { NodeInbox } from '../migration/inbox.ts';
 import { askedId } from '../migration/new-id.ts';
 import { MoveQueue } from '../migration/queue.ts';
@@ -57,6 +47,7 @@ export class NodeState {
   readonly #sessions: SessionTable;
   readonly #operations: Operations;
   readonly #queue: MoveQueue;
+  readonly #dryRuns: DryRuns;
   readonly #inbox: NodeInbox;
   readonly #ownership: NodeOwnership;
   readonly #bandwidth: BandwidthTable;
@@ -103,7 +94,9 @@ export class NodeState {
       options.cpu === undefined
         ? null
         : new LinkGovernor(options.cpu, options.view.links, bandwidth, context);
-    this.#inbox = new NodeInbox(options, { guests, links, sessions, admission });
+    const tables = { guests, links, sessions, admission };
+    this.#dryRuns = new DryRuns(options, tables);
+    this.#inbox = new NodeInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
     this.#search = new NodeSearch(hypervisors, view.silent, recovery.silent, context);
     this.#recover(recovery, context);
@@ -151,6 +144,10 @@ export class NodeState {
         return this.#migrate(message, context);
       case 'described':
         return this.#operations.migrate(message, context);
+      case 'dryRun':
+        return this.#dryRuns.receive(message, context);
+      case 'incomingChecked':
+        return this.#inbox.checked(message, context);
       case 'cancel':
         return this.#operations.cancel(message.migrationId, message.done, context);
       case 'claim':

@@ -16,6 +16,7 @@ import type {
   MigrationReceipt,
   MigrationSession,
   MigrationStatus,
+  MoveCheck,
   NodeEvent,
   PeerAddress,
   PeerStatus,
@@ -359,6 +360,23 @@ class RunningNode implements DwcpNode {
     // A refusal has no session to complete the stream; a caller who only watches must not hang.
     done.catch(() => view.complete(migrationId));
     return { id: migrationId, progress$, done, cancel };
+  }
+
+  checkMove(
+    guestName: string,
+    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+  ): Promise<MoveCheck> {
+    const link = this.placement.forecasts().find(({ peer }) => peer === options.to);
+    const command = (done: Completion<MoveCheck>): NodeMessage => ({
+      type: 'dryRun',
+      step: 'begin',
+      id: newMigrationId(this.#random).migrationId,
+      guestName: accept(guestNameForm, 'the name of a guest', guestName),
+      options: acceptMigrateOptions(options),
+      linkBytesPerSec: link?.forecast?.bytesPerSec ?? null,
+      done,
+    });
+    return this.#ask(command, { signal, timeoutMs });
   }
 
   migrations(): readonly MigrationStatus[] {

@@ -5,11 +5,12 @@ import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { showMigration } from '../migration-display.ts';
-import { addCommand } from '../output.ts';
+import { describeCheck, showMigration } from '../migration-display.ts';
+import { addCommand, printResult } from '../output.ts';
 
 interface MigrateCommandOptions extends ConnectionOptions {
   readonly to: string;
+  readonly check?: true;
   readonly maxDowntime?: string;
   readonly maxDowntimeCeiling?: string;
   readonly throttle?: string;
@@ -28,6 +29,7 @@ export function addMigrateCommand(program: Command): void {
     'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   )
     .requiredOption('--to <node>', 'where to')
+    .option('--check', 'move nothing: say whether it would work, and how long it would take')
     .option('--max-downtime <ms>', 'how long it may stand still, in milliseconds')
     .option('--max-downtime-ceiling <ms>', 'what that may be raised to if nothing else helps')
     .option('--throttle <percent>', 'slow the guest down by at most so much if it must be (QEMU)')
@@ -37,6 +39,12 @@ export function addMigrateCommand(program: Command): void {
     .addOption(disksOption())
     .addOption(profileOption());
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
+    if (options.check) {
+      const check = await withAgent(options, (client) =>
+        client.checkMove(vm, migrateOptions(options)),
+      );
+      return printResult(options, { check }, describeCheck(check));
+    }
     warnOfPostcopy(options);
     const display = options.json ? null : showMigration();
     try {

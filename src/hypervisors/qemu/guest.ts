@@ -27,7 +27,7 @@ import { placed, readDefinition, readDrives } from './inventory.ts';
 import { asSaid, openQmp } from './launch.ts';
 import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
-import { isRunning, queryMigration, takeDisks } from './migrate.ts';
+import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
 import { readNetworks, tapLinks } from './networks.ts';
 import { checkDisks, checkJobs, checkNames } from './preflight.ts';
@@ -159,6 +159,10 @@ export class QemuGuest implements Guest {
   /** What runs inside is not ours to know. */
   workload(done: Completion<WorkloadReport | null>): void {
     setImmediate(() => done(succeeded(null)));
+  }
+
+  dirtyRate(done: Completion<number>): void {
+    complete(async () => measureDirtyRate(await this.qmp()), done);
   }
 
   preflight({ verify, disks = [] }: PreflightOptions, done: Completion<void>): void {

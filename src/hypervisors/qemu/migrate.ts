@@ -103,6 +103,21 @@ export async function throttleMigration(qmp: Qmp, percent: number): Promise<void
   });
 }
 
+/** Bytes a second that the guest writes, from pages that QEMU samples for one second. */
+export async function measureDirtyRate(qmp: Qmp): Promise<number> {
+  await qmp.ask('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 });
+  for (let looks = 0; looks < 50; looks += 1) {
+    await delay(100);
+    const said = await qmp.ask<{ status: string; 'dirty-rate'?: number }>('query-dirty-rate');
+    if (said.status !== 'measured') continue;
+    // QEMU samples no RAM below 128 MiB, and then says -1.
+    const mibPerSec = said['dirty-rate'] ?? -1;
+    if (mibPerSec < 0) break;
+    return mibPerSec * 2 ** 20;
+  }
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'QEMU does not tell how fast its guest writes');
+}
+
 export function queryMigration(qmp: Qmp): Promise<MigrationInfo> {
   return qmp.ask<MigrationInfo>('query-migrate');
 }

@@ -1,0 +1,188 @@
+/**
+ * The source's end of `migrate --check`. Guest and destination are asked what a move would ask them, and nothing is
+ * proposed to the log or sent.
+ */
+import type { dwcp } from '#wire';
+import type { MigrateOptions } from '../../api.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import type { MoveCheck } from '../../ports/move-check.ts';
+import { evenly, moveMs } from '../../protocols/forecast/duration.ts';
+import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { NodeContext } from '../node/messages.ts';
+import type { NodeActorOptions } from '../node/options.ts';
+import { noMajority, unknownGuest } from './admission.ts';
+import type { InboxParts } from './inbox.ts';
+import { bytesOf, describeFor, termsOf } from './terms.ts';
+import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
+
+/** Each dry run starts a process at its destination. */
+export const DRY_RUNS_MAX = 16;
+/** A QEMU has ten seconds to start, and the command line waits for thirty. */
+const ANSWER_WITHIN_US = 20_000_000;
+
+interface DryRunCommand {
+  readonly step: 'begin';
+  readonly guestName: string;
+  readonly options: MigrateOptions;
+  /** What the link was measured to carry; null when nobody knows. */
+  readonly linkBytesPerSec: number | null;
+  readonly done: Completion<MoveCheck>;
+}
+
+export type DryRunMessage = { readonly type: 'dryRun'; readonly id: string } & (
+  | DryRunCommand
+  | { readonly step: 'examined'; readonly outcome: Outcome<Examined> }
+  | { readonly step: 'late' }
+);
+
+interface Examined {
+  readonly terms: MigrationTerms;
+  readonly dirtyBytesPerSec: number | null;
+}
+
+interface DryRun extends DryRunCommand {
+  readonly id: string;
+  readonly guest: Guest;
+  examined: Examined | null;
+}
+
+export class DryRuns {
+  readonly #host: NodeActorOptions;
+  readonly #parts: Omit<InboxParts, 'dryRuns'>;
+  readonly #runs = new Map<string, DryRun>();
+
+  constructor(host: NodeActorOptions, parts: Omit<InboxParts, 'dryRuns'>) {
+    this.#host = host;
+    this.#parts = parts;
+  }
+
+  receive(message: DryRunMessage, context: NodeContext): void {
+    const { id } = message;
+    if (message.step === 'begin') return this.#begin(id, message, context);
+    const run = this.#runs.get(id);
+    if (run === undefined) return;
+    if (message.step === 'late') return this.#end(run, failed(silence(run)), context);
+    if (!message.outcome.ok) return this.#end(run, message.outcome, context);
+    run.examined = message.outcome.value;
+    const path = sessionPath(id);
+    const envelope = { from: path, to: path, checkRequest: encodeTerms(run.examined.terms) };
+    context.effect(() => this.#parts.links.send(run.options.to, envelope));
+  }
+
+  replied(peer: string, id: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
+    const run = this.#runs.get(id);
+    if (run?.options.to !== peer || run.examined === null) return;
+    const reply = decodeMessage(id, envelope);
+    if (!reply.ok) return this.#end(run, reply, context);
+    if (reply.value?.type !== 'prepareReply') return;
+    const { outcome } = reply.value;
+    if (!outcome.ok) return this.#end(run, outcome, context);
+    const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
+    this.#end(run, succeeded(this.#found(run, run.examined, wouldWait)), context);
+  }
+
+  #begin(id: string, command: DryRunCommand, context: NodeContext): void {
+    const { guestName, done } = command;
+    const guest = this.#parts.guests.get(guestName)?.guest;
+    const refusal = this.#refusal(command);
+    if (guest === undefined || refusal !== null) {
+      return context.effect(() => done(failed(refusal ?? unknownGuest(guestName))));
+    }
+    const run = { ...command, id, guest, examined: null };
+    this.#runs.set(id, run);
+    const lateUs = context.nowUs() + ANSWER_WITHIN_US;
+    context.setTimer(`dry-run-${id}`, lateUs, { type: 'dryRun', id, step: 'late' });
+    const examined = context.completion<Examined>((outcome) => {
+      return { type: 'dryRun', id, step: 'examined', outcome };
+    });
+    context.effect(() => examine(run, this.#host, examined));
+  }
+
+  #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
+    if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRuns(this.#host.id);
+    const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
+    const { leader, problem } = this.#host.ownership.group();
+    return refusal ?? (leader === null && problem !== null ? noMajority(guestName, problem) : null);
+  }
+
+  #found(run: DryRun, { terms, dirtyBytesPerSec }: Examined, wouldWait: boolean): MoveCheck {
+    const { id: from, view, migrationBandwidth } = this.#host;
+    const { to, maxBandwidth = migrationBandwidth, throttlePercentMax = 0 } = run.options;
+    const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidth.get(to)];
+    const known = rates.flatMap((rate) => (rate ? [rate] : []));
+    const bytesPerSec = known.length === 0 ? null : Math.min(...known);
+    const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = terms;
+    const bytes = bytesOf(terms);
+    const dirtied = evenly(dirtyBytesPerSec ?? 0, memoryBytes);
+    const needsStream = run.guest.memory && (terms.allowPostcopy || throttlePercentMax > 0);
+    const memoryReason = run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : null);
+    return {
+      guest,
+      from,
+      to,
+      memory: memoryReason === null ? 'direct' : 'stream',
+      memoryReason,
+      disks,
+      totalBytes: bytes,
+      wouldWait,
+      bytesPerSec,
+      dirtyBytesPerSec,
+      totalMs: moveMs({ bytes, bytesPerSec: bytesPerSec ?? 0, dirtied, maxDowntimeMs }),
+    };
+  }
+
+  #end({ id, done }: DryRun, outcome: Outcome<MoveCheck>, context: NodeContext): void {
+    this.#runs.delete(id);
+    context.cancelTimer(`dry-run-${id}`);
+    context.effect(() => done(outcome));
+  }
+}
+
+const NEEDS_STREAM = "post-copy and throttling need QEMU's own stream";
+
+function examine(
+  { id, guest, options }: DryRun,
+  host: NodeActorOptions,
+  done: Completion<Examined>,
+): void {
+  describeFor(guest, options, (described) => {
+    if (!described.ok) return done(described);
+    const terms = termsOf(
+      { migrationId: id, transferId: 0, epoch: 0 },
+      described.value,
+      options,
+      host,
+    );
+    if (!terms.ok) return done(terms);
+    guest.preflight(terms.value, (checked) => {
+      if (!checked.ok) return done(checked);
+      dirtyRateOf(guest, (dirtyBytesPerSec) =>
+        done(succeeded({ terms: terms.value, dirtyBytesPerSec })),
+      );
+    });
+  });
+}
+
+function dirtyRateOf(guest: Guest, then: (bytesPerSec: number | null) => void): void {
+  if (guest.dirtyRate !== undefined)
+    return guest.dirtyRate((rate) => then(rate.ok ? rate.value : null));
+  guest.workload((report) => then(report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null));
+}
+
+function silence({ guestName, options, examined }: DryRun): DwcpError {
+  const [who, hint] =
+    examined === null
+      ? [guestName, 'See what state the guest is in with: dwcp vm list']
+      : [
+          options.to,
+          'Its agent may be busy, or of a release without --check. A move may work all the same.',
+        ];
+  return new DwcpError('ERR_DWCP_TIMEOUT', `"${who}" did not answer the check`, { hint });
+}
+
+export function tooManyDryRuns(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_LIMIT', `"${host}" is checking ${DRY_RUNS_MAX} moves already`, {
+    hint: 'Ask again in a few seconds.',
+  });
+}
