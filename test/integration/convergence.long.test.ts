@@ -27,7 +27,8 @@ const BUSY = { memoryBytes: 16 * MIB, dirtyBytesPerSec: 200 * MIB, zeroShare: 0 
 test('encoding harder moves a guest whose pages change little but all the time', () =>
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
-    const limits = { maxDowntimeMs: 20, maxBandwidth: 16 * MIB };
+    // Unencoded, a round takes a second whatever the machine's speed is.
+    const limits = { maxDowntimeMs: 200, maxBandwidth: 16 * MIB };
     const receipt = await a.migrate('vm', { to: 'b', ...limits }, () => {});
     assert.equal(receipt.verified, true);
     assert.equal(receipt.steps[0], 'encode harder');
