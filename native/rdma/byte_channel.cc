@@ -48,6 +48,11 @@ bool ByteChannel::MapRing(std::string* why) {
 std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> connection,
                                                  const ByteChannelLimits& limits,
                                                  std::string* why) {
+  // The refusal comes before the stream leaves TCP: such a card would connect, and carry nothing.
+  if (connection->device()->device->transport_type == IBV_TRANSPORT_IWARP) {
+    *why = "the RDMA device speaks iWARP, which has no write with immediate data";
+    return nullptr;
+  }
   std::unique_ptr<ByteChannel> made(new ByteChannel);
   ByteChannel& self = *made;
   self.limits_ = limits;
