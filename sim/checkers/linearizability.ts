@@ -41,19 +41,23 @@ export function checkLinearizability<S, I, O>(
     else partition.push(op);
   }
   const deadlineMs = performance.now() + options.maxMs;
-  let left = partitions.size;
-  let unknown = false;
-  for (const [key, part] of [...partitions].sort(([, a], [, b]) => a.length - b.length)) {
-    const now = performance.now();
-    const result =
-      checkRegister(model, part) ?? new Search(model, part, now + (deadlineMs - now) / left).run();
-    left -= 1;
-    if (result === 'unknown') unknown = true;
-    else if (result !== 'linearizable') {
-      return { verdict: 'violation', witness: { key, ...result } as LinearizabilityWitness };
+  let open = [...partitions].sort(([, a], [, b]) => a.length - b.length);
+  // Keys first get equal shares, so that a hard key hides no violation. Undecided keys then get all time that is left.
+  for (const isShared of [true, false]) {
+    const undecided: typeof open = [];
+    for (const [index, [key, part]] of open.entries()) {
+      const nowMs = performance.now();
+      if (!isShared && nowMs >= deadlineMs) return { verdict: 'unknown' };
+      const untilMs = nowMs + (deadlineMs - nowMs) / (isShared ? open.length - index : 1);
+      const result = checkRegister(model, part) ?? new Search(model, part, untilMs).run();
+      if (result === 'unknown') undecided.push([key, part]);
+      else if (result !== 'linearizable') {
+        return { verdict: 'violation', witness: { key, ...result } as LinearizabilityWitness };
+      }
     }
+    open = undecided;
   }
-  return { verdict: unknown ? 'unknown' : 'linearizable' };
+  return { verdict: open.length > 0 ? 'unknown' : 'linearizable' };
 }
 
 function checkOperation(op: Operation): void {

@@ -388,6 +388,26 @@ test('out of time the verdict is unknown', () => {
   assert.equal(verdict, 'unknown');
 });
 
+test('a hard key gets the time that easy keys did not need', (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => nowMs);
+  const model: Model<number, number, null> = {
+    initial: () => 0,
+    key: String,
+    partition: String,
+    step: (count, key) => {
+      if (key === 0) nowMs += 1;
+      return { state: count + 1 };
+    },
+  };
+  const ops = Array.from({ length: 20_000 }, (_, at) => {
+    return { client: 0, callUs: 2 * at, returnUs: 2 * at + 1, input: at % 10, output: null };
+  });
+  assert.equal(checkLinearizability(model, ops, { maxMs: 6_000 }).verdict, 'linearizable');
+  assert.ok(nowMs > 2_000, 'its first share did not do');
+  assert.equal(checkLinearizability(model, ops, { maxMs: 1_000 }).verdict, 'unknown');
+});
+
 test('an operation that returns before its call is refused', () => {
   const op = { client: 1, callUs: 5, returnUs: 4, input: read, output: null };
   assert.throws(() => checkLinearizability(models.register, [op], { maxMs: 1 }), {
