@@ -45,7 +45,7 @@ const LOSS_MAX_PERMYRIAD = 500;
 const SHORT_FAULT_MAX_US = 400_000;
 /** Damage is never aimed: it could go from host to host until no quorum is whole. */
 const AIMED: ReadonlySet<FaultKind> = new Set([
-  ...(['crash', 'pause', 'partition', 'clog', 'loss', 'disk-stall'] as const),
+  ...(['crash', 'pause', 'suspend', 'partition', 'clog', 'loss', 'disk-stall'] as const),
 ]);
 const BURST_APART_US = 3_000;
 /** A cascade hits again while what the last fault did is being repaired. */

@@ -41,6 +41,8 @@ export type Fault = FaultSpan &
   (
     | { readonly kind: 'crash'; readonly host: number }
     | { readonly kind: 'pause'; readonly host: number }
+    /** A pause of the whole machine: the clock counts on, and messages to the host are lost. */
+    | { readonly kind: 'suspend'; readonly host: number }
     /** Nodes of `side` no longer reach the others; unless one-way, nor are they reached. */
     | { readonly kind: 'partition'; readonly side: readonly number[]; readonly oneWay: boolean }
     /** Messages wait and then arrive all at once. */
@@ -102,6 +104,7 @@ export const faultKinds: readonly FaultKind[] = [
 export const knownFaultKinds: readonly FaultKind[] = [
   ...faultKinds,
   ...(['reset', 'damage', 'slow', 'guest-kill', 'power-loss', 'disk-misdirect'] as const),
+  'suspend',
 ];
 
 /** Nothing goes wrong: set-up, the time after healing, and what a plan is shrunk towards. */

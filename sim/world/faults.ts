@@ -74,6 +74,8 @@ export class Faults {
         return this.#crash(this.#world.hostAt(fault.host));
       case 'pause':
         return pause(this.#world.hostAt(fault.host));
+      case 'suspend':
+        return suspend(this.#world.hostAt(fault.host));
       case 'partition':
         network.cut(fault.side, fault.oneWay, 1);
         return () => network.cut(fault.side, fault.oneWay, -1);
@@ -147,6 +149,17 @@ export class Faults {
       this.#boot(host);
     };
   }
+}
+
+function suspend(host: SimHost): (() => void) | null {
+  const resume = pause(host);
+  if (resume === null) return null;
+  const { network } = host.world;
+  network.cut([host.index], false, 1);
+  return () => {
+    network.cut([host.index], false, -1);
+    resume();
+  };
 }
 
 function pause(host: SimHost): (() => void) | null {

@@ -1,15 +1,18 @@
+import { uptime } from 'node:os';
 import type { Clock, Timer } from '../ports/clock.ts';
+import { countingSleep } from './sleep-time.ts';
 
 /** `setTimeout` fires at once for anything longer. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-/**
- * The kernel's CLOCK_MONOTONIC, which stands still while the host is suspended, and its wall clock. A lease
- * read is therefore not for hosts that sleep; who may run a VM is never read, only applied.
- */
+/** Like CLOCK_BOOTTIME, `nowUs` goes on while the host sleeps, so that no lease holds over a sleep. */
 export function systemClock(): Clock {
   const originNs = process.hrtime.bigint();
-  const nowUs = (): number => Number((process.hrtime.bigint() - originNs) / 1000n);
+  const nowUs = countingSleep({
+    awakeUs: () => Number((process.hrtime.bigint() - originNs) / 1000n),
+    wallUs: () => Date.now() * 1000,
+    sinceBootUs: () => Math.round(uptime() * 1e6),
+  });
   return {
     nowUs,
     wallMs: () => Date.now(),

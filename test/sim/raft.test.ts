@@ -317,3 +317,26 @@ test('a replica that answers reads without asking anybody is caught by what clie
   });
   assertCaught('linearizability', () => rash);
 });
+
+test('no lease holds over the sleep of its host, and a clock that misses the sleep is caught', () => {
+  const sleeping = (seed: number, mutate: Mutation) => {
+    const scenario = raftScenario({ mutate, checks: 'leases' });
+    return simulate({ ...scenario, faults: ['suspend'] }, { seed, ...small });
+  };
+  const missingSleep: Mutation = (raft) => {
+    let [lastUs, missedUs] = [Number.POSITIVE_INFINITY, 0];
+    const step: Raft['step'] = (input) => {
+      if (input.nowUs - lastUs > 400_000) missedUs += input.nowUs - lastUs;
+      lastUs = input.nowUs;
+      return raft.step({ ...input, nowUs: input.nowUs - missedUs }).map((effect) => {
+        return effect.type === 'setTimer' ? { ...effect, atUs: effect.atUs + missedUs } : effect;
+      });
+    };
+    return { ...raft, step };
+  };
+  const run = (seed: number) => {
+    assert.equal(sleeping(seed, (raft) => raft).violation, null);
+    return sleeping(seed, missingSleep);
+  };
+  assertFound({ checker: 'leases', seeds: SEEDS, run });
+});
