@@ -1,6 +1,6 @@
 /** What the checkers of the `rdma` scenario see of a world: cards, and both machines. */
-import type { RdmaSource } from '../../src/protocols/rdma/source.ts';
-import type { SourceEffect, SourceInput } from '../../src/protocols/rdma/types.ts';
+import type { RdmaSource } from '../rdma/design/source.ts';
+import type { SourceEffect, SourceInput } from '../rdma/design/types.ts';
 import type { VersionedMemory } from '../rdma/memory.ts';
 import type { RdmaMove } from '../rdma/move.ts';
 import type { CardObserver, QueuePair } from '../rdma/queue-pair.ts';

@@ -1,10 +1,10 @@
 /** Drives the destination's machine: its card, its control channel, and the guest once it is here. */
-import { RdmaDestination } from '../../src/protocols/rdma/destination.ts';
+import { RdmaDestination } from './design/destination.ts';
 import type {
   DestinationEffect,
   DestinationInput,
   PathId,
-} from '../../src/protocols/rdma/types.ts';
+} from './design/types.ts';
 import type { RdmaWatch } from '../checkers/rdma-watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';

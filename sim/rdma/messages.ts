@@ -1,5 +1,5 @@
 /** What two agents say over the control channel, and frames of pages beside it. Queue pairs are named by themselves. */
-import type { PathId } from '../../src/protocols/rdma/types.ts';
+import type { PathId } from './design/types.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 

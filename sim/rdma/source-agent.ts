@@ -1,6 +1,6 @@
 /** Drives the source's machine: its card, its control channel, the rounds of its guest. */
-import { RdmaSource } from '../../src/protocols/rdma/source.ts';
-import type { PathId, SourceEffect, SourceInput } from '../../src/protocols/rdma/types.ts';
+import { RdmaSource } from './design/source.ts';
+import type { PathId, SourceEffect, SourceInput } from './design/types.ts';
 import type { RdmaWatch } from '../checkers/rdma-watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';

@@ -1,9 +1,9 @@
 /** The machines of the RDMA data path, input by input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RdmaDestination } from '../../src/protocols/rdma/destination.ts';
-import { RdmaSource } from '../../src/protocols/rdma/source.ts';
-import type { DestinationEffect, SourceEffect } from '../../src/protocols/rdma/types.ts';
+import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
+import { RdmaSource } from '../../sim/rdma/design/source.ts';
+import type { DestinationEffect, SourceEffect } from '../../sim/rdma/design/types.ts';
 
 /** `write 1/3 [0,1]`: the effect, its path and chunk, its pages. */
 function told(effects: readonly (SourceEffect | DestinationEffect)[]): string[] {

@@ -17,8 +17,8 @@ import {
 } from '../../sim/rdma/queue-pair-state.ts';
 import type { RdmaRegion } from '../../sim/rdma/region.ts';
 import { rdmaScenario } from '../../sim/scenarios/rdma.ts';
-import { RdmaDestination } from '../../src/protocols/rdma/destination.ts';
-import { RdmaSource } from '../../src/protocols/rdma/source.ts';
+import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
+import { RdmaSource } from '../../sim/rdma/design/source.ts';
 import { assertFound, planted } from './planted.ts';
 
 const SEEDS = 300;

@@ -1,5 +1,5 @@
 /** The side whose card writes; see `types.ts` for the rules. */
-import { assert } from '../../util/assert.ts';
+import { assert } from '../../../src/util/assert.ts';
 import type { PathId, PathKind, SourceEffect, SourceInput, SourceOptions } from './types.ts';
 
 interface Path {

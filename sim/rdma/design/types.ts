@@ -1,7 +1,7 @@
 /**
  * Pages that a card writes into the memory of another host. It lands them without asking anybody, so neither side's
  * software can refuse one that comes late; what keeps an old write from doing harm are the rules of the two machines
- * here, which the native side mirrors:
+ * here. The machines model a design and do not ship: the engine revokes a region's key before it destroys queue pairs.
  *
  * - A chunk that was posted on a queue pair goes another way only after its destination moved its own end to ERROR,
  *   saw all of its work flushed, and said so. The error of the source's end alone proves nothing: what left the card

@@ -1,5 +1,5 @@
 /** The side into whose memory a foreign card writes; see `types.ts` for the rules. */
-import { assert } from '../../util/assert.ts';
+import { assert } from '../../../src/util/assert.ts';
 import type { DestinationEffect, DestinationInput, PathId } from './types.ts';
 
 interface End {
