@@ -41,9 +41,15 @@ const TICKS_BEFORE_SAVE = 25;
 
 export async function saveVm(
   folder: string,
-  options: { readonly memoryBytes: number; readonly dirtyBytesPerSec: number },
+  options: {
+    readonly memoryBytes: number;
+    readonly dirtyBytesPerSec: number;
+    readonly hasHugePages?: boolean;
+  },
 ): Promise<SavedVm> {
-  const { qemu, args: all } = await linuxGuest(options);
+  const { qemu, args: plain } = await linuxGuest(options);
+  const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
+  const all = plain.map((word) => (word.startsWith('memory-backend-memfd') ? word + pages : word));
   const serial = all.indexOf('file:@RUN@/serial');
   assert(serial > 0, 'the Linux guest writes its serial port to a file');
   const args = [

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { commandLine } from '../src/hypervisors/qemu/find-process.ts';
 import { DwcpError } from '../src/util/errors.ts';
 import { formatBytes } from '../src/util/units.ts';
-import type { BenchResult, BenchRunOptions, PeerResult } from './document.ts';
+import type { BenchResult, BenchRunOptions, PeerResult, Target } from './document.ts';
 import { formatFigure, sideResult } from './harness.ts';
 import { cleanedUp } from './interruption.ts';
 import { onShapedLink } from './migration-namespaces.ts';
@@ -19,9 +19,7 @@ import type { VmMove } from './migration-qemu-run.ts';
 import { type SavedVm, saveVm } from './migration-qemu-vm.ts';
 import { atLeast, atMost, median, pairwise, summarize } from './statistics.ts';
 
-const MIB = 2 ** 20;
 const LINK_BITS_PER_SEC = 1e9;
-const TOTAL_RATIO_MAX = 1.15;
 /** What our downtime may exceed QEMU's by. */
 const DOWNTIME_OVER_MS_MAX = 50;
 
@@ -33,51 +31,64 @@ interface Contender {
 interface Course {
   readonly name: string;
   readonly repetitions: number;
-  /** Whether the targets are for this link. */
-  readonly isJudged: boolean;
+  /** The targets on this link: our figures by those of QEMU's fastest way. */
+  readonly ratiosMax: Readonly<Partial<Record<Figure, number>>>;
   /** Ours comes first. */
   readonly contenders: readonly Contender[];
   /** Moves of each contender, null where one failed. */
   readonly moves: readonly (VmMove | null)[][];
 }
 
-export async function qemuResults(options: BenchRunOptions): Promise<BenchResult[]> {
+export interface VmSettings {
+  readonly memoryBytes: number;
+  readonly dirtyBytesPerSec: number;
+  /** The RAM comes from the host's pool of 2 MiB pages, where a first touch costs little. */
+  readonly hasHugePages: boolean;
+  readonly links: readonly ('gigabit' | 'loopback')[];
+}
+
+export async function qemuResults(
+  options: BenchRunOptions,
+  settings: VmSettings,
+): Promise<BenchResult[]> {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-vm-'));
   const remove = (): void => {
     killVms(folder);
     rmSync(folder, { recursive: true, force: true });
   };
   return cleanedUp(remove, async () => {
-    const memoryBytes = (options.quick ? 160 : 512) * MIB;
-    const dirtyBytesPerSec = (options.quick ? 4 : 20) * MIB;
-    const vm = await saveVm(folder, { memoryBytes, dirtyBytesPerSec });
-    const guest = `qemu ${formatBytes(memoryBytes)} writes=${formatBytes(dirtyBytesPerSec)}/s`;
+    const vm = await saveVm(folder, settings);
+    const size =
+      formatBytes(settings.memoryBytes) + (settings.hasHugePages ? ' in huge pages' : '');
+    const guest = `qemu ${size} writes=${formatBytes(settings.dirtyBytesPerSec)}/s`;
     options.onProgress(`${guest}: booted, filled and saved`);
-    const rivals = plannedRivals(options.quick);
-    const common = { vm, folder, options };
-    const link = await onShapedLink(LINK_BITS_PER_SEC, ({ addresses, enter }) =>
+    const contenders = [OURS, OURS_STREAM, ...plannedRivals(options.quick)];
+    const common = { vm, folder, options, repetitions: options.quick ? 1 : 5 };
+    const gigabit = (): Promise<Course> =>
+      onShapedLink(LINK_BITS_PER_SEC, ({ addresses, enter }) =>
+        runCourse({
+          ...common,
+          name: `${guest}, link of 1 Gbit/s`,
+          ratiosMax: options.quick ? {} : { totalMs: 1.15 },
+          contenders,
+          enterA: enter.a,
+          addressA: addresses.a,
+          hosts: { addressB: addresses.b, enterB: enter.b },
+        }),
+      );
+    const loopback = (): Promise<Course> =>
       runCourse({
         ...common,
-        name: `${guest}, link of 1 Gbit/s`,
-        isJudged: !options.quick,
-        repetitions: options.quick ? 1 : 5,
-        contenders: [OURS, OURS_STREAM, ...rivals],
-        enterA: enter.a,
-        addressA: addresses.a,
-        hosts: { addressB: addresses.b, enterB: enter.b },
-      }),
-    );
-    const loopback = await runCourse({
-      ...common,
-      name: `${guest}, bare loopback`,
-      isJudged: false,
-      enterA: [],
-      addressA: '127.0.0.1',
-      repetitions: options.quick ? 1 : 3,
-      contenders: [OURS, OURS_STREAM, ...rivals, OURS_STRICT],
-      hosts: { addressB: '127.0.0.1', enterB: [] },
-    });
-    return [link, loopback].flatMap(courseResults);
+        name: `${guest}, bare loopback`,
+        ratiosMax: options.quick ? {} : { totalMs: 1, cpuSecondsPerGb: 1.2 },
+        enterA: [],
+        addressA: '127.0.0.1',
+        contenders: [...contenders, OURS_STRICT],
+        hosts: { addressB: '127.0.0.1', enterB: [] },
+      });
+    const courses: Course[] = [];
+    for (const link of settings.links) courses.push(await { gigabit, loopback }[link]());
+    return courses.flatMap(courseResults);
   });
 }
 
@@ -112,7 +123,7 @@ interface CourseOptions extends Omit<Course, 'moves'> {
 }
 
 async function runCourse(course: CourseOptions): Promise<Course> {
-  const { name, vm, folder, contenders, repetitions, isJudged, options } = course;
+  const { name, vm, folder, contenders, repetitions, ratiosMax, options } = course;
   const { enterA, addressA, hosts } = course;
   const moves = contenders.map((): (VmMove | null)[] => []);
   const plan: VmLabPlan = {
@@ -136,7 +147,7 @@ async function runCourse(course: CourseOptions): Promise<Course> {
         `CPU ${formatFigure(report.move.cpuSecondsPerGb)} s/GB`,
     );
   });
-  return { name, repetitions, isJudged, contenders, moves };
+  return { name, repetitions, ratiosMax, contenders, moves };
 }
 
 function runLab(
@@ -229,26 +240,26 @@ function courseResults(course: Course): BenchResult[] {
     median(samples(other, 'totalMs')) < median(samples(one, 'totalMs')) ? other : one,
   );
   const bestName = contenders[best]?.name ?? '';
-  const ratio = pairwise(bestName, samples(0, 'totalMs'), samples(best, 'totalMs')).ratio.median;
-  const [our, their] = [0, best].map((index) => median(samples(index, 'downtimeMs')));
-  const over = (our ?? 0) - (their ?? 0);
-  const total = result('total', 'ms', 'totalMs');
-  const downtime = result('downtime', 'ms', 'downtimeMs');
+  const judged = (figure: Figure): Target[] => {
+    const max = course.ratiosMax[figure];
+    const { ratio } = pairwise(bestName, samples(0, figure), samples(best, figure));
+    return max === undefined
+      ? []
+      : [atMost(`ratio to the best of QEMU (${bestName})`, max, ratio.median)];
+  };
+  const isJudged = course.ratiosMax.totalMs !== undefined;
+  const enough = isJudged ? [atLeast('runs that count', course.repetitions, count)] : [];
+  const over = median(samples(0, 'downtimeMs')) - median(samples(best, 'downtimeMs'));
   return [
+    { ...result('total', 'ms', 'totalMs'), targets: [...judged('totalMs'), ...enough] },
     {
-      ...total,
-      targets: course.isJudged
-        ? [
-            atMost(`ratio to the best of QEMU (${bestName})`, TOTAL_RATIO_MAX, ratio),
-            atLeast('runs that count', course.repetitions, count),
-          ]
-        : [],
+      ...result('downtime', 'ms', 'downtimeMs'),
+      targets: isJudged ? [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)] : [],
     },
     {
-      ...downtime,
-      targets: course.isJudged ? [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)] : [],
+      ...result('CPU, guests included', 's/GB', 'cpuSecondsPerGb'),
+      targets: judged('cpuSecondsPerGb'),
     },
-    result('CPU, guests included', 's/GB', 'cpuSecondsPerGb'),
     ...failures(course),
   ];
 }

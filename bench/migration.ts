@@ -3,8 +3,11 @@
  * workload saw; a run whose guest did not get the write rate it was asked for does not count.
  */
 import type { DemoCluster } from '../src/cli/demo/cluster.ts';
+import { GUEST_KINDS } from '../src/ports/guest-kinds.ts';
 import { DwcpError } from '../src/util/errors.ts';
-import { formatBytes } from '../src/util/units.ts';
+import { accept, listOf } from '../src/util/input/form.ts';
+import { word } from '../src/util/input/number.ts';
+import { formatBytes, parseBytes } from '../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from './document.ts';
 import { benchDocument, formatFigure, sideResult } from './harness.ts';
 import { type Floors, measureFloors } from './migration-floors.ts';
@@ -16,6 +19,7 @@ import {
   withCluster,
 } from './migration-memory.ts';
 import { qemuResults } from './migration-qemu.ts';
+import { chosen } from './settings.ts';
 import { assertAboveFloor, atLeast, atMost, median, summarize } from './statistics.ts';
 
 const MIB = 2 ** 20;
@@ -47,6 +51,31 @@ export const migrationBench: Bench = {
 };
 
 async function runMigrationBench(options: BenchRunOptions): Promise<BenchDocument> {
+  const [size, writes] = options.quick ? ['160MiB', '4MiB/s'] : ['512MiB', '20MiB/s'];
+  const defaults = {
+    guests: 'memory,qemu',
+    links: 'gigabit,loopback',
+    pages: 'small',
+    size,
+    writes,
+  };
+  const set = chosen(defaults, options.settings);
+  const guests = accept(listOf(word(GUEST_KINDS)), 'guests', set.guests.split(','));
+  const vm = {
+    memoryBytes: parseBytes(set.size),
+    dirtyBytesPerSec: parseBytes(set.writes),
+    hasHugePages: accept(word(['small', 'huge']), 'pages', set.pages) === 'huge',
+    links: accept(listOf(word(['gigabit', 'loopback'] as const)), 'links', set.links.split(',')),
+  };
+  const results = [
+    ...(guests.includes('memory') ? await memoryResults(options) : []),
+    ...(guests.includes('qemu') ? await qemuResults(options, vm) : []),
+  ];
+  for (const line of verdicts(results)) options.onProgress(line);
+  return benchDocument('migration', results);
+}
+
+async function memoryResults(options: BenchRunOptions): Promise<BenchResult[]> {
   const cells = plannedCells(options.quick);
   const runs = cells.map((cell): CellRuns => ({ cell, counted: [], starved: 0, errors: [] }));
   const floors: Floors[] = [];
@@ -70,10 +99,7 @@ async function runMigrationBench(options: BenchRunOptions): Promise<BenchDocumen
   // Some cells may write faster than the link carries; that none arrives is a fault of ours.
   const [error] = runs.flatMap((each) => each.errors);
   if (error !== undefined && runs.every((each) => each.counted.length === 0)) throw error;
-  const vm = await qemuResults(options);
-  const results = [...floorResults(floors), ...runs.flatMap(cellResults), ...vm];
-  for (const line of verdicts(results)) options.onProgress(line);
-  return benchDocument('migration', results);
+  return [...floorResults(floors), ...runs.flatMap(cellResults)];
 }
 
 function plannedCells(quick: boolean): PlannedCell[] {
