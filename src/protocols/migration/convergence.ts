@@ -13,13 +13,13 @@ export interface ConvergenceInput {
   readonly elapsedUs: number;
   readonly remainingBytes: number;
   readonly dirtyBytesPerSec: number;
-  /** What the link lets through from now on, whatever the round reached; 0 is unlimited. */
+  /** The link's current limit, which caps the measured rate; 0 is unlimited. */
   readonly maxBytesPerSec: number;
-  /** What a round takes that has next to nothing to send; 0 while no round was like that. */
+  /** The shortest duration of a nearly empty round; 0 until there was such a round. */
   readonly emptyRoundMs: number;
-  /** What is allowed by now. */
+  /** The current limit, which the ladder may have raised. */
   readonly maxDowntimeMs: number;
-  /** With this round in it. */
+  /** The trend including this round. */
   readonly trend: Trend;
   /** The hypervisor stopped the guest by itself: there is nothing left to decide. */
   readonly stopped: boolean;
@@ -31,11 +31,11 @@ export interface ConvergenceDecision {
   /** Null when the guest dirties as fast as the link carries. */
   readonly etaMs: Interval | null;
   readonly predictedDowntimeMs: number;
-  /** What the least of the last rounds would have needed. */
+  /** The downtime that the smallest remainder of the recent rounds would have caused. */
   readonly leastDowntimeMs: number;
 }
 
-/** Rounds in a row that did not get below the least so far before something else has to help. */
+/** Rounds in a row without progress, after which the ladder takes its next step. */
 export const STALLED_ROUNDS_MAX = 3;
 /** A guest that shrinks a little each round could otherwise hold the link for ever. */
 export const ROUNDS_MAX = 40;
@@ -43,7 +43,10 @@ export const ROUNDS_MAX = 40;
 const WORTHWHILE_SHARE = 0.6;
 /** Under this, the fixed cost of stopping outweighs what one more round could save. */
 const NEGLIGIBLE_DOWNTIME_MS = 8;
-/** On a long way, where a round is mostly waiting: so much of such a round, and of what is allowed. */
+/**
+ * On a long path downtime is also negligible below both of these shares: the first of an empty
+ * round's duration, the second of the allowed downtime.
+ */
 const NEGLIGIBLE_ROUND_SHARE = 0.5;
 const NEGLIGIBLE_SHARE = 0.1;
 /** Rounds after which the limit alone decides. */

@@ -1,6 +1,6 @@
 /**
- * Keeps the work of sending below a share of one core: learns what a byte costs and says how many
- * may leave per second. Pure; whoever drives it measures once per interval.
+ * Keeps the work of sending below a share of one core: learns the CPU cost of a byte and returns a
+ * rate limit. Pure; the caller supplies one sample per interval.
  */
 import { assert } from '../../util/assert.ts';
 
@@ -8,15 +8,15 @@ export interface GovernorSample {
   readonly elapsedUs: number;
   /** CPU time of the whole process during the interval. */
   readonly cpuUs: number;
-  /** Put on the wire during the interval. */
+  /** Bytes put on the wire during the interval. */
   readonly sentBytes: number;
 }
 
-/** Less says nothing about what a byte costs. */
+/** A smaller sample says nothing about the cost of a byte. */
 const TELLING_BYTES = 2 ** 20;
-/** A migration that crawls for ever helps nobody. */
+/** The lowest limit in bytes per second, so that a migration still ends. */
 const RATE_MIN = 2 ** 20;
-/** Of the newest sample; costs change with the phase, and one interval may be an accident. */
+/** The weight of the newest sample. Costs change with the phase, but a sample may be an outlier. */
 const NEWEST_SHARE = 0.4;
 
 export class CpuGovernor {

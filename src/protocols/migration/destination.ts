@@ -70,11 +70,11 @@ export class DestinationMachine {
   get failure(): DwcpError | null {
     return this.#state.failure;
   }
-  /** Post-copy: it is ours, and the rest of its memory is on its way. */
+  /** Post-copy: this host owns the guest, and the rest of the memory is on its way. */
   get awaitsMemory(): boolean {
     return this.#state.awaitsMemory;
   }
-  /** It may still be given up without a word to the source. */
+  /** The destination may still give the migration up without asking the log. */
   get isUndecided(): boolean {
     return this.#state.isUndecided;
   }
@@ -98,7 +98,7 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'linkUp':
       return linkUp(state, input.peerRestarted);
     case 'linkDown':
-      // What was being compared is given up by the source, too.
+      // The source gives up the comparison, too.
       if (state.phase === 'committed') return comparisonOver(state);
       return linkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
@@ -147,7 +147,7 @@ function start(state: DestinationState): void {
 function linkUp(state: DestinationState, peerRestarted: boolean): void {
   linkIsBack(state, peerRestarted);
   answerQuery(state);
-  // A source that restarted behind its fence reads no frozen memory; before it, it begins anew.
+  // A source that restarted after its fence cannot compare. Before the fence it begins anew.
   if (peerRestarted && !state.isUndecided) comparisonOver(state);
 }
 

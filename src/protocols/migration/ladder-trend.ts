@@ -1,22 +1,24 @@
-/** What the ends of the last rounds say together: whether it still shrinks, and where its low points are. */
+/**
+ * The trend of the bytes left after each round: whether they still shrink, and their low points.
+ */
 
 /** A round must leave less than this share of the least so far to count as progress. */
 const PROGRESS_SHARE = 0.9;
-/** Within this factor of the least of the last rounds it is as low as it gets. */
+/** A remainder within this factor of the recent minimum counts as a low point. */
 const LOW_POINT_SHARE = 1.1;
-/** A workload with a rhythm of so many rounds shows its low point among them. */
+/** The number of recent rounds in which a periodic workload is expected to show its low point. */
 export const LOW_POINT_ROUNDS = 6;
 
 export interface Trend {
-  /** Of the last rounds, this one included. */
+  /** The smallest remainder of the recent rounds, including this round. */
   readonly leastBytes: number;
-  /** Since something was done about it last. */
+  /** The last remainder that counted as progress since the ladder's last step. */
   readonly bestBytes: number;
-  /** Rounds in a row that were no progress against the best. */
+  /** Rounds in a row without progress against `bestBytes`. */
   readonly stalledRounds: number;
   /** More is left than after the round before, or hardly less. */
   readonly grew: boolean;
-  /** It was lower not long ago, and waiting for that again has not taken too long yet. */
+  /** A recent remainder was lower, and rounds are left to wait for another low point. */
   readonly isWorthWaiting: boolean;
 }
 
@@ -26,7 +28,7 @@ export class RoundTrend {
   #stalledRounds = 0;
   #waitedRounds = 0;
 
-  /** How it stands after one more round. */
+  /** Records a round's remainder and returns the new trend. */
   add(remainingBytes: number): Trend {
     const previous = this.#recent.at(-1);
     this.#recent = [...this.#recent, remainingBytes].slice(-LOW_POINT_ROUNDS);
@@ -47,12 +49,12 @@ export class RoundTrend {
     };
   }
 
-  /** Another round although this one would do. */
+  /** Counts a round that was spent waiting for a low point. */
   waited(): void {
     this.#waitedRounds += 1;
   }
 
-  /** Something was done: it gets its rounds to show. */
+  /** Resets the stall count, so that a new step of the ladder has rounds to take effect. */
   anew(): void {
     this.#best = null;
     this.#stalledRounds = 0;

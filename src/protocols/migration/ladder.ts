@@ -1,8 +1,13 @@
 /**
- * What is done when rounds alone do not converge, in this order, each once it was seen that the one before
- * did not help: encode harder, more streams, slow the guest down (as far as the operator allowed, by default
- * not at all), let it stand still longer (up to the operator's ceiling), post-copy (where that is allowed), give
- * up. It runs on at the source then.
+ * The steps taken when rounds alone do not converge. Each step follows when the previous step did
+ * not help:
+ *
+ * 1. Encode harder.
+ * 2. Add streams.
+ * 3. Slow the guest down, as far as the operator allows (by default not at all).
+ * 4. Allow more downtime, up to the operator's ceiling.
+ * 5. Switch to post-copy, if allowed.
+ * 6. Give up. The guest keeps running at the source.
  */
 
 import type { Interval } from '../../ports/placement.ts';
@@ -16,23 +21,23 @@ import {
 import { RoundTrend, type Trend } from './ladder-trend.ts';
 
 export interface LadderOptions {
-  /** Without a reason to hurry more. */
+  /** The downtime allowed at the start. */
   readonly maxDowntimeMs: number;
-  /** What the last step may raise it to. */
+  /** The highest value to which the ladder may raise `maxDowntimeMs`. */
   readonly maxDowntimeCeilingMs: number;
   /** How much of its processor time the guest may lose, 0 to 99; 0 leaves it alone. */
   readonly throttlePercentMax: number;
-  /** It may run at the destination before all of its memory is there; default false. */
+  /** The guest may run at the destination before all of its memory is there; default false. */
   readonly mayPostcopy?: boolean;
 }
 
-/** What somebody else has to do. */
+/** A step that the ladder's caller performs. */
 export type LadderHelp =
   | { readonly type: 'compress' }
   | { readonly type: 'streams' }
   | { readonly type: 'throttle'; readonly percent: number };
 
-/** What was measured; what is allowed, and how rounds went before, the ladder knows. */
+/** The measurements of one round. The ladder adds the limit and the history. */
 export type LadderRound = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'>;
 
 export type LadderDecision = {
@@ -45,12 +50,12 @@ export type LadderDecision = {
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
-/** Each is given rounds to show what it does, so few large ones. */
+/** Steps are few and large, because each step takes several rounds to judge. */
 const THROTTLE_STEP_PERCENT = 25;
-/** Over what the low point needed: the next one is not the same to the byte. */
+/** The margin over the low point's downtime, because low points vary. */
 const DOWNTIME_SHARE = 1.1;
 
-/** What a round has to send for its rate to count. */
+/** The least a round must send for its rate to count. */
 const TELLING_BYTES = 2 ** 20;
 const POSTCOPY = 'post-copy';
 
@@ -59,7 +64,7 @@ type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
 interface Asked {
   readonly help: LadderHelp;
   readonly stalled: ConvergenceDecision;
-  /** Decides the same round once more, by what is allowed by then. */
+  /** Decides the same round again under the current downtime limit. */
   readonly again: () => ConvergenceDecision;
 }
 
@@ -69,7 +74,7 @@ export class ConvergenceLadder {
   readonly #helps: LadderHelp[];
   readonly #steps: string[] = [];
   #asked: Asked | null = null;
-  /** Of the last round that told it. */
+  /** The rate of the last round that sent enough to measure. */
   #rate: WireRate | null = null;
   #emptyRoundMs = 0;
   #maxDowntimeMs: number;
@@ -84,12 +89,12 @@ export class ConvergenceLadder {
     ];
   }
 
-  /** What it may stand still by now. */
+  /** The downtime currently allowed. */
   get maxDowntimeMs(): number {
     return this.#maxDowntimeMs;
   }
 
-  /** What was tried, and what came of it. */
+  /** The steps tried so far, as text for people. */
   get steps(): readonly string[] {
     return this.#steps;
   }
@@ -107,7 +112,7 @@ export class ConvergenceLadder {
     return this.#climb(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
-  /** A round with next to nothing to send takes the time of its round trips: it says nothing of the wire. */
+  /** A nearly empty round measures only round trips, so the previous rate is kept. */
   #rateBy({ sentBytes, elapsedUs }: LadderRound): WireRate {
     if (this.#rate === null || sentBytes >= TELLING_BYTES) this.#rate = { sentBytes, elapsedUs };
     return this.#rate;
@@ -120,7 +125,10 @@ export class ConvergenceLadder {
       this.#emptyRoundMs === 0 ? elapsedMs : Math.min(this.#emptyRoundMs, elapsedMs);
   }
 
-  /** What came of it in words; the step after it at once where it could not be done, else a round shows. */
+  /**
+   * Takes the outcome of a `help`. `text` describes the outcome. `next` is the following step if
+   * the help failed, or null if another round should show its effect.
+   */
   helped(outcome: Outcome<void>): { readonly text: string; readonly next: LadderDecision | null } {
     const asked = this.#asked;
     assert(asked !== null, 'only what was asked for is answered');
@@ -157,7 +165,7 @@ export class ConvergenceLadder {
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const before = this.#maxDowntimeMs;
       const needed = Math.ceil(leastDowntimeMs * DOWNTIME_SHARE);
-      // First what the low point needed, and all of it if even that did not do.
+      // The first raise covers the low point. The second goes to the ceiling.
       const isFirst = before === this.#options.maxDowntimeMs && needed > before;
       this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
       const step = `${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`;

@@ -1,16 +1,16 @@
 /**
- * What an incoming guest says back to its source, over a link that may break in between: each byte arrives
- * once, in order. The destination keeps what the source has not taken yet, and says it again.
+ * The return path from an incoming guest to its source, over a link that may break. Each byte
+ * arrives once and in order: the destination keeps unacknowledged bytes and sends them again.
  */
 export interface ReturnPiece {
-  /** Bytes before it. */
+  /** The position of `data` in the return path, in bytes. */
   readonly offset: number;
   readonly data: Uint8Array;
 }
 
-/** A guest that is loaded says a few words per round; one that says more than this is broken. */
+/** The bound on unacknowledged bytes. A healthy guest returns only a few bytes per round. */
 export const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
-/** The source says so often what it took. */
+/** The source acknowledges after this many bytes. */
 const TELL_EVERY_BYTES = 64 * 1024;
 
 export class ReturnLog {
@@ -18,7 +18,7 @@ export class ReturnLog {
   #saidBytes = 0;
   #takenBytes = 0;
 
-  /** Null when the source takes nothing any more. */
+  /** Appends `data`. Returns null if too many bytes would be unacknowledged. */
   say(data: Uint8Array): ReturnPiece | null {
     const piece = { offset: this.#saidBytes, data };
     if (this.#saidBytes + data.length - this.#takenBytes > RETURN_UNTAKEN_BYTES_MAX) return null;
@@ -27,7 +27,7 @@ export class ReturnLog {
     return piece;
   }
 
-  /** False for what was never said. */
+  /** Acknowledges the first `bytes` bytes. Returns false if fewer were sent. */
   taken(bytes: number): boolean {
     if (bytes > this.#saidBytes) return false;
     this.#takenBytes = Math.max(this.#takenBytes, bytes);
@@ -50,7 +50,7 @@ export class ReturnReader {
     return this.#takenBytes;
   }
 
-  /** What is new of it; empty for a repetition; null where something before it is missing. */
+  /** Returns the piece's new bytes: empty for a repetition, null after a gap. */
   take({ offset, data }: ReturnPiece): Uint8Array | null {
     if (offset > this.#takenBytes) return null;
     const known = this.#takenBytes - offset;
@@ -59,7 +59,7 @@ export class ReturnReader {
     return data.subarray(known);
   }
 
-  /** Whether it is time to say what was taken. */
+  /** Whether an acknowledgement is due. After `true` the caller must send it. */
   tellNow(): boolean {
     if (this.#takenBytes - this.#toldBytes < TELL_EVERY_BYTES) return false;
     this.#toldBytes = this.#takenBytes;

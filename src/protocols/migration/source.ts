@@ -1,7 +1,7 @@
 /**
- * The source's half of one migration. The guest is its own until its fence record is durable and
- * `fenced` was sent; from then on it runs here again only once this host has applied that the
- * migration is gone and the guest still its own: never on a time-out, a lost link or an error.
+ * The source's half of one migration. The source may resume the guest freely until it has sent
+ * `fenced`. From then on the guest runs here again only if the applied log shows the migration
+ * ended and this host as owner: never on a time-out, a lost link or an error.
  *
  *   source/precopy -> [source/verification, strict] -> source/fence -> source/outcome
  *     -> [source/verification] -> source/settlement;   source/abort from everywhere before the fence
@@ -83,7 +83,7 @@ export class SourceMachine {
   get reason(): string {
     return this.#state.reason;
   }
-  /** Null while the link stands. */
+  /** A sentence about the broken link; null while the link is up. */
   interruption(nowUs: number): string | null {
     return interruptionOf(this.#state, nowUs);
   }
@@ -104,14 +104,14 @@ export class SourceMachine {
   get remainingBytes(): number {
     return this.#state.remainingBytes;
   }
-  /** What was tried so that it converges. */
+  /** The steps that the convergence ladder has tried. */
   get ladderSteps(): readonly string[] {
     return this.#state.ladder.steps;
   }
   get stoppedAtUs(): number | null {
     return this.#state.stoppedAtUs;
   }
-  /** It was switched before all of its memory was at the destination. */
+  /** The guest switched hosts before all of its memory was at the destination. */
   get isPostcopy(): boolean {
     return this.#state.isPostcopy;
   }
@@ -204,7 +204,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
     case 'abort':
       return fail(state, new DwcpError('ERR_DWCP_CANCELLED', `${to} aborted: ${message.reason}`));
     default: {
-      // Not for a source: a confused peer harms only its own migration.
+      // A source never expects this message. A confused peer harms only its own migration.
       const what = `${to} sent ${message.type} to a source`;
       return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
     }
@@ -252,7 +252,7 @@ function linkUp(state: SourceState, peerRestarted: boolean): void {
   reattached(state, peerRestarted);
   if (state.phase === 'committed' || state.phase === 'unconfirmed') return askPeer(state);
   if (state.phase === 'switching' || state.phase === 'postcopy') return goOn(state);
-  // What landed is compared against the peer's volatile notes; a new process has none.
+  // The peer keeps the digests of received pages only in memory, so a restart loses them.
   if (state.phase === 'verifying' && peerRestarted) {
     verificationFailed(state, unreachablePeer(state.options.to));
   }
@@ -269,7 +269,7 @@ function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): voi
 function timer(state: SourceState, id: string): void {
   const { to } = state.options;
   const isAsking = state.phase === 'preparing' || state.phase === 'regaining';
-  // Of a link that is down its own time decides.
+  // While the link is down, the grace timer decides instead.
   if (id === 'prepare' && isAsking && state.cut === null) {
     return fail(state, timedOut(`${to} did not answer the preflight`));
   }

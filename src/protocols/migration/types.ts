@@ -1,11 +1,11 @@
 /**
- * What the two halves of one migration say to each other, ask of their host and are told.
+ * The messages, records, effects and inputs that both halves of a migration share.
  *
  *   source       [prepare applied] PrepareRequest -> round* -> Copied -> fence -> [fence durable] -> Fenced
  *   destination  PrepareReply       Loaded    [arrival durable] -> [commit applied] -> resume -> Resumed
  *
- * Ownership in one line: the replicated log says who owns the guest, each host acts only on what it
- * has applied of it, and no clock, error or word of the peer decides in its place.
+ * The replicated log says who owns the guest. Each host acts only on entries that it has applied,
+ * never on a clock, an error or the peer's word.
  */
 import { ABILITIES } from '../../ports/guest-kinds.ts';
 import type {
@@ -24,7 +24,7 @@ export const DIGEST_BLOCK_PAGES = 8192;
 /** Digest blocks that may be unanswered, so that a slow comparer never fills the control channel. */
 export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 
-/** A guest that is half moved occupies memory twice. */
+/** The grace period is bounded, because a half-moved guest occupies memory on both hosts. */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
 /** Pages per block of hashes: 64 KiB of them. */
@@ -48,7 +48,7 @@ export interface MigrationTerms {
   readonly verify: VerifyMode;
   /** Both QEMUs get ready for post-copy, which the source may take as the last step. */
   readonly allowPostcopy: boolean;
-  /** Those that move with the guest; absent: none. */
+  /** The disks that move with the guest; absent: none. */
   readonly disks?: readonly DiskDescription[];
 }
 
@@ -62,11 +62,11 @@ export type MigrationMessage =
       readonly remainingBytes: number;
     }
   | { readonly type: 'copied' }
-  /** The link was down, and what was said last may be lost. */
+  /** The link was down, and the last messages may be lost. */
   | { readonly type: 'reattach' }
-  /** One of the agents is another process than before: asks whether what came is still there. */
+  /** After an agent's restart: asks the destination to continue with the pages that it holds. */
   | { readonly type: 'regain' }
-  /** Hash these pages of what is there. At most {@link HELD_REQUESTS_MAX} unanswered. */
+  /** Asks for hashes of received pages. At most {@link HELD_REQUESTS_MAX} are unanswered. */
   | {
       readonly type: 'heldRequest';
       readonly firstPage: number;
@@ -75,18 +75,18 @@ export type MigrationMessage =
     }
   | { readonly type: 'heldPages'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'loaded' }
-  /** Post-copy: its memory is not here yet, and comes once the guest is the destination's. */
+  /** The source has stopped the guest for good. With `postcopy`, pages follow after the commit. */
   | {
       readonly type: 'fenced';
       readonly epoch: number;
       readonly postcopy: boolean;
-      /** It stood still by its operator's will or its own, and arrives so. */
+      /** The guest was paused, by its operator or by itself, and arrives paused. */
       readonly isHeld?: boolean;
     }
-  /** The guest runs at the destination. The source takes it as news of the guest, never as ownership. */
-  /** `isWhole`: with all of its memory, which a post-copy brings only later. */
+  /** The guest runs at the destination. The source never takes this as proof of ownership. */
+  /** `isWhole`: all pages have arrived, which in post-copy happens after the resume. */
   | { readonly type: 'resumed'; readonly isWhole: boolean }
-  /** Of a source that knows who owns the guest and not whether it came to run there. */
+  /** The source has applied the commit and asks whether the guest runs. */
   | { readonly type: 'resumedQuery' }
   | { readonly type: 'abort'; readonly errorCode: string; readonly reason: string }
   | {
@@ -95,7 +95,7 @@ export type MigrationMessage =
       readonly digests: Uint8Array;
       readonly last: boolean;
     }
-  /** Cumulative; the one that covers every page is the result. */
+  /** The counts are cumulative. The message that covers every page is the final result. */
   | {
       readonly type: 'verifyResult';
       readonly comparedPages: number;
@@ -111,11 +111,11 @@ export interface FenceRecord {
   readonly to: string;
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** It stands still by its run state alone, since its process has memory to give. */
+  /** The guest is stopped by its run state alone, because its process must serve pages. */
   readonly postcopy: boolean;
 }
 
-/** `arrival/<migrationId>` at the destination: what finds the incoming guest until it has its own record. */
+/** `arrival/<migrationId>` at the destination: locates the guest until a guest record exists. */
 export interface ArrivalRecord {
   readonly migrationId: string;
   readonly guestName: string;
@@ -123,16 +123,16 @@ export interface ArrivalRecord {
   /** The epoch under which this host will own the guest. */
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** What is here is not all of it: without the stream that its agent carries it cannot run. */
+  /** Pages are missing, so the guest cannot run without the stream through its agent. */
   readonly postcopy: boolean;
-  /** It is not to run here before somebody says so. */
+  /** The guest stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
 }
 
 /**
- * `incoming/<migrationId>` at the destination, from before it said that it is ready: finds a guest that is half
- * here. What it holds is no record of ours but its memory, which its own process keeps: a page is there once it
- * landed, and never before. A machine that was started anew has no such process.
+ * `incoming/<migrationId>` at the destination: locates a partly received guest. The record lists no
+ * pages, because the memory of the guest's process shows which pages landed. After a reboot that
+ * process is gone.
  */
 export interface IncomingRecord {
   readonly from: string;
@@ -140,14 +140,14 @@ export interface IncomingRecord {
   readonly reference: GuestReference;
 }
 
-/** `outgoing/<migrationId>` at the source, while rounds are sent: what a restarted agent goes on with. */
+/** `outgoing/<migrationId>` at the source: lets a restarted agent continue the rounds. */
 export interface OutgoingRecord {
   readonly to: string;
   readonly terms: MigrationTerms;
   readonly reference: GuestReference;
 }
 
-/** `guest/<name>`: what a restarted agent re-adopts. */
+/** `guest/<name>`: lets a restarted agent adopt the guest again. */
 export interface GuestRecord {
   readonly reference: GuestReference;
   readonly epoch: number;
@@ -183,7 +183,7 @@ export type CommonEffect =
       readonly command: OwnershipCommand;
       readonly patienceMs: number | null;
     }
-  /** Proposed until it is applied, also when this session is long over; nobody waits for it. */
+  /** Proposes the command until it is applied, even after this session ends. Has no answer. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'setTimer'; readonly id: string; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: string }
@@ -193,7 +193,7 @@ export type CommonEffect =
 export type CommonInput =
   | { readonly type: 'message'; readonly message: MigrationMessage }
   | { readonly type: 'linkUp'; readonly peerRestarted: boolean }
-  /** `isRefusal`: the peer was there, and was refused for who it is: no wait brings it back. */
+  /** `isRefusal`: the peer's identity was refused, so waiting is useless. */
   | { readonly type: 'linkDown'; readonly error: DwcpError; readonly isRefusal?: boolean }
   | { readonly type: 'timer'; readonly id: string }
   | { readonly type: 'stored'; readonly token: string; readonly outcome: Outcome<void> }
@@ -203,12 +203,12 @@ export type CommonInput =
       readonly token: string;
       readonly outcome: Outcome<OwnershipAnswer>;
     }
-  /** This host applied something about the guest. It may be old news: a replay, or overtaken. */
+  /** This host applied an entry about the guest. The state may be replayed or already outdated. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null };
 
 export type Timed<I> = I & { readonly nowUs: number };
 
-/** Whether it goes on when an agent dies in its rounds. */
+/** Whether the migration continues when an agent dies during the rounds. */
 export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
   return resumeGraceMs > 0;
 }

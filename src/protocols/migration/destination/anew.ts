@@ -1,6 +1,6 @@
 /**
- * An agent died while a QEMU came, on either side: the source asks as at the beginning, another QEMU waits for it,
- * and gets everything.
+ * Restarting a QEMU migration after either agent died. The source repeats `prepareRequest`, and a
+ * new waiting QEMU receives all memory.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { isRegainable } from '../types.ts';
@@ -10,7 +10,7 @@ import { reattach } from './interruption.ts';
 import { clear } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
-/** This session is of its attempt before. */
+/** Handles a repeated `prepareRequest` in the session of the earlier attempt. */
 export function beginAnew(state: DestinationState): void {
   if (state.phase === 'discarding') return reattach(state);
   const { terms } = state;
@@ -18,15 +18,15 @@ export function beginAnew(state: DestinationState): void {
   state.isCut = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
-  // It asked before, and the link broke in between: the answer is on its way.
+  // An earlier request is still being prepared, and its reply answers this request too.
   if (state.busy === 'prepareIncoming') return;
   state.isAskedAnew = true;
-  // One that was ready while the source did not hear of it may have been fed by an earlier agent.
+  // The waiting QEMU may hold part of an earlier agent's stream, so it is replaced.
   if (state.phase !== 'preparing') clear(state);
   makeRoom(state);
 }
 
-/** Nothing is left of the one before. */
+/** The waiting QEMU of the earlier attempt has been removed. */
 export function cleared(state: DestinationState, outcome: Outcome<void>): void {
   state.busy = null;
   if (state.wantDiscard) return afterDiscard(state, outcome);

@@ -1,4 +1,4 @@
-/** From the source's question until the guest could run here: room is made, memory comes, it loads. */
+/** From `prepareRequest` until the guest could run here: make room, receive memory, load. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { isRegainable, type MigrationTerms } from '../types.ts';
@@ -19,7 +19,7 @@ export function prepare(state: DestinationState, terms: MigrationTerms): void {
 export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
   state.busy = null;
   const { terms } = state;
-  // It is here, and half full.
+  // A regained guest exists already, so a failure must discard that guest.
   const isHere = state.isRegaining && terms !== null && isRegainable(terms);
   if (!outcome.ok && isHere) {
     return state.wantDiscard ? discardNow(state) : fail(state, outcome.error);
@@ -36,12 +36,12 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.needsRegain = false;
   if (terms !== null) noteIncoming(state, terms, outcome.value);
   state.enter('receiving', 'receiving memory');
-  // The link broke meanwhile: the source asks once more, and two answers would be one too many.
+  // The link broke meanwhile. The source will ask again and must get only one reply.
   if (state.isCut) return;
   state.send({ type: 'prepareReply', outcome: { ok: true, value: outcome.value.endpoint } });
 }
 
-/** Its process died while memory came, and another one holds its place: that is what arrives. */
+/** The incoming guest's process died during the transfer, and a new process took its place. */
 export function replaced(state: DestinationState, reference: GuestReference, reason: string): void {
   if (!state.isUndecided || state.isPostcopy) return;
   state.reference = reference;
@@ -58,11 +58,11 @@ export function load(state: DestinationState): void {
 }
 
 export function loaded(state: DestinationState, outcome: Outcome<void>): void {
-  // Of a guest that is being removed.
+  // This load belongs to a guest that is being removed.
   if (state.busy === 'clearing') return;
   state.busy = null;
   if (state.isPostcopy) return memoryCame(state, outcome);
-  // A discard did not wait for it.
+  // The discard has begun without waiting for this load.
   if (state.wantDiscard) return;
   if (state.phase !== 'loading') return;
   if (!outcome.ok) return fail(state, outcome.error);

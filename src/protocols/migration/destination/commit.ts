@@ -1,7 +1,7 @@
 /**
- * The commit. It is proposed once `fenced` and everything of the guest are here and a restarted agent
- * would find them, and it is all that makes the guest run: nothing else resumes it, and nothing but an
- * applied state without it discards it.
+ * The destination proposes the commit once it holds `fenced`, the loaded guest and a durable
+ * arrival record. From then on only the applied log decides whether the guest resumes or is
+ * discarded.
  */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -12,10 +12,10 @@ import { mayFollow, runEarly } from './postcopy.ts';
 import { afterGuestRecord, sayRuns } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** The log refused to take the command, which only a full one does. */
+/** The delay before a refused proposal is repeated. Only a full log refuses. */
 const PROPOSE_AGAIN_US = 1_000_000;
 
-/** This process found what an earlier one noted of an arrival. */
+/** Continues from the arrival record of an earlier agent process. */
 export function restore(state: DestinationState, record: ArrivalRecord, isAlive: boolean): void {
   state.reference = record.reference;
   state.hasArrivalRecord = true;
@@ -42,12 +42,12 @@ export function fenced(
   if (!isReady || epoch !== state.epoch) {
     const what = `fenced for epoch ${epoch} does not fit phase ${state.phase}`;
     const error = new DwcpError('ERR_DWCP_PROTOCOL', what);
-    // The source holds still until somebody proposes to abort; this makes it do so.
+    // The source's guest stays stopped until an abort is applied. This makes the source propose it.
     if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
     return fail(state, error);
   }
   state.isPostcopy = postcopy;
-  // It writes while its memory comes: its source has nothing to compare with.
+  // A post-copy guest writes while its memory arrives, so no comparison is possible.
   if (postcopy) state.isCompared = true;
   arrive(state);
 }
@@ -101,8 +101,8 @@ export function proposeAgain(state: DestinationState): void {
 }
 
 /**
- * The answer to our own command is decisive either way. News alone is not: a restarted host hears anew that
- * the guest became its own, and only later that an operator took it away again.
+ * The answer to our own command decides, for commit or abort. An `applied` event does not: a
+ * restarted host replays the log, and may see the commit before a later claim that undid it.
  */
 export function commandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'committing') return;
@@ -178,7 +178,7 @@ function nameOf(state: DestinationState): {
   return { vm: state.guestName, epoch: state.epoch - 1, migrationId, host: self };
 }
 
-/** An operator gave it to this host before the commit: it holds `fenced` and all of the guest, too. */
+/** An operator claimed the guest for this host before the commit. The loaded guest may run. */
 function isClaimed(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }

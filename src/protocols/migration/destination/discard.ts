@@ -5,7 +5,7 @@ import { loseTransfer } from './loss.ts';
 import { finish, forgetArrival } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** We failed; the source hears why. */
+/** Gives up an undecided migration and tells the source why. */
 export function fail(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return;
   state.failure = error;
@@ -13,12 +13,12 @@ export function fail(state: DestinationState, error: DwcpError): void {
   beginDiscard(state, error.message);
 }
 
-/** The hypervisor lost the incoming guest; behind `fenced` its resume tells. */
+/** The hypervisor lost the incoming guest. After `fenced` the failing resume reports that. */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
   if (state.busy === 'clearing') return;
-  // The link that it came over is gone for good: its source may ask for what is here, or begin anew. A QEMU that
-  // loses its stream may say so first, in its own words.
+  // A transfer that died with its link is not fatal: the source may regain or begin anew. QEMU may
+  // report a lost stream first, under another error code.
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
   const isKept = state.terms !== null && isRegainable(state.terms);
   if (state.isCut && (isNamed || !isKept)) return loseTransfer(state);
@@ -31,7 +31,7 @@ export function sourceAborted(state: DestinationState, code: string, reason: str
   beginDiscard(state, reason);
 }
 
-/** Without `fenced` nobody but us would commit: giving up is ours to choose, and frees the memory. */
+/** Removes the incoming guest. Safe, because only the destination proposes the commit. */
 export function beginDiscard(state: DestinationState, reason: string): void {
   state.wantDiscard = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
@@ -43,7 +43,7 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   if (!state.isDiscarding && isFree) discardNow(state);
 }
 
-/** Nothing runs in the hypervisor any more that the discard could not cross. */
+/** Precondition: the hypervisor runs no operation that the discard must wait for. */
 export function discardNow(state: DestinationState): void {
   state.isDiscarding = true;
   state.enter('discarding', state.reason);

@@ -1,6 +1,6 @@
 /**
- * A link that breaks before `fenced` is here. What landed is kept for as long as the source may wait, and a
- * little longer, since the source is the one that gives up and says so in the log.
+ * A link that breaks before `fenced` has arrived. The received pages are kept a little longer than
+ * the source waits, so that the source gives up first and puts the abort into the log.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
@@ -8,7 +8,7 @@ import { beginDiscard, fail } from './discard.ts';
 import { loseTransfer } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
-/** By then the source has given up, and the log has most likely told. */
+/** The margin over the source's grace period, for its abort to arrive through the log. */
 const LONGER_US = 10_000_000;
 /** A source that restarted first asks the log whether its migration still holds. */
 const SPEAKS_WITHIN_US = 60_000_000;
@@ -16,7 +16,7 @@ const SPEAKS_WITHIN_US = 60_000_000;
 export function linkDown(state: DestinationState, error: DwcpError, isRefusal: boolean): void {
   if (!state.isUndecided) return;
   state.failure = error;
-  // Nothing came yet.
+  // No page has arrived yet, so nothing is worth keeping.
   const isEarly = state.phase === 'preparing' && !state.isRegaining;
   if (isEarly || isRefusal || state.resumeGraceMs === 0) return beginDiscard(state, error.message);
   state.note('interrupted', error.message);
@@ -31,7 +31,7 @@ export function waitForSource(state: DestinationState): void {
 export function linkUp(state: DestinationState, peerRestarted: boolean): void {
   if (!state.isCut || !state.isUndecided) return;
   if (peerRestarted) loseTransfer(state);
-  // It may have given up meanwhile: whoever goes on says so.
+  // The source may have given up meanwhile. A source that goes on sends a message.
   setGrace(state, SPEAKS_WITHIN_US);
 }
 
@@ -43,9 +43,9 @@ export function graceOver(state: DestinationState): void {
   if (state.isCut && state.isUndecided) beginDiscard(state, 'the source did not come back');
 }
 
-/** The source is back and does not know what we heard. */
+/** The source has reconnected and may have missed our last message. */
 export function reattach(state: DestinationState): void {
-  // Removed meanwhile, and the source lost nothing: it goes on with a stream that nobody takes.
+  // The incoming guest was removed, but the source wants to continue the old stream.
   if (state.phase === 'preparing' && state.needsRegain) {
     const what = 'what came of the guest was lost while the link was down';
     return fail(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what));
@@ -62,14 +62,14 @@ export function reattach(state: DestinationState): void {
 }
 
 /**
- * The log says that a source gave up, also where the source itself can not. News may be old (a restarted host
- * hears the whole log anew), so only what follows the migration's own `prepare` counts.
+ * Learns from the log that the source gave up, even if the source is unreachable. A restarted host
+ * replays the whole log, so only states after this migration's `prepare` count.
  */
 export function applied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
   if (isPrepared) state.isPrepared = true;
   if (isPrepared || !state.isPrepared || !state.isUndecided) return;
-  // A source that did not give up hears of it: the news was older than what is in the log now.
+  // The source is told as well, in case this state is stale and the source has not given up.
   fail(
     state,
     new DwcpError('ERR_DWCP_CANCELLED', 'the log of the group has the abort of this migration'),

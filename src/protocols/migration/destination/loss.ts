@@ -1,6 +1,6 @@
 /**
- * The link that memory came over is gone for good, with all that was on its way. What a memory guest has is kept
- * for its source to ask for. What a QEMU had loaded ended with its stream, so it is removed at once.
+ * The transfer died with its link, and the chunks in flight are lost. A memory guest keeps its
+ * pages for the source to regain. A QEMU cannot outlive its stream and is removed at once.
  */
 import { isRegainable } from '../types.ts';
 import type { DestinationState } from './state.ts';
@@ -10,9 +10,9 @@ export function loseTransfer(state: DestinationState): void {
   if (state.terms === null || !isRegainable(state.terms)) clear(state);
 }
 
-/** Before another one comes: both would take the same name, and twice the memory. */
+/** Removes the incoming guest before its successor takes the same name and as much memory. */
 export function clear(state: DestinationState): void {
-  // One that is only made ready lost nothing yet.
+  // A guest that is still being prepared has no stream to lose.
   if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
   state.isRegaining = true;
   state.forgetComparison();

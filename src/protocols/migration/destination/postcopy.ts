@@ -1,17 +1,18 @@
 /**
- * The guest became this host's before all of its memory was here: it runs once its devices came, and its
- * QEMU asks its source for what it touches. The session carries those questions until the last page came.
+ * Post-copy: this host owns the guest before all memory has arrived. The guest runs once its device
+ * state is loaded, and QEMU requests missing pages from the source. The session carries those
+ * requests until the last page has arrived.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { finishWhenCompared, sayRuns } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** Of `fenced`, whether it fits: a source may take post-copy only where both sides got ready for it. */
+/** Whether a post-copy `fenced` is acceptable: both sides must have prepared for post-copy. */
 export function mayFollow({ phase, terms }: DestinationState): boolean {
   return phase === 'receiving' && (terms?.allowPostcopy ?? false);
 }
 
-/** Behind the applied commit. */
+/** Resumes the guest while it still loads. Precondition: the commit is applied. */
 export function runEarly(state: DestinationState): void {
   state.awaitsMemory = true;
   state.emit({ type: 'resume' });

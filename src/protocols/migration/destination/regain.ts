@@ -1,6 +1,7 @@
 /**
- * An agent died while memory came, on either side. What landed is in the memory of the incoming guest, whose
- * process outlived it: the source asks what is there, and is told hashes of that memory, never of notes.
+ * Continuing after either agent died during the transfer. The incoming guest's process survived
+ * with the received pages. The source asks for their hashes, which are computed from the memory
+ * itself and never taken from records.
  */
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -18,7 +19,7 @@ import { reattach, waitForSource } from './interruption.ts';
 import type { DestinationState } from './state.ts';
 import type { PreparedGuest } from './types.ts';
 
-/** This process found a guest that is half here. */
+/** Continues with a partly received guest that an earlier agent process left. */
 export function restoreHeld(state: DestinationState, { reference }: IncomingRecord): void {
   state.reference = reference;
   state.hasIncomingRecord = true;
@@ -27,7 +28,7 @@ export function restoreHeld(state: DestinationState, { reference }: IncomingReco
   waitForSource(state);
 }
 
-/** For the agent after this one; without it what comes would be an orphan to it. */
+/** Records the incoming guest, which a restarted agent would otherwise treat as an orphan. */
 export function noteIncoming(
   state: DestinationState,
   terms: MigrationTerms,
@@ -41,7 +42,7 @@ export function noteIncoming(
   state.emit({ type: 'persist', token: 'incoming', key, record });
 }
 
-/** The source goes on, from its own side of the same accident or of ours. */
+/** The source asks to continue after a restart of either agent. */
 export function regain(state: DestinationState): void {
   const { terms } = state;
   const isHere = state.phase === 'receiving' || state.phase === 'loaded';
@@ -72,7 +73,7 @@ export function hashHeld(
     pageCount <= HELD_BLOCK_PAGES &&
     firstPage + pageCount <= state.pageCount &&
     key.length === PAGE_HASH_KEY_BYTES &&
-    // What was asked over a link that broke may still be under way.
+    // Requests from before a link broke may still be in progress.
     state.heldInFlight < 2 * HELD_REQUESTS_MAX;
   if (!fits) {
     const what = `asked for hashes of ${pageCount} pages from ${firstPage} on`;

@@ -1,4 +1,4 @@
-/** The end: the arrival's record goes once the guest has its own, and the comparison has its time. */
+/** The end: the guest record replaces the arrival record, and the comparison is awaited. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import type { DestinationState } from './state.ts';
@@ -7,7 +7,7 @@ import type { DestinationResult } from './types.ts';
 /** A source that never comes to compare does not occupy a session for ever. */
 const COMPARE_TIMEOUT_US = 180_000_000;
 
-/** The guest has a record of its own, or none will find it: only then may the arrival's go. */
+/** The arrival record is removed only once the guest record is durable or the process is gone. */
 export function afterGuestRecord(state: DestinationState, outcome: Outcome<unknown>): void {
   if (!state.isCompared) awaitComparison(state);
   if (outcome.ok || state.isGone) return forgetArrival(state);
@@ -15,7 +15,7 @@ export function afterGuestRecord(state: DestinationState, outcome: Outcome<unkno
   finishWhenCompared(state);
 }
 
-/** Anew with every block: a large disk takes its time. */
+/** Restarts the time-out. Called for every block, because a large disk takes long. */
 export function awaitComparison(state: DestinationState): void {
   const atUs = state.nowUs + COMPARE_TIMEOUT_US;
   state.emit({ type: 'setTimer', id: 'compare', atUs });
@@ -26,7 +26,7 @@ export function forgetArrival(state: DestinationState): void {
   state.emit({ type: 'forget', token: 'arrivalForgotten', key });
 }
 
-/** A record that stays is settled by the next process. */
+/** A record that could not be removed is settled when the agent next starts. */
 export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.note('record kept', outcome.error.message);
   if (state.phase === 'discarding') return finish(state, resultOf(state));
@@ -34,13 +34,16 @@ export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>
   finishWhenCompared(state);
 }
 
-/** Nothing will be compared any more, or everything was. */
+/** The comparison is complete or was given up. */
 export function comparisonOver(state: DestinationState): void {
   state.isCompared = true;
   finishWhenCompared(state);
 }
 
-/** The source's last acknowledgement may be lost with a link: then only this word tells that all came. */
+/**
+ * Sends `resumed`. If the last acknowledgement was lost, only `isWhole` tells the source that all
+ * pages arrived.
+ */
 export function sayRuns(state: DestinationState): void {
   state.send({ type: 'resumed', isWhole: !state.awaitsMemory && state.failure === null });
 }

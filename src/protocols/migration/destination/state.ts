@@ -1,7 +1,4 @@
-/**
- * The state that all parts of the destination's machine share, and how they put effects down.
- * Nobody outside the machine sees it.
- */
+/** The state and the effect queue that all parts of the destination's machine share. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { assert } from '../../../util/assert.ts';
 import type { DwcpError } from '../../../util/errors.ts';
@@ -41,14 +38,14 @@ export class DestinationState {
   readonly options: DestinationOptions;
   readonly pageCount: number;
   readonly guestName: string;
-  /** Under which this host will own the guest, or does. */
+  /** The epoch under which this host owns or will own the guest. */
   epoch: number;
   phase: DestinationPhase = 'idle';
   reason = 'not started';
   nowUs = 0;
   failure: DwcpError | null = null;
   reference: GuestReference | null = null;
-  /** In the hypervisor, and a discard waits for it; `clearing`: what lost its stream is being removed. */
+  /** The hypervisor operation in flight. `clearing` removes a guest that lost its stream. */
   busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
 
   // a broken link
@@ -60,21 +57,21 @@ export class DestinationState {
   // an agent that died
   readonly terms: MigrationTerms | null;
   hasIncomingRecord = false;
-  /** Nobody receives more until the source asks: for what is here, or for room to begin anew. */
+  /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
   needsRegain = false;
   isRegaining = false;
-  /** Room for another guest is asked for, and made once the one before is gone. */
+  /** A new `prepareRequest` waits until the earlier incoming guest is removed. */
   isAskedAnew = false;
   heldInFlight = 0;
 
   // the commit
-  /** It stood still at its source, and does so here. */
+  /** The guest was paused at the source and stays paused here. */
   isHeld = false;
-  /** `fenced` came while it still loads. */
+  /** `fenced` arrived while the guest was still loading. */
   isFenced = false;
-  /** What the log was asked last, for when it could not take it. */
+  /** The last proposed command, kept for a retry. */
   command: OwnershipCommand | null = null;
-  /** It may be on the disk, so it is taken away at the end. */
+  /** The arrival record may be on the disk and must be removed at the end. */
   hasArrivalRecord = false;
   /** The process that an earlier agent noted is gone. */
   isGone = false;
@@ -117,14 +114,14 @@ export class DestinationState {
   }
 
   /**
-   * No commit was proposed: giving up is still ours to choose, without a word to anybody. A source that was fenced
-   * meanwhile asks the log.
+   * The destination has not begun to commit and may still give up on its own. A source that fenced
+   * meanwhile learns the outcome from the log.
    */
   get isUndecided(): boolean {
     return BEFORE_FENCED.has(this.phase);
   }
 
-  /** What is compared from now on is another attempt's. */
+  /** Resets the comparison for a new attempt. */
   forgetComparison(): void {
     this.blocks = [];
     this.isComparing = false;

@@ -1,4 +1,4 @@
-/** What the destination's half of a migration is told, what it asks for, and how it ends. */
+/** Inputs, effects and results of the destination's half of a migration. */
 import type { GuestReference, IncomingEndpoint } from '../../../ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type {
@@ -15,7 +15,7 @@ export type DestinationPhase =
   | 'receiving'
   | 'loading'
   | 'loaded'
-  /** `fenced` is here: from now on only what is applied decides. */
+  /** `fenced` has arrived: from now on only the applied log decides. */
   | 'arriving'
   | 'committing'
   | 'resuming'
@@ -52,7 +52,7 @@ export type DestinationInput =
 export type DestinationEffect =
   | CommonEffect
   | { readonly type: 'prepareIncoming'; readonly terms: MigrationTerms }
-  /** What was received so far is received on, over the link of now; answered with `prepared`. */
+  /** Continues a partly received guest over the current link. Answered with `prepared`. */
   | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms }
   | {
       readonly type: 'held';
@@ -61,9 +61,9 @@ export type DestinationEffect =
       readonly key: Uint8Array;
     }
   | { readonly type: 'load' }
-  /** Only behind an applied commit; answered with `resumed`, as is the next. */
+  /** Emitted only after the commit is applied. Answered with `resumed`. */
   | { readonly type: 'resume' }
-  /** In its place, for a guest that stood still when it left. */
+  /** Replaces `resume` for a guest that was paused at the source. Answered with `resumed`. */
   | { readonly type: 'arriveHeld' }
   | { readonly type: 'discard' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
@@ -82,9 +82,9 @@ export interface DestinationOptions {
 
 export type DestinationBeginning =
   | { readonly type: 'asked'; readonly terms: MigrationTerms }
-  /** An earlier process held `fenced` and died; the guest that arrived may live, or not. */
+  /** An earlier agent process died after `fenced`. `isAlive`: the guest's process survived. */
   | { readonly type: 'arrived'; readonly record: ArrivalRecord; readonly isAlive: boolean }
-  /** An earlier process died while memory came, and what came is here. */
+  /** An earlier agent process died during the transfer, and the received pages survived. */
   | { readonly type: 'held'; readonly record: IncomingRecord };
 
 export interface DigestBlock {

@@ -1,6 +1,7 @@
 /**
- * Giving up before `fenced` was sent: the guest goes on at the source at once, since without `fenced`
- * nobody commits. The log hears of it behind that, so that a later migration can be prepared.
+ * Giving up before `fenced` was sent. The guest continues at the source at once, because no commit
+ * is possible without `fenced`. The abort still goes into the log, so that a later migration can be
+ * prepared.
  */
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -12,7 +13,7 @@ export function cancel(state: SourceState): void {
   fail(state, new DwcpError('ERR_DWCP_CANCELLED', 'the migration was cancelled'));
 }
 
-/** Whatever went wrong: past the point of no return it changes nothing. */
+/** Aborts the migration. Does nothing past the point of no return. */
 export function fail(state: SourceState, error: DwcpError): void {
   if (state.isPastNoReturn) return;
   abort(state, error, true);
@@ -40,7 +41,7 @@ export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): 
   if (!mustWait) abortNow(state);
 }
 
-/** Whoever reads the error asks first where the guest is. */
+/** Adds the guest's location to the hint, because an operator asks that first. */
 function staysHere(error: DwcpError, guestName: string): DwcpError {
   const where = `"${guestName}" goes on running at the source.`;
   return new DwcpError(error.code, error.message, {
@@ -50,7 +51,7 @@ function staysHere(error: DwcpError, guestName: string): DwcpError {
   });
 }
 
-/** Nothing is in flight any more that could stop the guest behind our back. */
+/** Precondition: no operation is in flight that could still stop the guest. */
 export function abortNow(state: SourceState): void {
   state.enter('aborting', state.reason);
   if (!state.isOpen) return forgetFence(state);
@@ -58,7 +59,7 @@ export function abortNow(state: SourceState): void {
   state.emit({ type: 'abortGuest' });
 }
 
-/** The guest is running again, or never stopped; without a record nobody settles it at a restart. */
+/** Removes the migration's records, so that a restarted agent finds nothing to settle. */
 export function forgetFence(state: SourceState): void {
   const { migrationId } = state.options.terms;
   if (state.hasOutgoingRecord) {

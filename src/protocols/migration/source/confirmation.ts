@@ -1,12 +1,12 @@
-/** The destination owns the guest; whether it came to run there is for it to say, and for this host to ask. */
+/** After the commit: the source asks until the destination confirms that the guest runs. */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
-/** Of the log, that it could not take the question; of the peer, that no answer came. */
+/** The retry interval after the log refused a proposal or the peer did not answer. */
 export const ASK_AGAIN_US = 1_000_000;
 
-/** The frozen copy stays until then. */
+/** Waits for `resumed`. The frozen copy is kept meanwhile. */
 export function awaitRunning(state: SourceState): void {
   const { to } = state.options;
   state.enter('committed', `${to} owns the guest, waiting to hear that it runs there`);
@@ -22,11 +22,11 @@ export function unconfirmed(state: SourceState, why: string): void {
   const message = `${to} owns "${guestName}" under epoch ${epoch} and did not say that it runs there: ${why}`;
   const hint = `The copy here stays stopped until ${to} answers. If that host is dead or powered off for certain, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
-  // Whoever watches the migration reads no error, since it has not failed.
+  // The reason includes the hint, because watchers see no error until a migration has failed.
   state.enter('unconfirmed', `${message}. ${hint}`);
 }
 
-/** Again and again: a question or an answer may be lost, and the peer may have come back. */
+/** Called repeatedly: a query or its answer may be lost, and the peer may have come back. */
 export function askPeer(state: SourceState): void {
   state.send({ type: 'resumedQuery' });
 }

@@ -1,6 +1,6 @@
 /**
- * Giving the guest up: it is stopped for good, that is noted durably, and only then told. Sending
- * `fenced` is the point of no return.
+ * Giving the guest up: stop the guest for good, make the fence record durable, then send `fenced`.
+ * Sending `fenced` is the point of no return.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
@@ -43,11 +43,11 @@ export function fenceStored(state: SourceState, outcome: Outcome<void>): void {
     'the fence is persisted once',
   );
   state.busy = null;
-  // A cancel or a failure arrived while the record was written: `fenced` was not sent, so we may.
+  // A cancel or a failure arrived during the write. `fenced` was not sent, so an abort is safe.
   if (state.wantAbort !== null) return abortNow(state);
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.isFenceDurable = true;
-  // Cut off meanwhile: once the link is back.
+  // If the link broke meanwhile, `reattached` sends `fenced`.
   if (state.cut === null) sendFenced(state);
 }
 
@@ -58,7 +58,7 @@ export function sendFenced(state: SourceState): void {
   const { isHeld, isPostcopy: postcopy } = state;
   const message = { type: 'fenced', epoch, postcopy, ...(isHeld ? { isHeld } : {}) } as const;
   state.emit({ type: 'send', after: 'fence', message });
-  // It may still load for as long as the guest may stand still.
+  // A destination that is still loading gets the allowed downtime on top.
   const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;
   state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadUs);
 }

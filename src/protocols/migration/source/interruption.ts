@@ -1,9 +1,9 @@
 /**
- * A link that breaks before `fenced` was sent. The guest goes on where it is, and so does the migration
- * once the link is back with the same process of the peer: what was on its way stays with the link, and
- * only rounds pause. While the guest runs that may take as long as was configured, while it stands still as
- * long as it may stand still; then the migration is given up, and at once where the peer comes and is refused
- * for its certificate.
+ * A link that breaks before `fenced` was sent. Rounds pause, and the link keeps the chunks in
+ * flight. The migration continues when the same peer process reconnects.
+ *
+ * The source waits up to `resumeGraceMs` while the guest runs, and at most the allowed downtime
+ * while the guest is stopped. A peer whose certificate is refused ends the wait at once.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { isRegainable, outlivesAgents } from '../types.ts';
@@ -14,7 +14,7 @@ import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
-/** What moves is with the destination, or on its way there. Before it there is nothing worth a wait. */
+/** The phases that wait for a broken link. Earlier phases have no progress to lose. */
 const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'opening',
   'precopy',
@@ -25,15 +25,15 @@ const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'fencePersisting',
 ]);
 
-/** The peer loads once it is told, and may not have heard it. */
+/** The phases in which `copied` was sent and may have been lost with the link. */
 const HAS_COPIED: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencing', 'fencePersisting']);
 
-/** Its certificate was taken back while it was connected: a host that has a new one is back within this. */
+/** The time that a peer with a revoked certificate gets to reconnect with a new certificate. */
 const RENEWAL_MS = 15_000;
 
 export function interrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
   if (isRefusal || !holdsOut(state) || graceMs(state) === 0) return fail(state, error);
-  // It is down already, for another reason now.
+  // The link is down already: only the reason changes.
   if (state.cut !== null) {
     state.cut = { ...state.cut, error };
     return;
@@ -45,7 +45,7 @@ export function interrupted(state: SourceState, error: DwcpError, isRefusal = fa
   limitWait(state);
 }
 
-/** Called anew when the guest stops: from then on it is its downtime that is waited away. */
+/** Sets the grace timer. Called again when the guest stops, because waiting is then downtime. */
 export function limitWait(state: SourceState): void {
   if (state.cut !== null) state.setTimer('grace', graceMs(state) * 1000);
 }
@@ -66,7 +66,7 @@ export function graceOver(state: SourceState): void {
   fail(state, error);
 }
 
-/** The link is back. What was said on it may be lost, so the peer is asked where it is. */
+/** The link is back. Messages may have been lost, so both sides repeat their last step. */
 export function reattached(state: SourceState, peerRestarted: boolean): void {
   const { cut } = state;
   if (cut === null || !holdsOut(state)) return;
@@ -90,14 +90,14 @@ function holdsOut({ phase, isRegaining }: SourceState): boolean {
   return HOLDS_OUT.has(phase) || (phase === 'proposing' && isRegaining);
 }
 
-/** Only of a guest that runs: one that stands still does not wait for an agent to start. */
+/** Whether the migration survives an agent's restart now. A stopped guest cannot wait that long. */
 function goesOnIn({ phase, options }: SourceState): boolean {
   return outlivesAgents(options.terms) && (phase === 'precopy' || phase === 'regaining');
 }
 
 /**
- * True where it is the link that failed, and waiting for it decides. A QEMU that loses its stream says so in
- * its own words, which may be the first that are heard.
+ * Whether the broken link caused `error`; if so, the transfer is marked as lost. QEMU may report a
+ * lost stream first, under another error code.
  */
 export function isOfLink(state: SourceState, error: DwcpError): boolean {
   if (state.cut === null || !goesOnIn(state)) return false;
@@ -107,7 +107,7 @@ export function isOfLink(state: SourceState, error: DwcpError): boolean {
   return true;
 }
 
-/** For people: while the link is down, that is why nothing moves. */
+/** The progress line's text while the link is down; otherwise null. */
 export function interruptionOf(state: SourceState, nowUs: number): string | null {
   if (state.cut === null || !holdsOut(state)) return null;
   const down = seconds((nowUs - state.cut.sinceUs) / 1000);

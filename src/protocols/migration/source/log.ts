@@ -1,4 +1,4 @@
-/** What the source says to the replicated log, and what it makes of a refusal. */
+/** The source's commands for the replicated log, and the errors for their refusals. */
 import { DwcpError } from '../../../util/errors.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../ownership/types.ts';
 import type { SourceState } from './state.ts';
@@ -16,7 +16,7 @@ export function abortCommand(state: SourceState, { message }: DwcpError): Owners
   return { type: 'abort', vm, epoch: epoch - 1, migrationId, host: self, reason };
 }
 
-/** Every replica keeps it until its log is cut. */
+/** Reasons are short, because every replica keeps them until its log is compacted. */
 const REASON_LENGTH_MAX = 200;
 
 export function refusedPrepare(

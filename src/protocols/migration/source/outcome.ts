@@ -1,8 +1,12 @@
 /**
- * After the fence. Commit and abort race in the log, the first one wins, and this host learns which by
- * applying it. Proof is the answer to our own abort, which lies behind our prepare in the log; and, to the
- * process that prepared, the news that this migration brought the guest to its owner. Everything else that
- * was applied may be old news (a restarted host hears the whole log anew), and makes the source ask.
+ * After the fence. Commit and abort race in the log, and the first entry wins. The source accepts
+ * two proofs of the outcome:
+ *
+ * - The answer to its own abort, which follows its prepare in the log.
+ * - An applied state that names this migration, if this very process proposed the prepare.
+ *
+ * Any other applied state may be stale, because a restarted host replays the whole log. Such a
+ * state only makes the source propose the abort.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
@@ -14,12 +18,12 @@ import { release } from './settlement.ts';
 import type { SourceState } from './state.ts';
 import { startVerification } from './verification.ts';
 
-/** This process found the fence of an earlier one. */
+/** Continues from the fence record of an earlier agent process. */
 export function restore(state: SourceState): void {
   doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
-/** Something went wrong behind the fence: to propose the abort is all that it changes. */
+/** Handles a failure after the fence. The source only proposes the abort and does not resume. */
 export function doubt(state: SourceState, cause: DwcpError): void {
   if (state.phase !== 'fenced' && state.phase !== 'idle') return;
   const { terms, to } = state.options;
@@ -33,7 +37,7 @@ export function doubt(state: SourceState, cause: DwcpError): void {
   ask(state);
 }
 
-/** Proposes the abort, for ever. Where the outcome is settled it changes nothing and tells it. */
+/** Proposes the abort without a time limit. A late abort changes nothing and returns the owner. */
 export function ask(state: SourceState): void {
   if (state.isAsking || !isAwaited(state)) return;
   state.isAsking = true;
@@ -67,7 +71,7 @@ export function applied(state: SourceState, vm: VmOwnership | null): void {
   if (!isPrepared(state, vm)) ask(state);
 }
 
-/** The frozen copy stays until the guest is heard to run: were it lost there, this is the last one. */
+/** The frozen copy is kept until the destination confirms the resume: it may be the last copy. */
 function committed(state: SourceState): void {
   if (state.isCommitted) return;
   const { to } = state.options;
@@ -83,7 +87,7 @@ function committed(state: SourceState): void {
   awaitRunning(state);
 }
 
-/** Of the guest, not of its owner: before the commit is applied here it is only kept in mind. */
+/** `resumed` is no proof of ownership. Until the commit is applied here it is only remembered. */
 export function resumed(state: SourceState, isWhole: boolean): void {
   state.peerResumed = true;
   state.isWholeThere ||= isWhole;
@@ -114,7 +118,7 @@ export function outcomeTimedOut(state: SourceState): void {
   state.setTimer('outcome', ASK_AGAIN_US);
 }
 
-/** The operator's word is in the log, and this host owns the guest by it. */
+/** An operator's claim is applied, and makes this host the owner. */
 export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
   if (isShort(state)) return ask(state);
@@ -144,7 +148,7 @@ function unfence(state: SourceState): void {
   state.emit({ type: state.busy });
 }
 
-/** It moved on since, ended, or was claimed: whatever became of it, it is not this copy. */
+/** The guest moved on, ended or was claimed elsewhere. The frozen copy must never run again. */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName } = state.options.terms;
   const owner = vm === null ? 'it ended' : `"${vm.owner}" owns it under epoch ${vm.epoch}`;
@@ -163,7 +167,7 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
     });
   }
   state.cancelTimer('outcome');
-  // It is not waited for any more.
+  // The release does not wait for the post-copy operation.
   if (state.busy === 'postcopy') state.busy = null;
   release(state);
 }
@@ -184,7 +188,7 @@ function isAwaitedToRun({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
 }
 
-/** The destination owns it by this very migration: no other state ever says so. */
+/** Whether this very migration gave the guest its current owner. */
 function isByUs(state: SourceState, vm: VmOwnership | null): boolean {
   return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
 }

@@ -1,9 +1,8 @@
 /**
- * The last step of the ladder: the guest runs at the destination before all of its memory is there. It is
- * stopped here, that is made durable, and the group commits, all as in any other move; only then does its
- * QEMU start post-copy. Nothing is aborted after that: half of the guest's memory is at either host, and it
- * is lost with either. Its process here is no guest any more but a store of pages, and is killed when its
- * own QEMU says that the last one is at the other host.
+ * The last step of the ladder: the guest runs at the destination before all of its memory is there.
+ * Stop, fence record and commit happen as in any other move; only then does QEMU start post-copy.
+ * No abort is possible afterwards, and losing either host loses the guest. The source's QEMU only
+ * serves pages, and is killed once the last page has arrived.
  *
  *   precopy -> fencing (by its run state) -> fencePersisting -> fenced -> switching -> postcopy -> releasing
  */
@@ -13,7 +12,7 @@ import { limitWait } from './interruption.ts';
 import { release } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
-/** The process is not frozen: it must still answer for pages. It stands still because it was told to. */
+/** Stops the guest by its run state. The process is not frozen, because it must serve pages. */
 export function beginPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
   state.stoppedAtUs = state.nowUs;
@@ -34,13 +33,13 @@ export function startPostcopy(state: SourceState): void {
   if (state.peerResumed) runsThere(state);
 }
 
-/** It said so. What is here was overtaken, and may never run again. */
+/** The destination has confirmed the resume. The copy here is stale and must never run again. */
 export function runsThere(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
   if (state.isWhole) return release(state);
   state.enter('postcopy', `the guest runs at ${to} and gets the rest of its memory from here`);
-  // Asked for once more where it was found broken before that was known.
+  // A break from before the confirmation is handled again in the new phase.
   if (state.shortBecause !== null) broken(state, state.shortBecause);
 }
 
@@ -52,7 +51,7 @@ export function postcopyDone(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase === 'switching') awaitRunning(state);
 }
 
-/** The stream is gone, or one of its ends. Nothing is woken by that, here or there. */
+/** The post-copy stream or one of its ends failed. Neither host resumes a guest because of that. */
 export function broken(state: SourceState, error: DwcpError): void {
   state.shortBecause = error;
   if (state.phase === 'switching') {
@@ -69,11 +68,14 @@ export function broken(state: SourceState, error: DwcpError): void {
   state.enter('postcopy', `${message}. ${hint}`);
 }
 
-/** Its pages may all be there: the receiver closes behind the last one, and a cut link takes its acknowledgement. */
+/**
+ * Completes a broken post-copy if the destination reports that it has all pages. The receiver
+ * closes after the last page, so a cut link can lose just the final acknowledgement.
+ */
 export function wholeAfterAll(state: SourceState): boolean {
   if (state.shortBecause === null || !state.isWholeThere) return false;
   state.failure = null;
-  // Nobody will hear any more how it went.
+  // The post-copy operation will never complete.
   if (state.busy === 'postcopy') state.busy = null;
   postcopyDone(state, succeeded(undefined));
   return true;
@@ -84,13 +86,15 @@ export function askWhetherWhole(state: SourceState): void {
   state.setTimer('outcome', ASK_AGAIN_US);
 }
 
-/** The link is back: pages come over it again by themselves, what QEMU said back may be lost. */
+/** The link is back. Pages resume by themselves, but QEMU's return path may have lost bytes. */
 export function goOn(state: SourceState): void {
   state.send({ type: 'reattach' });
   askPeer(state);
 }
 
-/** Gone from both hosts: nobody has all of its memory. */
+/**
+ * Whether the guest has run at the destination while pages are missing: no host has a whole copy.
+ */
 export function isShort({ isPostcopy, isWhole, peerResumed }: SourceState): boolean {
   return isPostcopy && peerResumed && !isWhole;
 }

@@ -1,4 +1,4 @@
-/** From the note in the log until all memory is at the destination and the guest is stopped. */
+/** From `prepare` in the log until all memory is at the destination and the guest is stopped. */
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -19,7 +19,7 @@ import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.t
 import type { SourceInput } from './types.ts';
 import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
-/** Without a majority by then nothing moves; the guest runs on. */
+/** The wait for a majority. Afterwards the migration fails and the guest runs on. */
 const PROPOSE_PATIENCE_MS = 5_000;
 const BUSY_US = 100_000;
 const LOADED_TIMEOUT_US = 60_000_000;
@@ -42,16 +42,16 @@ export function proposePrepare(state: SourceState): void {
 export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'proposing') return;
   if (state.isRegaining) {
-    // Of a peer that did not come yet nothing is known but that: it is waited for like any other.
+    // A peer that has not connected since the restart is awaited as after a broken link.
     const isAlone = !state.linkIsUp && state.cut === null;
     if (isAlone) interrupted(state, unreachablePeer(state.options.to));
     return resumeApplied(state, outcome);
   }
-  // It may still come to be applied after our patience: the abort that goes behind it undoes it.
+  // The prepare may still be applied after the time-out. The abort that follows undoes it.
   if (!outcome.ok) return abort(state, outcome.error, false);
   if (outcome.value.ok) return prepare(state);
   state.isProposed = false;
-  // The one before it, whose abort is on its way into the log.
+  // The abort of the guest's previous migration may still be on its way into the log.
   const isBusy = outcome.value.code === 'migrationPrepared';
   if (isBusy && state.nowUs < state.proposeUntilUs) return state.setTimer('propose', BUSY_US);
   abort(state, refusedPrepare(state, outcome.value), false);
@@ -83,10 +83,10 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const { terms, isVerifyAsked } = state.options;
   if (isBefore && mayCompareBefore(terms, isVerifyAsked)) state.verify = 'strict';
   state.isBeyondComparison = isBefore && state.verify === 'after' && !isVerifyAsked;
-  // What was said before this was of another stream.
+  // An earlier `written` belonged to another stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);
-  // For a twin that is gone meanwhile; where the link is down, whoever takes it up begins again.
+  // The incoming guest was lost during the open. If the link is down, `reattached` begins again.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
   if (state.isRegaining && isRegainable(terms)) return askHeld(state);
@@ -95,7 +95,10 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   nextRound(state);
 }
 
-/** For the agent after this one. Nothing waits for it: without it the migration would end with this agent. */
+/**
+ * Records the migration for a restarted agent. The write is not awaited: without the record the
+ * migration merely ends with this agent.
+ */
 function noteOutgoing(state: SourceState): void {
   const { terms, to, fence: guest } = state.options;
   if (!outlivesAgents(terms) || state.hasOutgoingRecord) return;
@@ -157,7 +160,7 @@ function follow(state: SourceState, decision: LadderDecision): void {
   state.emit({ type: 'stopAndCopy' });
 }
 
-/** A round shows whether it made a difference; what could not be done is passed over. */
+/** After a successful help another round measures the effect. A failed help is skipped. */
 export function helped(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.busy !== 'help') return;
   state.busy = null;
@@ -180,8 +183,8 @@ export function copied(state: SourceState, outcome: Outcome<RoundReport>): void 
 }
 
 /**
- * The guest stands still until its new host has heard `fenced` and loaded it, so both happen at once: a round trip
- * less. Should it fail to load, the log gives the guest back.
+ * Fences while the destination still loads, which saves a round trip of downtime. If the load
+ * fails, the abort in the log gives the guest back.
  */
 export function written(state: SourceState): void {
   state.isWritten = true;

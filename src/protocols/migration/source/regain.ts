@@ -1,13 +1,12 @@
 /**
- * An agent died in the middle of the rounds, on either side. Both guests outlived it, and what landed is in
- * the memory of the destination's. Rounds begin anew with the pages that are not equal: the destination
- * hashes what it holds, memory and never notes, and the source compares with its own, after it began to
- * track what is written.
+ * Continuing after either agent died during the rounds. Both guest processes survived, so only the
+ * pages that differ are sent again. The destination hashes the memory that it holds. The source
+ * first starts dirty tracking, then compares the hashes with its own memory.
  *
  *   [an earlier process: prepare applied -> unfence] -> regain -> prepareReply -> openOutgoing
  *     -> (heldRequest -> heldPages -> held)* -> round
  *
- * What a QEMU had loaded ended with its stream. It is asked for as at the beginning, and all of it is sent:
+ * A waiting QEMU cannot outlive its stream, so a new QEMU is requested and gets all memory:
  *
  *   ... -> prepareRequest -> prepareReply -> openOutgoing -> round
  */
@@ -25,7 +24,7 @@ import { prepareCommand, refusedPrepare } from './log.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
 
-/** Of an agent that starts and finds its own rounds: the log says first whether they are still wanted. */
+/** Continues from an outgoing record. The log must first confirm that the migration still holds. */
 export function resume(state: SourceState): void {
   state.isProposed = true;
   state.hasOutgoingRecord = true;
@@ -42,13 +41,13 @@ export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnsw
     return abort(state, refusedPrepare(state, outcome.value), false);
   }
   state.restarts += 1;
-  // It may have been stopped when its agent died, and not fenced: the log just said that it is ours.
+  // The dead agent may have left the guest stopped. The log has just confirmed our ownership.
   state.enter('regaining', 'the agent restarted, the guest goes on');
   state.busy = 'unfence';
   state.emit({ type: 'unfence' });
 }
 
-/** The link is up again with another process at its end: the outgoing migration of before is closed. */
+/** The link is back, but the transfer is lost. The old outgoing migration is closed first. */
 export function regain(state: SourceState): void {
   state.isRegaining = true;
   state.restarts += 1;
@@ -57,9 +56,9 @@ export function regain(state: SourceState): void {
   beginAgain(state);
 }
 
-/** Asks once: what is under way with the guest ends first, and then does. */
+/** Asks the destination to continue, once the guest's pending operation has ended. */
 export function beginAgain(state: SourceState): void {
-  // It opens for what the peer had before.
+  // An open in flight targets the peer's old endpoint. `opened` calls this function again.
   state.isTransferLost = state.busy === 'openOutgoing';
   if (state.isTransferLost || isGoingOn(state)) return;
   if (!state.isOpen) return askToRegain(state);
@@ -90,7 +89,7 @@ export function askToRegain(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
-/** The destination answers one after the other: whoever is silent for so long is not there. */
+/** Fills the window of hash requests. Every answer restarts the time-out. */
 export function askHeld(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const { pageCount } = state;
@@ -105,7 +104,7 @@ export function askHeld(state: SourceState): void {
   }
 }
 
-/** What was asked on the link that broke, or its answer, is lost. */
+/** Repeats the requests that were unanswered when the link broke. */
 export function askHeldAgain(state: SourceState): void {
   if (isGoingOn(state)) return;
   if (!state.isOpen) return askToRegain(state);
@@ -117,7 +116,7 @@ export function heldPages(
   state: SourceState,
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
-  // Twice asked, twice answered.
+  // A repeated request may be answered twice.
   if (state.phase !== 'regaining' || firstPage !== state.heldPages) return;
   const pages = Math.min(HELD_BLOCK_PAGES, state.pageCount - firstPage);
   if (firstPage >= state.heldAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
@@ -139,7 +138,7 @@ function compareHeld(state: SourceState): void {
 }
 
 export function heldCompared(state: SourceState, outcome: Outcome<number>): void {
-  // Of an outgoing migration that is being closed, or given up.
+  // The result belongs to an outgoing migration that is being closed or aborted.
   if (state.busy !== 'held') return;
   state.busy = null;
   if (!outcome.ok) return abort(state, outcome.error, true);

@@ -14,7 +14,7 @@ export function release(state: SourceState): void {
   resumeRelease(state);
 }
 
-/** Digests may still be read from the frozen memory when the release was decided. */
+/** Releases the guest once no digests are being read from the frozen memory. */
 export function resumeRelease(state: SourceState): void {
   if (state.phase !== 'releasing' || state.busy !== null) return;
   state.busy = 'release';

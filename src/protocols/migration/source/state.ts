@@ -1,7 +1,4 @@
-/**
- * The state that all parts of the source's machine share, and how they put effects down. Who may
- * change what is said by the files beside this one; nobody outside the machine sees it.
- */
+/** The state and the effect queue that all parts of the source's machine share. */
 
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -18,10 +15,10 @@ import {
   type SourceResult,
 } from './types.ts';
 
-/** After this long without an outcome the source proposes to abort. It asks; it never resumes. */
+/** After this long without an outcome the source proposes the abort. A time-out never resumes. */
 export const OUTCOME_TIMEOUT_US = 10_000_000;
 
-/** Room is made meanwhile, or what is there is found again. */
+/** The destination's time to make room, or to find the pages that it already holds. */
 export const PREPARE_TIMEOUT_US = 60_000_000;
 
 export class SourceState {
@@ -36,7 +33,7 @@ export class SourceState {
   busy: SourceOperation | 'persistFence' | null = null;
   /** The hypervisor holds an outgoing migration, which only its own abort or release ends. */
   isOpen = false;
-  /** Null while all is well; what an operator reads when the guest stands stopped. */
+  /** The error that an operator is shown; null while all is well. */
   failure: DwcpError | null = null;
 
   // pre-copy
@@ -45,31 +42,33 @@ export class SourceState {
   remainingBytes = 0;
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;
-  /** It stood still without us when it was stopped for good. */
+  /** The guest was already paused when the migration stopped it. */
   isHeld = false;
-  /** Its process has said all, and may be frozen while its twin loads. */
+  /** The guest's process has written its whole state and may be frozen while its twin loads. */
   isWritten = false;
   isLoaded = false;
-  /** As the guest's hypervisor can. */
+  /** The mode in effect: `terms.verify`, adjusted to the hypervisor's abilities. */
   verify: VerifyMode;
-  /** Nobody named a comparison, and none is possible within the downtime: its failure is no verdict. */
+  /**
+   * The default comparison is impossible afterwards and too slow before, so no result is reported.
+   */
   isBeyondComparison = false;
 
   // a broken link
-  /** Null while it stands, or while nobody waits for it. */
+  /** The break being waited out; null if the link is up or is not awaited. */
   cut: { readonly sinceUs: number; readonly error: DwcpError } | null = null;
   cuts = 0;
-  /** The round under way saw the link down: how long it took says nothing of the link. */
+  /** The link was down during the current round, so the round's rate is meaningless. */
   isRoundCut = false;
   isFenceDurable = false;
 
   // an agent that died
-  /** The link that it had is gone for good, and what was on its way with it. */
+  /** The transfer died with its link, and the chunks in flight are lost. */
   isTransferLost = false;
   isRegaining = false;
   restarts = 0;
   hasOutgoingRecord = false;
-  /** Asked for, answered, compared: each in order. */
+  /** Pages whose hashes were requested, received, compared and found equal. */
   heldAskedPages = 0;
   heldPages = 0;
   heldComparedPages = 0;
@@ -80,35 +79,35 @@ export class SourceState {
   wantAbort: DwcpError | null = null;
 
   // the log
-  /** Prepare was proposed, so it may come to be applied however this goes on. */
+  /** The prepare was proposed and may be applied at any time, so giving up needs an abort. */
   isProposed = false;
   proposeUntilUs = 0;
   isCommitted = false;
   /** Our abort is under way in the log; its answer says who owns the guest. */
   isAsking = false;
-  /** Why we asked for the abort: what is told if it wins. */
+  /** The reason for our abort, reported if the abort wins. */
   cause: DwcpError | null = null;
-  /** The destination said that it runs the guest, before this host applied that it may. */
+  /** `resumed` has arrived, possibly before this host applied the commit. */
   peerResumed = false;
-  /** Until then a silent destination is no trouble yet. */
+  /** The deadline for `resumed`, after which the phase becomes `unconfirmed`. */
   confirmByUs = 0;
-  /** Another host has it, and not by this migration. */
+  /** The guest ended, or another host got it by other means than this migration. */
   isLost = false;
 
   // post-copy
   isPostcopy: boolean;
   /** Every page is at the destination. */
   isWhole = false;
-  /** The destination said so. */
+  /** The destination reported that it has every page. */
   isWholeThere = false;
-  /** Why that will not come to be by itself. */
+  /** The error that broke the post-copy stream. */
   shortBecause: DwcpError | null = null;
 
   // comparing
   nextDigestPage = 0;
   comparedPages = 0;
   differentPages = 0;
-  /** By stretch. */
+  /** The number of different pages in each stretch. */
   readonly differentIn: number[];
 
   #effects: SourceEffect[] = [];
@@ -146,7 +145,7 @@ export class SourceState {
     this.#effects.push(...effects);
   }
 
-  /** Told the peer if it can hear; whoever waits for an answer has a timer or the next linkUp. */
+  /** Drops the message while the link is down. A timer or the next `linkUp` covers the loss. */
   send(message: MigrationMessage): void {
     if (this.linkIsUp) this.emit({ type: 'send', after: null, message });
   }

@@ -1,4 +1,4 @@
-/** What the source's half of a migration is told, what it asks for, and how it ends. */
+/** Inputs, effects and results of the source's half of a migration. */
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -10,29 +10,29 @@ import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../
 
 export type SourcePhase =
   | 'idle'
-  /** The group is asked to note the migration; until it did, nothing moves. */
+  /** The prepare is proposed. No page moves until it is applied. */
   | 'proposing'
   | 'preparing'
   | 'opening'
   | 'precopy'
-  /** An agent died on the way: what the destination holds is asked for, before rounds go on. */
+  /** An agent died. The source finds out which pages the destination holds. */
   | 'regaining'
   | 'stopAndCopy'
   | 'awaitLoaded'
   | 'strictVerify'
   | 'fencing'
   | 'fencePersisting'
-  /** `fenced` is with the peer, or was when the link broke: the point of no return is behind us. */
+  /** `fenced` was sent and may have arrived: the point of no return has passed. */
   | 'fenced'
-  /** Abort is proposed; which of commit and abort won, this host has not applied yet. */
+  /** The abort is proposed. This host does not know yet whether commit or abort won. */
   | 'outcomeUnknown'
-  /** Applied: the destination owns the guest. The frozen copy stays until it is heard to run there. */
+  /** The commit is applied. The frozen copy is kept until the destination sends `resumed`. */
   | 'committed'
-  /** The same, and the destination is silent, or failed to run it: it may be the last copy. */
+  /** Committed, but the destination is silent or failed to resume. This copy may be the last. */
   | 'unconfirmed'
-  /** Post-copy, committed: until the destination says that it runs, nobody knows that it does. */
+  /** Post-copy is committed, and the destination has not sent `resumed` yet. */
   | 'switching'
-  /** The guest runs at the destination; what it lacks of its memory is only here. */
+  /** The guest runs at the destination, and its missing pages exist only here. */
   | 'postcopy'
   | 'unfencing'
   | 'verifying'
@@ -68,7 +68,7 @@ export type SourceOperation =
   | 'postcopy'
   | 'release';
 
-/** Operations whose answer carries nothing but that they ended. */
+/** Operations that complete without a value. */
 export type PlainOperation = 'fence' | 'abortGuest' | 'unfence' | 'postcopy' | 'release';
 
 export type SourceInput =
@@ -79,15 +79,15 @@ export type SourceInput =
       readonly type: 'roundDone';
       readonly outcome: Outcome<RoundReport>;
       readonly dirtyBytesPerSec: number;
-      /** What the link lets through right now; 0 is unlimited. */
+      /** The link's current limit; 0 is unlimited. */
       readonly maxBytesPerSec: number;
     }
-  /** How many of the compared pages are there already. */
+  /** The number of compared pages that the destination already holds. */
   | { readonly type: 'held'; readonly outcome: Outcome<number> }
-  /** What came of a `help`; an error says why nothing could be done. */
+  /** The outcome of a `help`; an error says why the step was impossible. */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
-  /** The stopped guest's process has said all that its twin needs. */
+  /** The stopped guest's process has written all the state that its twin needs. */
   | { readonly type: 'written' }
   | {
       readonly type: 'done';
@@ -98,7 +98,7 @@ export type SourceInput =
   /** The outgoing migration failed outside an operation. */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   | { readonly type: 'cancel' }
-  /** This host applied an operator's claim for it: it owns the guest. */
+  /** An operator's claim is applied, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string };
 
 export type SourceEffect =
@@ -112,9 +112,9 @@ export type SourceEffect =
   | { readonly type: 'help'; readonly help: LadderHelp }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'fence' }
-  /** Answered as `fence`: the guest stands still by its run state. */
+  /** Stops the guest by its run state alone. Answered like `fence`. */
   | { readonly type: 'stopForPostcopy' }
-  /** Only behind an applied commit. Done when every page is at the destination. */
+  /** Emitted only after the commit is applied. Done when every page is at the destination. */
   | { readonly type: 'postcopy' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'abortGuest' }
@@ -125,14 +125,14 @@ export type SourceEffect =
 export type SourceResult =
   | { readonly type: 'moved'; readonly verification: Verification | null }
   | { readonly type: 'stayed'; readonly error: DwcpError }
-  /** It is another host's by something else than this migration, and its frozen copy is gone here. */
+  /** The guest ended or changed owner outside this migration. The frozen copy is released. */
   | { readonly type: 'lost'; readonly error: DwcpError };
 
 export interface Verification {
   readonly comparedPages: number;
   readonly differentPages: number;
   readonly complete: boolean;
-  /** Of those that moved along; null: not all of it was compared. */
+  /** The disks that moved along. `isEqual` is null for a disk that was not compared fully. */
   readonly disks: readonly { readonly name: string; readonly isEqual: boolean | null }[];
 }
 
@@ -142,14 +142,14 @@ export interface SourceOptions {
   readonly to: string;
   readonly fence: Pick<FenceRecord, 'reference'>;
   readonly linkIsUp: boolean;
-  /** Whoever began it named `terms.verify`, which is else a wish. */
+  /** The user chose `terms.verify`. Otherwise the mode is a default that may be adjusted. */
   readonly isVerifyAsked?: boolean;
   /** A fence record was found at start: everything before it happened in an earlier process. */
   readonly isRestored: boolean;
-  /** And what stopped it for good was its run state. */
+  /** The restored fence record belongs to a post-copy. */
   readonly isPostcopy?: boolean;
-  /** An earlier process was in its rounds: they go on, with what came of them. */
+  /** An outgoing record was found at start: the rounds of an earlier process continue. */
   readonly isResumed?: boolean;
-  /** How far it may go to converge, beyond `terms.maxDowntimeMs`; absent: that limit alone. */
+  /** The ladder's limits; absent: no throttle, no extra downtime and no post-copy. */
   readonly ladder?: Omit<LadderOptions, 'maxDowntimeMs'>;
 }

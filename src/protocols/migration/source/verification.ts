@@ -23,7 +23,7 @@ const COMPARED_BYTES_PER_MS = 500_000;
 /** The rest of the allowed downtime is for the last pages, the devices and the commit. */
 const COMPARISON_SHARE = 0.5;
 
-/** Whether the default comparison may take place while the guest stands still, where no later one is possible. */
+/** Whether the default comparison may run during the downtime, for guests that allow none later. */
 export function mayCompareBefore(terms: MigrationTerms, isVerifyAsked: boolean = false): boolean {
   const lastsMs = terms.memoryBytes / COMPARED_BYTES_PER_MS;
   const fits = lastsMs <= terms.maxDowntimeMs * COMPARISON_SHARE;
@@ -60,7 +60,7 @@ function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }
 
-/** A block has pages of one stretch. */
+/** The page count of the block at `firstPage`. A block never spans two stretches. */
 function blockAt({ stretches }: SourceState, firstPage: number): number {
   const endPage = stretches[stretchAt(stretches, firstPage)]?.endPage ?? 0;
   return Math.min(DIGEST_BLOCK_PAGES, endPage - firstPage);
@@ -87,7 +87,7 @@ export function compared(
 ): void {
   if (!isComparing(state)) return;
   const { comparedPages, differentPages, firstDifferent } = message;
-  // Hostile or confused counts: more than we sent, or fewer than before, is no answer to us.
+  // The peer's counts must not shrink or exceed the pages sent.
   const isSane =
     comparedPages >= state.comparedPages &&
     comparedPages <= state.nextDigestPage &&
@@ -97,14 +97,14 @@ export function compared(
     const what = `${state.options.to} compared pages that were not sent`;
     return verificationFailed(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
   }
-  // Told block by block, so all that is new is in one stretch.
+  // Results come block by block, so all new differences lie in one stretch.
   const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
   const found = differentPages - state.differentPages;
   state.differentIn[stretch] = (state.differentIn[stretch] ?? 0) + found;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
   if (comparedPages < endOf(state)) {
-    // A large disk takes its time; only a silent peer is given up.
+    // Every result restarts the time-out, because a large disk takes long.
     state.setTimer('verify', VERIFY_TIMEOUT_US);
     return nextDigests(state);
   }
