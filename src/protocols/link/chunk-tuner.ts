@@ -1,27 +1,26 @@
 /**
- * How large the chunks of a link should be, before they are encoded. What a stream carries of them in a tenth of
- * a second, at the usual gain of encoding, is a first guess, less
- * where segments are lost: a chunk that waits for a lost one, or dies with its stream, costs that much. A guess is
- * kept unless goodput was better before. Pure.
+ * Chooses a link's chunk size, before encoding. The guess is the page bytes that one stream carries
+ * in a tenth of a second. Segment loss lowers the guess, because a whole chunk waits for a lost
+ * segment. A guess is undone if goodput falls. Pure.
  */
 import { assert } from '../../util/assert.ts';
 import type { ChunkBounds } from './mode-settings.ts';
 
 export interface ChunkInput {
   readonly nowUs: number;
-  /** Of an interval in which the way was the limit. */
+  /** The goodput of an interval in which the network was the bottleneck. */
   readonly bytesPerSec: number;
   readonly lossShare: number | null;
   readonly streams: number;
 }
 
 const STREAM_SEC = 0.1;
-/** Page bytes per byte on the wire, of memory. */
+/** Page bytes per byte on the wire, for typical memory. */
 const USUAL_GAIN = 3;
 const SOME_LOSS = 0.01;
 const MUCH_LOSS = 0.03;
 const SAMPLES = 5;
-/** A size that costs more than this of the goodput is taken back. */
+/** A new size is undone if goodput falls below this share. */
 const WORSE = 0.95;
 const REST_US = 30_000_000;
 
@@ -50,7 +49,7 @@ export class ChunkTuner {
     return this.#chunkBytes;
   }
 
-  /** The size from now on, or null when it stays. */
+  /** Returns the new size in bytes, or null for no change. */
   step(input: ChunkInput): number | null {
     this.#samples = [...this.#samples, input].slice(-SAMPLES);
     if (this.#samples.length < SAMPLES) return null;

@@ -1,26 +1,26 @@
 /**
- * How many bulk streams a link should have: one more for as long as that pays, and none that holds
- * the others up. Pure; whoever drives it measures once per interval and does what it says.
+ * Chooses a link's number of bulk streams: adds streams while goodput rises, and drops slow
+ * streams. Pure; the caller supplies one sample per interval and performs the effects.
  */
 import { assert } from '../../util/assert.ts';
 
 export interface ClimberOptions {
   readonly streamsMin: number;
   readonly streamsMax: number;
-  /** How long it rests on a number that a further stream did not improve, before it tries again. */
+  /** The pause before the next trial, after added streams did not help. */
   readonly restUs: number;
 }
 
 export interface LaneSample {
   readonly lane: number;
-  /** Acknowledged by the peer during the interval. */
+  /** Bytes that the peer acknowledged during the interval. */
   readonly ackedBytes: number;
 }
 
 export interface ClimberInput {
   readonly nowUs: number;
   readonly elapsedUs: number;
-  /** In the order in which they were added. */
+  /** The lanes, oldest first. */
   readonly lanes: readonly LaneSample[];
   /** There was always something to send; otherwise the sample says nothing about the wire. */
   readonly saturated: boolean;
@@ -30,11 +30,11 @@ export type ClimberEffect =
   | { readonly type: 'addLane'; readonly reason: string }
   | { readonly type: 'dropLane'; readonly lane: number; readonly reason: string };
 
-/** A further stream must bring more than this. */
+/** Added streams must raise goodput by more than this factor. */
 const GAIN = 1.05;
-/** A lane slower than this part of the best one is dropped. */
+/** A lane is dropped if the best lane is more than this many times faster. */
 const SLOW_PART = 4;
-/** Of three samples, so that one hiccup neither adds nor drops. */
+/** Decisions use the median of three samples, so that one hiccup changes nothing. */
 const SAMPLES = 3;
 
 export class StreamClimber {
@@ -87,7 +87,7 @@ export class StreamClimber {
     this.#forget();
     this.#beforeTrial = goodput;
     const { length } = input.lanes;
-    // Of many streams one more is lost in the noise, and hundreds one by one would take minutes.
+    // The count grows by a quarter: among many streams a single new stream is lost in the noise.
     const count = Math.min(Math.max(1, length >> 2), this.#options.streamsMax - length);
     const reason =
       before === null
@@ -126,7 +126,7 @@ export class StreamClimber {
     this.#restUntilUs = input.nowUs + this.#options.restUs;
   }
 
-  /** What was measured with another number of streams says nothing about this one. */
+  /** Drops the samples, which are valid for one number of streams only. */
   #forget(): void {
     this.#samples = [];
     this.#lanes.clear();

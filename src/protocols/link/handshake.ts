@@ -10,11 +10,11 @@ const VERSION_MAX = 1;
 
 export interface HandshakeOptions {
   readonly nodeId: string;
-  /** From the peer's certificate; its hello must say the same. */
+  /** The name in the peer's certificate. The peer's hello must give the same name. */
   readonly peer: string;
-  /** Of this process. */
+  /** 16 bytes that identify this process. */
   readonly incarnation: Uint8Array;
-  /** Of the peer's process on the last link, or null when there was none. */
+  /** The peer's incarnation on the last link; null if there was no link. */
   readonly lastPeerIncarnation: Uint8Array | null;
   /** Features that this build knows, by name. */
   readonly features: readonly string[];

@@ -1,6 +1,6 @@
 /**
- * Turns the cumulative counters of a link's streams into what the climber is fed: bytes per lane and
- * interval, and whether the interval says anything about the wire.
+ * Turns the cumulative counters of a link's streams into the climber's input: bytes per lane and
+ * interval, and whether the link was saturated.
  */
 import type { BulkLinkLanes } from '../../ports/transport.ts';
 import type { ClimberInput, LaneSample } from './climber.ts';
@@ -12,7 +12,7 @@ export interface KnownLane {
   readonly stream: number | null;
 }
 
-/** How long a lane may be on its way before it counts as one that carries nothing. */
+/** The time a lane may take to connect before it counts as carrying nothing. */
 const PATIENCE_US = 3_000_000;
 
 export class LaneMeter {
@@ -25,7 +25,7 @@ export class LaneMeter {
     this.#sampledUs = nowUs;
   }
 
-  /** Null while a lane is connecting: what is measured then says nothing about either number. */
+  /** Returns null while a lane connects: the interval fits neither the old nor the new count. */
   sample(
     nowUs: number,
     known: readonly KnownLane[],

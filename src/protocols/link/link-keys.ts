@@ -1,15 +1,14 @@
 /**
- * The secrets that the bulk frames of one session are sealed with: HKDF-SHA-256 (RFC 5869) over the
- * control channel's exporter secret, salted with fresh bytes of both sides, one secret per direction.
- * A new channel, and so every reconnect and restart, means new ones; neither side can bring the other
- * to use old ones, because its own fresh bytes are in the salt.
+ * The secrets that seal the bulk frames of one session, one secret per direction: HKDF-SHA-256 (RFC
+ * 5869) over the control channel's exporter secret. Every reconnect yields new secrets. The salt
+ * holds fresh bytes of both sides, so neither side can force an old secret on the other.
  */
 import type { Hmac } from './stream-join.ts';
 
 export const KEY_RANDOM_BYTES = 32;
 const SECRET_BYTES = 32;
 
-/** What both sides found out about each other in the handshake. */
+/** The sealing parameters agreed in the handshake. */
 export interface Sealing {
   readonly keyBits: 128 | 256;
   readonly ownRandom: Uint8Array;
@@ -23,7 +22,7 @@ export interface LinkSecrets {
 
 export interface KeyInput {
   readonly hmac: Hmac;
-  /** Of the control channel, which both ends know and nobody else. */
+  /** The control channel's exporter secret, which only the two ends know. */
   readonly secret: Uint8Array;
   readonly sealing: Sealing;
   readonly nodeId: string;
@@ -32,7 +31,7 @@ export interface KeyInput {
 
 export function linkSecrets({ hmac, secret, sealing, nodeId, peer }: KeyInput): LinkSecrets {
   const { ownRandom, peerRandom, keyBits } = sealing;
-  // Both sides put the lower id first, so that they say the same.
+  // Both sides put the lower id first, so that they derive the same salt.
   const isFirst = nodeId < peer;
   const salt = isFirst ? joined(ownRandom, peerRandom) : joined(peerRandom, ownRandom);
   const extracted = hmac(salt, secret);
@@ -51,7 +50,7 @@ export function wipe({ sendSecret, receiveSecret }: LinkSecrets): void {
   receiveSecret.fill(0);
 }
 
-/** Node ids and our own labels. */
+/** Encodes node ids and our own labels, which are all ASCII. */
 function ascii(text: string): Uint8Array {
   return Uint8Array.from(text, (letter) => letter.charCodeAt(0));
 }

@@ -1,4 +1,4 @@
-/** When a link changes its mode: at once when an operator says so, else seldom, however the way flaps. */
+/** Decides when a link changes mode: at once for an operator, otherwise rate-limited. */
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
 import type { Verdict } from './mode-judge.ts';
@@ -6,11 +6,11 @@ import type { Verdict } from './mode-judge.ts';
 export type ModePolicy = 'auto' | LinkMode;
 
 export interface ModeLimits {
-  /** A mode that was chosen lasts at least so long. */
+  /** The shortest time between a change and the next automatic change. */
   readonly minStayMs: number;
-  /** After any change, and after one that failed, nothing is changed for so long. */
+  /** The pause after an automatic or a failed change. */
   readonly coolDownMs: number;
-  /** Changes that nobody forced, in any minute. */
+  /** The most automatic changes in any minute. */
   readonly maxPerMinute: number;
 }
 
@@ -20,7 +20,7 @@ export interface ModeDecision {
   readonly to: LinkMode;
   readonly forced: boolean;
   readonly reason: string;
-  /** Since when the samples said so; null when somebody did. */
+  /** The time since which the samples agree; null for a forced change. */
   readonly sinceUs: number | null;
 }
 
@@ -35,12 +35,12 @@ const MINUTE_US = 60_000_000;
 export class ModeGovernor {
   readonly #limits: ModeLimits;
   #mode: LinkMode;
-  /** Null: the mode of now was assumed, so nothing holds it. */
+  /** The time of the last change; null in the initial mode, to which `minStayMs` does not apply. */
   #chosenUs: number | null = null;
   #coolUntilUs = 0;
-  /** What was refused is not asked again at once, not even by an operator's word of before. */
+  /** The end of the pause after a failed change. The pause holds for a forced policy, too. */
   #failedUntilUs = 0;
-  /** Of changes that nobody forced, within the last minute. */
+  /** The times of the automatic changes within the last minute. */
   #changedUs: number[] = [];
 
   constructor(mode: LinkMode, limits: ModeLimits = MODE_LIMITS) {
@@ -60,7 +60,7 @@ export class ModeGovernor {
       const by = own.policy === forced ? 'an operator here' : 'an operator at the peer';
       return { to: forced, forced: true, reason: `forced by ${by}`, sinceUs: null };
     }
-    // A way is as bad as its worse direction.
+    // A path is as bad as its worse direction.
     const to = mostCautious(
       [own, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
     );
@@ -83,7 +83,7 @@ export class ModeGovernor {
     this.#failedUntilUs = nowUs + this.#limits.coolDownMs * 1000;
   }
 
-  /** An operator spoke: what failed before may work now. */
+  /** An operator's new request ends the pause after a failed change. */
   asked(): void {
     this.#failedUntilUs = 0;
   }

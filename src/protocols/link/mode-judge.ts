@@ -1,21 +1,21 @@
 /**
- * Which mode fits what was measured: the medians of a window judge, and each sample of it votes on its own,
- * which says how sure the judgement is. What is unknown stays unknown, and then the mode of now stays.
+ * Finds the mode that fits the measurements. The medians of a window choose the mode, and the share
+ * of samples that agree is the confidence. Without enough evidence the current mode stays.
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
 import type { Bounds, PathSample } from './mode-path.ts';
 
 export interface ModeThresholds {
-  /** Below it, and wide, is a datacenter. */
+  /** A shorter round trip on a wide path means `datacenter`. */
   readonly nearUs: number;
-  /** Above it is the internet. */
+  /** A longer round trip means `internet`. */
   readonly farUs: number;
-  /** Below it is the internet. */
+  /** A lower rate means `internet`. */
   readonly wideBytesPerSec: number;
-  /** By this share a threshold must be passed to leave a mode. */
+  /** The share by which a threshold must be passed to leave a mode. */
   readonly hysteresis: number;
-  /** Of the samples that say anything, so many must agree. */
+  /** The share of the conclusive samples that must agree. */
   readonly confidence: number;
   readonly samples: number;
 }
@@ -29,7 +29,7 @@ export const MODE_THRESHOLDS: ModeThresholds = {
   samples: 10,
 };
 
-/** What is known of a way, over the window. */
+/** The medians of a path's samples over the window. */
 export interface PathEstimate {
   readonly rttUs: Bounds;
   readonly bytesPerSec: Bounds;
@@ -40,7 +40,7 @@ export interface PathEstimate {
 export interface Verdict {
   readonly mode: LinkMode;
   readonly confidence: number;
-  /** When the first of the newest samples that all agree was taken. */
+  /** The start of the latest run of agreeing samples. */
   readonly sinceUs: number;
   readonly reason: string;
 }
@@ -86,7 +86,7 @@ export class ModeJudge {
     };
   }
 
-  /** Null while too little is known, or what is known does not agree. */
+  /** Returns null while the samples are too few or disagree. */
   verdict(current: LinkMode): Verdict | null {
     if (this.#window.length < this.#thresholds.samples) return null;
     const estimate = this.estimate();
@@ -103,7 +103,7 @@ export class ModeJudge {
   }
 }
 
-/** Null: what is known fits more than one mode, among them the one of now. */
+/** Returns null if the bounds fit several modes, including the current mode. */
 export function classify(
   { rttUs, bytesPerSec }: Pick<PathEstimate, 'rttUs' | 'bytesPerSec'>,
   current: LinkMode,
@@ -120,11 +120,11 @@ export function classify(
   const isNotFar = rttUs.most !== null && rttUs.most <= farUs;
   if (!isNotNear) return null;
   if (isNotFar && isWide) return 'hybrid';
-  // No datacenter, whatever the rate: between the other two the one of now is as good.
+  // The round trip rules out `datacenter`. Either of the other modes may stay.
   return current === 'datacenter' ? 'hybrid' : null;
 }
 
-/** Thresholds as they stand for a link in this mode: to leave it takes more than to stay. */
+/** The thresholds with hysteresis applied in favour of the current mode. */
 function shifted(current: LinkMode, thresholds: ModeThresholds): ModeThresholds {
   const { nearUs, farUs, wideBytesPerSec, hysteresis } = thresholds;
   const [more, less] = [1 + hysteresis, 1 - hysteresis];

@@ -1,11 +1,11 @@
 /**
- * What a link's own traffic tells of its way, interval by interval. Each figure is a bound: a link that had
- * nothing to send proves nothing about its rate but what it carried, and round trips under our own load are
- * those of our own queues, so they prove only that the way is not longer.
+ * Measures a link's path from the link's own traffic, interval by interval. Each figure is a bound.
+ * The rate of an unsaturated link is only a lower bound. A round trip under load includes our own
+ * queues and is only an upper bound.
  */
 import type { BulkPathFacts } from '../../ports/transport.ts';
 
-/** Null is unknown, and stays so. */
+/** A null bound is unknown and is never guessed. */
 export interface Bounds {
   readonly least: number | null;
   readonly most: number | null;
@@ -15,7 +15,7 @@ export interface PathSample {
   readonly atUs: number;
   readonly rttUs: Bounds;
   readonly bytesPerSec: Bounds;
-  /** Segments sent again, of those sent. */
+  /** The share of sent segments that were retransmitted. */
   readonly lossShare: number | null;
   readonly jitterUs: number | null;
 }
@@ -23,24 +23,24 @@ export interface PathSample {
 export interface PathInput {
   readonly nowUs: number;
   readonly facts: BulkPathFacts;
-  /** Of a ping that was answered since the last look. */
+  /** The round trip of a ping answered since the last sample. */
   readonly pingUs: number | null;
-  /** We hold ourselves back to this; 0 is unlimited. */
+  /** Our own rate limit; 0 is unlimited. */
   readonly limitBytesPerSec: number;
 }
 
-/** Of the time, with something to send on every stream. */
+/** The share of time that streams must be busy for the rate to be the path's limit. */
 const BUSY_SHARE = 0.8;
-/** Of that time, at most so much waiting for the peer or for our own buffers. */
+/** The largest share of busy time that streams may wait for the peer or for our own buffers. */
 const HELD_SHARE = 0.2;
-/** A rate this close to our own limit is our limit's. */
+/** A rate above this share of our own limit measures the limit, not the path. */
 const LIMIT_SHARE = 0.9;
 const UNKNOWN: Bounds = { least: null, most: null };
 
 export class PathMeter {
   #last: { readonly nowUs: number; readonly facts: BulkPathFacts } | null = null;
 
-  /** Null when nothing can be said of the interval: at first, and when a stream came or went. */
+  /** Returns null for the first interval, and when a stream came or went. */
   sample(input: PathInput): PathSample | null {
     const { nowUs, facts, pingUs } = input;
     const last = this.#last;
@@ -60,7 +60,7 @@ export class PathMeter {
     };
   }
 
-  /** Other streams, whose counters begin anew. */
+  /** Forgets the last counters, because new streams count from zero. */
   reset(): void {
     this.#last = null;
   }

@@ -1,8 +1,8 @@
-/** What each mode of a link tunes. What the operator fixed stays as it is in every mode. */
+/** The settings of each link mode. A value that the operator fixed holds in every mode. */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import type { CodecPolicy, CongestionControl } from '../../ports/transport.ts';
 
-/** What the operator said of every link; `auto` leaves it to the mode. */
+/** The operator's settings for all links; `auto` leaves a value to the mode. */
 export interface AskedSettings {
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
@@ -40,7 +40,7 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
   datacenter: {
     mode: 'datacenter',
     streams: { start: 4, min: 1, max: 64 },
-    // Short ways, deep enough buffers: loss means congestion, and every kernel has it.
+    // On short paths loss means congestion, and every kernel has CUBIC.
     congestionControl: 'cubic',
     // Few, large chunks: a chunk costs a turn of a thread, and a lost stream costs little here.
     chunk: { startBytes: MIB, minBytes: 256 * KIB, maxBytes: MIB },
@@ -60,13 +60,13 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
   },
   internet: {
     mode: 'internet',
-    // One that follows what is delivered fills most ways, and more of them only get into each other's way. A second
-    // one goes on where the first breaks.
+    // One BBR stream fills most paths, and more streams only compete. The second stream carries on
+    // when the first breaks.
     streams: { start: 2, min: 2, max: 128 },
-    // Loss says little about congestion on a long way: BBR follows what is delivered instead.
+    // Loss says little about congestion on a long path. BBR follows the delivery rate instead.
     congestionControl: 'bbr',
-    // What a broken stream must send again, and what the next chunk waits for, stays small.
-    // Not too small all the same: pages encoded in groups of 16 KiB take a quarter more bytes.
+    // Small chunks limit the resend after a broken stream and the wait of the next chunk. Tiny
+    // chunks encode badly: groups of 16 KiB take a quarter more bytes.
     chunk: { startBytes: 256 * KIB, minBytes: 256 * KIB, maxBytes: MIB },
     codec: { kind: 'adaptive' },
     // A route may change and heal in that time, and the streams carry on where they were.

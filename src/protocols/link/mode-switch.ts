@@ -12,7 +12,7 @@ import { assert } from '../../util/assert.ts';
 
 export type ModeStep = 'transport' | 'codecs' | 'timeouts' | 'streams';
 
-/** What carries chunks changes first; streams that are added then begin as they shall be. */
+/** The transport changes first, so that streams added later start with the new settings. */
 export const MODE_STEPS: readonly ModeStep[] = ['transport', 'codecs', 'timeouts', 'streams'];
 
 export interface ModeChange {
@@ -39,7 +39,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
     }
   | { readonly type: 'answered'; readonly attempt: number; readonly error: string | null }
   | { readonly type: 'late' }
-  /** Who leads tells the other side its mode again when the link is back. */
+  /** The leader repeats its mode when the link is back. */
   | { readonly type: 'linkLost' }
 );
 
@@ -62,7 +62,7 @@ export type ModeSwitchEffect =
 
 interface Work {
   readonly change: ModeChange;
-  /** Of the one who leads; null where we do. */
+  /** The leader's attempt number; null if this side leads. */
   readonly attempt: number | null;
   readonly steps: readonly ModeStep[];
   readonly mode: LinkMode;
@@ -174,7 +174,7 @@ export class ModeSwitch {
   #answered(change: ModeChange, error: string | null): readonly ModeSwitchEffect[] {
     this.#asking = null;
     if (error === null) return [{ type: 'agreed', change }];
-    // The peer took its own steps back, or may have taken them and gone silent: it is told again.
+    // A silent peer may have changed its mode, so the old mode is announced again.
     this.#mode = change.from;
     this.#attempt += 1;
     const reason = `taken back: ${error}`;
@@ -183,7 +183,7 @@ export class ModeSwitch {
     return [tell, ...this.#takeBack(work, MODE_STEPS.length, `the peer: ${error}`)];
   }
 
-  /** What the other side is told when the link is back. */
+  /** Repeats the current mode for the peer when the link is back. */
   again(): ModeSwitchEffect {
     this.#attempt += 1;
     return { type: 'tell', attempt: this.#attempt, to: this.#mode, reason: 'the link is back' };

@@ -1,7 +1,7 @@
 /**
- * Whether the frames of a link are sealed. Each side's operator declares what it trusts; one that wants
- * sealing requires it, as a feature, so the other one either does it or refuses by that name. What either
- * wants is done, and the longer key wins: nothing that anybody says takes protection away.
+ * Negotiates whether a link's frames are sealed. A side that wants sealing lists it as a required
+ * feature, so the peer must seal or refuse the link. The longer key wins. Neither side can lower
+ * the protection that the other side wants.
  */
 import type { Cipher } from '../../ports/encryption.ts';
 
@@ -11,7 +11,7 @@ export type SealingWish = Cipher | 'off';
 const SEALED = 'sealed-bulk';
 const LONG_KEYS = 'sealed-bulk-256';
 
-/** What this build can do, whether it is wanted or not. */
+/** The sealing features that this build supports. */
 export const SEALING_FEATURES: readonly string[] = [SEALED, LONG_KEYS];
 
 /** Features that a side with this wish requires. */
@@ -20,7 +20,7 @@ export function requiredBy(wish: SealingWish): readonly string[] {
   return wish === 'aes-128-gcm' ? [SEALED] : [SEALED, LONG_KEYS];
 }
 
-/** Null: neither side requires it. */
+/** Returns null if neither side requires sealing. */
 export function agreedKeyBits(
   ours: readonly string[],
   theirs: readonly string[],

@@ -1,13 +1,13 @@
 /**
- * Hybrid mode: each transfer goes as it would in a datacenter, raw and at once, or as it would over the internet,
- * encoded. Whichever is there sooner by what is known of the way; where nothing is, small ones go raw.
+ * Hybrid mode: each transfer goes raw or encoded, whichever arrives sooner at the path's rate.
+ * While the rate is unknown, only small transfers go raw.
  */
 import type { CodecPolicy } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
 
 export interface SendQuestion {
   readonly bytes: number;
-  /** Of the way; null while unknown. */
+  /** The path's rate; null while unknown. */
   readonly bytesPerSec: number | null;
 }
 
@@ -17,11 +17,11 @@ export interface SendPlan {
   readonly reason: string;
 }
 
-/** Where nothing is known of the way. */
+/** Smaller transfers go raw while the rate is unknown. */
 const SMALL_BYTES = 2 ** 20;
-/** Before the first encoded chunk leaves: workers start, and samples are tried. */
+/** The delay of the first encoded chunk: workers start, and samples are tried. */
 const ENCODE_START_SEC = 0.005;
-/** Of memory, on one core, and what is left of it: cautious, so that encoding must pay clearly. */
+/** One core's encoding speed and the size left. Both are cautious, so encoding must pay clearly. */
 const ENCODE_BYTES_PER_SEC = 400e6;
 const ENCODED_SHARE = 0.6;
 

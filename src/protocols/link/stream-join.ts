@@ -13,7 +13,7 @@ import { equalBytes } from './handshake.ts';
 /** HMAC-SHA-256, given from outside: a core has no cryptography of its own. */
 export type Hmac = (key: Uint8Array, data: Uint8Array) => Uint8Array;
 
-/** Both ends of one link know it; neither side has to choose or send it beforehand. */
+/** The key that both ends derive from the control channel. The key is never sent. */
 export interface JoinKey {
   readonly hmac: Hmac;
   readonly secret: Uint8Array;
@@ -39,7 +39,7 @@ export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinReque
   return dwcp.StreamJoin.encode({ node, linkId, streamIndex, nonce, mac }).finish();
 }
 
-/** Who says to be calling; nothing is proven yet. Null when it is not even a join. */
+/** The node that a join claims to come from, unverified; null for a malformed join. */
 export function claimedNode(message: Uint8Array): string | null {
   try {
     return dwcp.StreamJoin.decode(message).node ?? null;
