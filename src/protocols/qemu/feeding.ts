@@ -1,38 +1,37 @@
 /**
- * Which pages a waiting QEMU is given, and when. They land in a staging area first, because a page that
- * the guest writes all the time would cost QEMU's loading again and again: only one that stood still for
- * a whole round is fed, at most once a round. In the first round no page comes twice: what landed is fed
- * while the rest is on its way, or the link would wait for QEMU behind that round. When RAM has ended, all
- * the others follow.
+ * Decides which staged pages a waiting QEMU is fed, and when. A page is fed only after a whole
+ * round without a change, so that QEMU does not load hot pages again and again. The first round
+ * sends no page twice, so its pages are fed as they land; otherwise the link would wait for QEMU
+ * afterwards. When RAM has ended, all remaining pages follow.
  *
  * A guest has millions of pages: they are moved in whole sets here, never one by one.
  */
 import type { PageSet } from '../../ports/memory.ts';
 
-/** Good until the next call. */
+/** The sets are valid until the next call of `Feeding`. */
 export interface PagesToFeed {
   readonly pages: PageSet;
-  /** To be fed as zeros, without looking at staging. */
+  /** Pages to feed as zeros, without reading staging. */
   readonly zeros: PageSet;
 }
 
-/** To QEMU a zero page is 9 bytes, and a look at one of its own. */
+/** Zero pages that cost QEMU as much as one full page: each is 9 bytes and a check for zeros. */
 const ZEROS_PER_PAGE = 64;
 
 export class Feeding {
-  /** Never landed: zeros, as all of staging was. Whether they stay so is known when a round has ended. */
+  /** Pages that never landed. Once a round has ended they are known to be zeros. */
   readonly #absent: PageSet;
   #zeros: 'coming' | 'due' | 'given' = 'coming';
   #isLost = false;
-  /** Landed since the last look; in the time before that; and earlier, but QEMU was not given them yet. */
+  /** Unfed pages by age: landed since the last look, in the interval before, and earlier. */
   #fresh: PageSet;
   #recent: PageSet;
   #still: PageSet;
-  /** What the last call gave, and no pages at all. */
+  /** The set that the last call returned, and an empty set. */
   #given: PageSet;
   readonly #none: PageSet;
 
-  /** Sets of the pages of staging. */
+  /** `createSet` returns an empty set over the pages of staging. */
   constructor(createSet: () => PageSet) {
     this.#absent = createSet();
     this.#absent.addAll();
@@ -46,8 +45,8 @@ export class Feeding {
   }
 
   /**
-   * Now and then within the first round: what landed before the last look. While QEMU still takes what it was
-   * given before, or there is none, nothing more is given.
+   * Returns the pages that landed before the previous look; null while QEMU is busy or gone. Called
+   * periodically in the first round.
    */
   looked(isFeeding: boolean): PagesToFeed | null {
     this.#still.include(this.#recent);
@@ -61,7 +60,7 @@ export class Feeding {
     return this.looked(isFeeding);
   }
 
-  /** Every page has landed and stands still: these are for the QEMU that waits, or will. */
+  /** Returns all unfed pages. Precondition: no more pages will land. */
   ramEnded(): PagesToFeed {
     this.#zerosAreKnown();
     for (const set of [this.#recent, this.#fresh]) {
@@ -71,7 +70,7 @@ export class Feeding {
     return this.#give();
   }
 
-  /** QEMU is gone, and with it all that it was given. */
+  /** QEMU is gone, so every page must be fed again. */
   lost(): void {
     this.#isLost = true;
     this.#still.addAll();
@@ -79,13 +78,13 @@ export class Feeding {
     if (this.#zeros === 'given') this.#zeros = 'due';
   }
 
-  /** Another one waits, which has got nothing; the loss of the one before need not have been told. */
+  /** A new, empty QEMU waits. Calling `lost` first is optional. */
   replaced(): void {
     this.lost();
     this.#isLost = false;
   }
 
-  /** Beside what QEMU was given, as pages whose bytes it has to load. */
+  /** The work left for QEMU, in full pages. Zero pages count by their weight. */
   unfedPages(): number {
     const pages = this.#still.size() + this.#recent.size() + this.#fresh.size();
     return pages + (this.#zeros === 'given' ? 0 : weightOfZeros(this.#absent.size()));

@@ -1,7 +1,6 @@
 /**
- * What the source knows of the waiting QEMU: how much it has not been fed yet and how fast it loads.
- * Everything that is not fed when the guest stops is downtime, so the guest is not stopped before that
- * fits the budget.
+ * The source's view of the waiting QEMU: its unfed pages and its loading speed. Unfed pages become
+ * downtime, so the guest is stopped only once they fit the budget.
  */
 export interface LoadReport {
   /** Rounds that had ended when this was measured. */
@@ -12,7 +11,7 @@ export interface LoadReport {
 }
 
 const PAGE_BYTES = 4096;
-/** Below what any QEMU was seen to do: holds until it was measured. */
+/** The rate assumed until the first measurement, lower than that of any QEMU seen. */
 const UNMEASURED_BYTES_PER_SEC = 100e6;
 
 export class Load {
@@ -21,7 +20,7 @@ export class Load {
   #firstRound = 0;
   #report: LoadReport = { round: 0, unfedPages: 0, loadBytesPerSec: 0 };
 
-  /** With so many pages sent in it, whose bytes the waiting QEMU needs. */
+  /** `sentPages` counts the round's pages that the waiting QEMU must load. */
   roundEnded(sentPages: number): void {
     this.#sent.push(sentPages);
   }
@@ -29,7 +28,7 @@ export class Load {
   reported(report: LoadReport): void {
     if (report.round < this.#report.round) return;
     this.#report = report;
-    // A round that had ended is in what the report counts.
+    // The report includes every round that had ended before it.
     const covered = Math.min(this.#sent.length, Math.max(0, report.round - this.#firstRound));
     this.#sent = this.#sent.slice(covered);
     this.#firstRound += covered;
@@ -40,12 +39,12 @@ export class Load {
     return this.#sent.length === 0;
   }
 
-  /** At most; a page that was sent in two rounds counts twice. */
+  /** An upper bound: a page that was sent in two rounds counts twice. */
   unfedPages(): number {
     return this.#report.unfedPages + this.#sent.reduce((sum, pages) => sum + pages, 0);
   }
 
-  /** How long the waiting QEMU would need for what it has not. */
+  /** The time that the waiting QEMU needs for its unfed pages. */
   loadMs(): number {
     const { loadBytesPerSec } = this.#report;
     const rate = loadBytesPerSec > 0 ? loadBytesPerSec : UNMEASURED_BYTES_PER_SEC;

@@ -40,7 +40,7 @@ export function encodeReport({ round, unfedPages, loadBytesPerSec }: LoadReport)
   return frame(1, data);
 }
 
-/** Cuts what came into frames; throws `ERR_DWCP_PROTOCOL` on what our peer would not say. */
+/** Splits received bytes into frames. Throws `ERR_DWCP_PROTOCOL` for a malformed frame. */
 export class ReturnFrames {
   #held: Uint8Array = new Uint8Array(0);
 

@@ -3,16 +3,15 @@
  *
  *   be16 type | be16 length | data[length]
  *
- * Everything passes but SHUT(0), "the guest is loaded": a source that saw it would call the
- * migration finished by itself, and who owns the guest is for our commit to say. In post-copy that was
- * said before, and SHUT(0) is QEMU's own word that the last page came: then it passes. SHUT with an
- * error passes and is reported. RECV_BITMAP is followed by unframed bytes and belongs to a post-copy
- * that was paused and is recovered, which we never do, so it is refused like anything unknown.
+ * SHUT(0), "the guest is loaded", is withheld: the source's QEMU would finish the migration, but
+ * only our commit may decide that. In post-copy the commit comes first, so SHUT(0) passes and means
+ * that the last page arrived. SHUT with an error passes and is reported. RECV_BITMAP belongs to
+ * post-copy recovery, which dwcp never uses, and is refused like an unknown type.
  */
 import { DwcpError } from '../../util/errors.ts';
 
 export interface ReturnPathStep {
-  /** What may go on to the source, in order; empty when nothing is complete. */
+  /** The complete messages to pass on to the source, in order; may be empty. */
   readonly forward: Uint8Array;
   /** SHUT(0) was seen, now or before, and withheld. */
   readonly loaded: boolean;
@@ -40,10 +39,10 @@ export class ReturnPath {
   private loaded = false;
   private failure: number | null = null;
   private isOpen = false;
-  /** The source's pings ascend; a QEMU that took another's place answers them once more. */
+  /** The highest ping answered. A replacement QEMU answers old pings again; those are dropped. */
   private lastPong = -1;
 
-  /** Takes bytes as they come; throws `ERR_DWCP_PROTOCOL` on what QEMU would not say. */
+  /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
   push(bytes: Uint8Array): ReturnPathStep {
     const input = joined(this.held, bytes);
     const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
@@ -69,12 +68,12 @@ export class ReturnPath {
     };
   }
 
-  /** Another QEMU speaks from here on: what the one before had begun to say is void. */
+  /** A new QEMU takes over. The old QEMU's incomplete message is dropped. */
   replaced(): void {
     this.held = new Uint8Array(0);
   }
 
-  /** The guest is another host's for good: everything passes. Answers what was withheld so far. */
+  /** Lets SHUT(0) pass from now on, after the commit. Returns the bytes withheld so far. */
   letGo(): Uint8Array {
     const isWithheld = this.loaded && !this.isOpen;
     this.isOpen = true;

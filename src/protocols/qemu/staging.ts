@@ -5,10 +5,12 @@ import type { CodecPolicy } from '../../ports/transport.ts';
 /** Firmware, option ROMs, tables and video memory are RAM to QEMU as well; untouched, they cost nothing. */
 const BESIDE_RAM_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4096;
-/** Two transfers of one migration: names of migrations have 48 bits. */
+/** The offset of a migration's second transfer id. The first id has 48 bits. */
 const PAGES_TRANSFER = 2 ** 48;
 
-/** Agreed on before QEMU says which blocks it has, so that both sides make the same. */
+/**
+ * The size depends on `memoryBytes` alone, so both sides agree before QEMU lists its RAM blocks.
+ */
 export function stagingBytes(memoryBytes: number): number {
   return Math.ceil((memoryBytes + BESIDE_RAM_BYTES) / PAGE_BYTES) * PAGE_BYTES;
 }
@@ -18,9 +20,9 @@ export function pagesTransferId(transferId: number): number {
 }
 
 /**
- * Are a guest's pages taken out of QEMU's stream? Only to a destination that stages them, and where it pays:
- * pages that are not encoded go faster within the stream, which copies them once less. A comparison after the resume
- * needs staged pages all the same, since nobody notes what lands from within the stream.
+ * Whether a guest's pages are taken out of QEMU's stream. The destination must offer staging. Raw
+ * pages stay in the stream, which saves a copy, unless a comparison follows the resume: only staged
+ * pages get digests.
  */
 export function goesByPages(options: {
   readonly endpoint: IncomingEndpoint;
