@@ -1,37 +1,37 @@
 /**
- * What a host keeps of the pages that came and went: contents by a hash that is keyed per tenant, so that a
- * page that is here already is not sent again, by whichever guest. Filled and read by native threads alone.
+ * A host's cache of the pages of guests that moved, so that no cached page is sent again for any
+ * guest. Pages are found by a hash that is keyed per tenant. Only native threads use the cache.
  */
 
 export interface ContentCacheOptions {
-  /** Its own; made when it is missing. One process at a time. */
+  /** A directory for the cache alone, created if missing. One process may use it at a time. */
   readonly dir: string;
-  /** All its files together, 1 MiB at least. What was used least gives way. */
+  /** The bound on all cache files together, at least 1 MiB. The least used pages are evicted. */
   readonly maxBytes: number;
   /**
-   * 32 bytes at least, in a file that its owner alone may read, the same on every host of a tenant: hosts with
-   * another secret understand nothing of what this one holds. It never leaves the host.
+   * A file of at least 32 bytes that only its owner may read. All hosts of a tenant need the same
+   * secret, or their hashes never match. The secret never leaves the host.
    */
   readonly secretFile: string;
 }
 
 export interface ContentCacheCounters {
   readonly pages: number;
-  /** Of its files. */
+  /** The total size of the cache files. */
   readonly bytes: number;
   readonly bytesMax: number;
   readonly segments: number;
-  /** Pages that a peer named and that were here, or were not. */
+  /** Pages that a peer named by hash and that were found; `misses` counts the others. */
   readonly hits: number;
   readonly misses: number;
-  /** Of memory that peers named and did not send, less its names; before any codec. */
+  /** Bytes that peers did not have to send, minus the hashes, before any codec. */
   readonly savedBytes: number;
-  /** Of the misses: what was read did not have its hash. */
+  /** Misses in which the stored page did not match its hash. */
   readonly corruptPages: number;
-  /** Since the start. */
+  /** Pages stored since the start. */
   readonly storedPages: number;
   readonly evictedPages: number;
-  /** Files that told nothing any more, and were removed. */
+  /** Unreadable files that were removed. */
   readonly damagedSegments: number;
   readonly writeErrors: number;
   /** Pages of guests that moved are being stored. */

@@ -1,27 +1,28 @@
 import type { Completion } from '../util/errors.ts';
 
 /**
- * The files of one data directory, as storage formats see them. What completed `fdatasync` survives a
- * power loss, and so does a name once `syncDir` completed after it changed; anything else may or may
- * not. Names are `file` or `folder/file`: of `[A-Za-z0-9._~-]`, in a folder of anything but "/" and control
- * characters. Operations complete in the order in which they were asked for, never inside the call. An error
- * is `ERR_DWCP_STORAGE` with its errno.
+ * The files of one data directory, as storage formats see them. Data survives a power loss once
+ * `fdatasync` has completed, and a name once `syncDir` has. Anything else may be lost.
+ *
+ * Names are `file` or `folder/file` and consist of `[A-Za-z0-9._~-]`. A file in a folder may use
+ * any character except "/" and control characters. Operations complete in call order, never inside
+ * the call. An error is `ERR_DWCP_STORAGE` with its errno.
  */
 export interface Disk {
-  /** Fewer bytes than asked for at the end of the file; none of a file that is not there. */
+  /** Yields fewer bytes at the end of the file, and no bytes for a missing file. */
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void;
-  /** Creates the file, and zeros between its end and `offset`. `bytes` is not touched until it completed. */
+  /** Creates a missing file and fills a gap with zeros. Leave `bytes` unchanged until `done`. */
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void;
   truncate(name: string, length: number, done: Completion<void>): void;
-  /** After it failed once, what the file holds is unknown (the kernel forgets that pages were dirty). */
+  /** After one failure the file's content is unknown: the kernel forgets that pages were dirty. */
   fdatasync(name: string, done: Completion<void>): void;
   /** Replaces `to`, atomically. */
   rename(from: string, to: string, done: Completion<void>): void;
-  /** Removing what is not there succeeds. */
+  /** Removing a missing file succeeds. */
   remove(name: string, done: Completion<void>): void;
-  /** Makes every change of names before it durable. */
+  /** Makes every earlier creation, rename and removal durable. */
   syncDir(done: Completion<void>): void;
-  /** Sorted by name. */
+  /** The files whose names start with `prefix`, sorted by name. */
   list(prefix: string, done: Completion<readonly DiskFile[]>): void;
 }
 

@@ -1,7 +1,7 @@
-/** What memory under way is sealed with. */
+/** The ciphers that can seal memory in transit. */
 export const CIPHERS = ['aes-128-gcm', 'aes-256-gcm'] as const;
 
 export type Cipher = (typeof CIPHERS)[number];
 
-/** Protection is what nobody has to ask for. */
+/** Memory is encrypted by default. */
 export const DEFAULT_CIPHER: Cipher = 'aes-128-gcm';

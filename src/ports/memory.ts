@@ -16,7 +16,7 @@ export interface PageSet {
   size(): number;
   addAll(): void;
   clear(): void;
-  /** All of `other`, a set of the same region. */
+  /** Adds all pages of `other`, a set of the same region. */
   include(other: PageSet): void;
   exclude(other: PageSet): void;
 }
@@ -24,7 +24,7 @@ export interface PageSet {
 /** Which back-end finds dirty pages; reported, never guessed by the reader. */
 export type DirtyTrackingBackend = KernelTracking | 'rehash';
 
-/** Those that not every kernel has. */
+/** The back-ends that need kernel support. */
 export type KernelTracking = 'pagemap-scan' | 'soft-dirty';
 
 export interface DirtyTracker {
@@ -45,6 +45,6 @@ export interface DirtyScan {
 /** Bytes per page in a digest block: the CRC32C of each 2 KiB half of a 4 KiB page. */
 export const PAGE_DIGEST_BYTES = 8;
 
-/** Bytes per page where two hosts find out which pages are equal, and of the key that this takes. */
+/** The sizes of the keyed page hash by which two hosts find equal pages, and of its key. */
 export const PAGE_HASH_BYTES = 16;
 export const PAGE_HASH_KEY_BYTES = 16;

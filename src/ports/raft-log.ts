@@ -7,16 +7,16 @@ import type {
 } from '../protocols/raft/types.ts';
 import type { Completion } from '../util/errors.ts';
 
-/** What a Raft core asks to be kept, strictly in this order. */
+/** The writes of a Raft core, which must be performed strictly in order. */
 export type RaftWrite =
   | Persist
   | PersistSnapshotChunk
   | Extract<Effect, { readonly type: 'compact' | 'discardSnapshot' }>;
 
 /**
- * The durable half of one replica: its log, hard state and snapshots. Writes begin in the order in
- * which they were asked for and complete in it; many that wait share one sync. After one of them
- * failed nothing more completes well: what is on the disk is unknown, this life of the replica is over.
+ * The durable half of one replica: its log, hard state and snapshots. Writes begin and complete in
+ * call order, and waiting writes share one sync. After one failure all later writes fail: the
+ * disk's content is unknown until the replica restarts.
  */
 export interface RaftLog {
   write(write: RaftWrite, done: Completion<void>): void;
@@ -34,7 +34,7 @@ export interface RaftLog {
   close(done: Completion<void>): void;
 }
 
-/** Whose log it is. A directory of another group or member is refused, and so is a newer format. */
+/** The owner of a log. A directory of another group or member, or in a newer format, is refused. */
 export interface RaftLogIdentity {
   readonly group: string;
   readonly replica: number;

@@ -5,7 +5,7 @@ export interface Random {
   bytes(count: number): Uint8Array;
 }
 
-/** Its state is part of the core's state that owns it. */
+/** A stream's position is part of the state of the core that owns the stream. */
 export interface RandomStream {
   /** Uniform integer in `[0, bound)`; `bound` is a safe integer above 0. */
   below(bound: number): number;

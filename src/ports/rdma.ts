@@ -1,37 +1,43 @@
-/** Queue pairs under the streams of a link: what is wished, and what came of it. */
+/** Whether RDMA queue pairs should carry the streams of a link. */
 export type RdmaWish = 'off' | 'prefer' | 'require';
 
-/** Of the queue pairs of a link, those that are gone included, but for `streams`. */
+/**
+ * Totals over a link's queue pairs, closed pairs included. The stream counts are current values.
+ */
 export interface BulkRdmaCounters {
-  /** That queue pairs carry right now. */
+  /** Streams that queue pairs carry right now. */
   readonly streams: number;
-  /** One-sided writes and credits; how often the card was told of them, and told us that it was done. */
+  /**
+   * One-sided writes and credits. `doorbells` counts their posts, `completions` the card's reports.
+   */
   readonly workRequests: number;
   readonly doorbells: number;
   readonly completions: number;
   /** Doorbells and credits of the peer. */
   readonly arrivals: number;
   readonly writtenBytes: number;
-  /** Of these, through a copy: acknowledgements, and chunks whose memory may not be pinned. */
+  /** Written bytes that were copied first: acknowledgements, and chunks that cannot be pinned. */
   readonly copiedBytes: number;
-  /** How often a stream was carried by its connection instead, and why the last time; empty for never. */
+  /** Streams that fell back to their connection. `fallback` is the last reason, or empty. */
   readonly fallbacks: number;
   readonly fallback: string;
-  /** Streams whose card may write, now, from the region of one host into that of the other. */
+  /** Streams that can now write directly from one host's region into the other's. */
   readonly directStreams: number;
-  /** One-sided writes of that kind, which are not in `workRequests`, and their bytes. */
+  /** Direct writes and their bytes. `workRequests` does not include them. */
   readonly directRequests: number;
   readonly directBytes: number;
-  /** Chunks that were sent so; what landed of them; pages that were not what they should be, and came again. */
+  /** Chunks sent directly, bytes that landed directly, and pages resent after a failed check. */
   readonly directChunks: number;
   readonly directLandedBytes: number;
   readonly directRefusedPages: number;
-  /** Between regions and what was sent or received, by us. */
+  /** Bytes that the processor copied between regions and send or receive buffers. */
   readonly regionCopiedBytes: number;
-  /** Queue pairs that went down with pages under way, and those that the peer has said are gone there, too. */
+  /**
+   * Queue pairs that broke with pages in flight, and pairs that the peer confirmed as destroyed.
+   */
   readonly pathsHeld: number;
   readonly pathsGone: number;
-  /** Why pages went through rings, the last time; empty for never. */
+  /** The last reason why pages went through the rings instead, or empty. */
   readonly directFallback: string;
 }
 

@@ -1,9 +1,9 @@
 import type { Completion } from '../util/errors.ts';
 
 /**
- * Small durable records of one host, such as "this guest is fenced for migration 7".
- * A completed `put` or `remove` survives a crash and a power loss. Keys are `kind/id`;
- * the id may be all that the name of a guest may.
+ * Small durable records of one host, such as "this guest is fenced for migration 7". A completed
+ * `put` or `remove` survives a crash and a power loss. Keys are `kind/id`; any guest name is a
+ * valid id.
  */
 export interface Storage {
   put(key: string, value: Uint8Array, done: Completion<void>): void;
