@@ -12,7 +12,7 @@ export interface DataDirectoryLock {
   release(): Promise<void>;
 }
 
-/** Makes the directory when it is missing. */
+/** Creates a missing directory. Rejects with `ERR_DWCP_STORAGE` if another node holds the lock. */
 export async function lockDataDirectory(path: string): Promise<DataDirectoryLock> {
   try {
     await mkdir(path, { recursive: true, mode: 0o700 });

@@ -44,7 +44,7 @@ export class FileStorage implements Storage {
     this.#records.list(prefix, done);
   }
 
-  /** Waits for what was asked and gives the directory back. Idempotent. */
+  /** Waits for pending operations and unlocks the directory. Idempotent. */
   async close(): Promise<void> {
     await new Promise<void>((resolve) => this.#records.close(() => resolve()));
     await new Promise<void>((resolve) => this.#disk.close(() => resolve()));

@@ -2,9 +2,9 @@
  * The real twin of the Disk port: a directory, driven by fs callbacks on descriptors that stay open.
  * One operation runs at a time, so they complete in the order in which they were asked for.
  *
- * A write with its sync right behind it is one call on a descriptor of its own (`O_DSYNC`): two would
- * be two trips through the thread pool, and the second is the half of a small commit. That one syncs
- * only what it writes, so it is for files of which all else was synced by us.
+ * A write followed at once by its sync becomes one call on an `O_DSYNC` descriptor. That saves a
+ * trip through the thread pool, which is half the time of a small commit. `O_DSYNC` syncs only the
+ * written bytes, so the shortcut applies only to files that are otherwise synced.
  */
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -15,35 +15,35 @@ import { codeOf, storageError } from './storage-error.ts';
 
 const NAME = /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
 const OPEN_FILES_MAX = 64;
-/** A longer read looks at the size first: nobody allocates what is not there. */
+/** A longer read checks the file size first, to avoid allocating for bytes that do not exist. */
 const READ_BLINDLY_BYTES = 64 * 1024;
 
 type Answer<T> = (error: Error | null, value: T) => void;
 
-/** A write that waits, for an `fdatasync` of the same file that may come right behind it. */
+/** A queued write, which the next `fdatasync` of the same file may join. */
 interface WaitingWrite {
   readonly name: string;
   sync: Completion<void> | null;
 }
 
 export interface NodeDiskOptions {
-  /** Descriptors kept between operations; the one that was not used for longest is closed first. */
+  /** The most descriptors kept open between operations. The least recently used closes first. */
   readonly openFilesMax?: number;
 }
 
 export class NodeDisk implements Disk {
   readonly #root: string;
   readonly #openFilesMax: number;
-  /** Oldest use first. */
+  /** Open descriptors, least recently used first. */
   readonly #files = new Map<string, number>();
   /** The same files, opened so that a write returns when it is durable. */
   readonly #durable = new Map<string, number>();
-  /** Everything in them was synced since it was written, and by us. */
+  /** Files that this process has synced since their last change. */
   readonly #synced = new Set<string>();
   /** Directories whose names changed since they were last synced. */
   readonly #changed = new Set<string>();
   readonly #queue: ((next: () => void) => void)[] = [];
-  /** The last in the queue, if it is a write. */
+  /** The last queued operation, if that is a write. */
   #lastWrite: WaitingWrite | null = null;
   #busy = false;
   #isClosed = false;
@@ -172,7 +172,7 @@ export class NodeDisk implements Disk {
     });
   }
 
-  /** After what was asked before; closes every descriptor. What is asked later is refused. */
+  /** Closes every descriptor after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
     this.#ask<void>(null, done, (answer) => {
       this.#isClosed = true;
@@ -276,7 +276,7 @@ export class NodeDisk implements Disk {
     const fd = kept.get(name);
     if (fd === undefined) return then();
     kept.delete(name);
-    // Whatever close says, the descriptor is gone; what had to last was synced.
+    // An error of `close` is ignored: the descriptor is gone, and durable data was synced before.
     fs.close(fd, () => this.#forget(name, then));
   }
 

@@ -1,7 +1,7 @@
 /**
- * Durable records on a disk: `<kind>/<id>`. A record is written beside its place, synced, renamed over
- * it, and the directory synced, so that a crash leaves the old or the new, never half. Operations run
- * one after another: what was asked first is durable first.
+ * Durable records on a disk: `<kind>/<id>`. A record goes to a temporary file, which is synced and
+ * renamed; then the directory is synced. A crash leaves the old or the new record, never half.
+ * Operations become durable in call order.
  */
 import type { Disk } from '../ports/disk.ts';
 import type { Storage, StoredRecord } from '../ports/storage.ts';
@@ -25,7 +25,7 @@ export class DiskStorage implements Storage {
     this.#disk = disk;
   }
 
-  /** Removes what a crash left in the middle of a `put`; nobody was told that it is durable. */
+  /** Removes the temporary files of `put` calls that a crash interrupted. */
   tidy(done: Completion<void>): void {
     this.#inOrder<void>(done, (answer) => {
       this.#disk.list('', (listed) => {
@@ -83,7 +83,7 @@ export class DiskStorage implements Storage {
     });
   }
 
-  /** After what was asked before; what is asked later is refused. */
+  /** Completes after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
     this.#inOrder<void>(done, (answer) => this.#look(() => answer(succeeded(undefined))));
     this.#isClosed = true;
@@ -125,7 +125,7 @@ export class DiskStorage implements Storage {
     this.#next();
   }
 
-  /** Asks the disk for nothing: an answer never comes inside the call that asked. */
+  /** An empty read, so that no completion runs inside the call that asked for it. */
   #look(then: () => void): void {
     this.#disk.readAt('nothing', 0, 0, then);
   }
@@ -141,7 +141,7 @@ function isTemporaryRecord(name: string): boolean {
   return name.endsWith(TEMPORARY_SUFFIX) && name.includes('/');
 }
 
-/** A key that ends as temporary names do, "~" and all, gets one more "~". */
+/** A key that ends like a temporary name gets one more "~", so that `tidy` spares its file. */
 function fileOf(key: string): string {
   return /\.tmp~+$/.test(key) ? `${key}~` : key;
 }

@@ -1,10 +1,10 @@
 /**
- * A batch: what one sync makes durable. It starts on a sector of its own, so that no synced byte is ever
- * written again, and is a header of 64 bytes, records, zeros up to the next sector.
+ * A batch is the unit that one sync makes durable: a 64-byte header, records, and zeros up to the
+ * next sector. Each batch starts on a new sector, so appending never rewrites a synced byte.
  *
- * The header says up to where this file was synced before the batch was written: damage before that
- * place is corruption, whereas a damaged last batch may also be one that a power loss tore. It also says
- * where the log ends with it, so that even a batch whose records are damaged tells what was lost.
+ * The header holds the offset up to which the file was synced before. Damage before that offset is
+ * corruption, but a damaged last batch may have been torn by a power loss. The header also holds
+ * the log's new end, so even a batch with damaged records shows which entries were lost.
  */
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import { ByteReader } from './byte-reader.ts';
@@ -23,13 +23,13 @@ export const BATCH_HEADER_BYTES = 64;
 const MAGIC = 0x42574344;
 
 export interface BatchHeader {
-  /** One more with every batch, across segments. */
+  /** The batch's number, which counts on across segments. */
   readonly sequence: number;
-  /** Everything in the segment before it is synced. */
+  /** The offset up to which the segment was synced before this batch. */
   readonly syncedEnd: number;
   readonly bodyBytes: number;
   readonly records: number;
-  /** The end of the log after it. */
+  /** The end of the log after this batch. */
   readonly last: LogPosition;
   readonly commit: number;
   /** How long the file is, zeros behind the batch included, once the batch is synced. */
@@ -39,11 +39,11 @@ export interface BatchHeader {
 export interface Batch {
   readonly header: BatchHeader;
   readonly records: readonly LogRecord[];
-  /** Where the next one starts. */
+  /** The offset of the next batch. */
   readonly end: number;
 }
 
-/** A place in the log's files: sums start from it. */
+/** The checksum seed of a position, so that bytes from another position fail their check. */
 export function seedOf(segment: number, offset: number): number {
   return (Math.imul(segment, 0x9e3779b1) ^ offset) >>> 0;
 }
@@ -52,7 +52,7 @@ export function sectorEnd(offset: number): number {
   return Math.ceil(offset / SECTOR_BYTES) * SECTOR_BYTES;
 }
 
-/** Fills `to`, which is empty; a place for the header first, because it is known last. */
+/** Writes a batch into the empty `to`. The header is filled in last, when its values are known. */
 export function writeBatch(
   to: ByteWriter,
   segment: number,
@@ -109,7 +109,7 @@ export function batchEnd(offset: number, { bodyBytes }: BatchHeader): number {
   return sectorEnd(offset + BATCH_HEADER_BYTES + bodyBytes);
 }
 
-/** The records of a batch, or the offset of the first that is not what was written there. */
+/** The records of a batch, or the offset of the first damaged record. */
 export function readBatchRecords(
   bytes: Uint8Array,
   segment: number,

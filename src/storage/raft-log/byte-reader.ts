@@ -2,8 +2,8 @@ const TWO_TO_32 = 2 ** 32;
 const HIGH_MAX = 2 ** 21;
 
 /**
- * Reads what a {@link ByteWriter} wrote, or what somebody claims that it wrote: a read beyond the end,
- * or of a number that no writer writes, answers zero and sets `failed`, for good.
+ * Reads untrusted bytes in the format of {@link ByteWriter}. A read past the end, or of an unsafe
+ * integer, returns zero and sets `failed` for good.
  */
 export class ByteReader {
   readonly #bytes: Uint8Array;
@@ -46,7 +46,7 @@ export class ByteReader {
     return this.failed ? 0 : high * TWO_TO_32 + low;
   }
 
-  /** A copy: the buffer it came from may be large, and what is read stays. */
+  /** Returns a copy, so that the result does not keep a large buffer alive. */
   raw(length: number): Uint8Array {
     const at = this.#take(length);
     return at < 0 ? new Uint8Array() : this.#bytes.slice(at, at + length);

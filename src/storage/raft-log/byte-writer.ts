@@ -12,7 +12,7 @@ export class ByteWriter {
     this.#bytes = new Uint8Array(capacity);
   }
 
-  /** What was written so far, in place: good until the next write. */
+  /** A view of the written bytes, valid until the next write. */
   get written(): Uint8Array {
     return this.#bytes.subarray(0, this.length);
   }
@@ -58,7 +58,7 @@ export class ByteWriter {
     this.length += count;
   }
 
-  /** Over what is there already. */
+  /** Overwrites four written bytes. */
   putU32(at: number, value: number): void {
     const bytes = this.#bytes;
     bytes[at] = value;

@@ -2,7 +2,7 @@
 
 const POLYNOMIAL = 0x82f63b78;
 
-/** Eight tables of 256: what a byte does to the sum from `n` places before its end. */
+/** Eight tables of 256 entries. Table `n` holds the CRC of a byte followed by `n` zero bytes. */
 const TABLES: Int32Array = (() => {
   const tables = new Int32Array(8 * 256);
   for (let byte = 0; byte < 256; byte += 1) {
@@ -19,7 +19,7 @@ const TABLES: Int32Array = (() => {
   return tables;
 })();
 
-/** Of `bytes[from..to)`. `seed` is the sum of what came before. */
+/** The CRC of `bytes[from..to)`. `seed` is the CRC of the preceding bytes. */
 export function crc32c(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
   const table = TABLES;
   let crc = ~seed;

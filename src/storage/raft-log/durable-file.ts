@@ -4,7 +4,7 @@ import { atPlace } from './log-error.ts';
 import { TEMPORARY_SUFFIX } from './names.ts';
 import { type Step, steps } from './steps.ts';
 
-/** A file that is there whole and for good, or not at all. */
+/** Creates a file atomically: after a crash the file is complete or absent. */
 export function createDurably(
   disk: Disk,
   name: string,
@@ -13,7 +13,7 @@ export function createDurably(
 ): void {
   const temporary = `${name}${TEMPORARY_SUFFIX}`;
   const work: readonly Step[] = [
-    // What an earlier attempt left there may be longer.
+    // An earlier attempt may have left a longer file.
     (next) => disk.remove(temporary, next),
     (next) => disk.writeAt(temporary, 0, bytes, next),
     (next) => disk.fdatasync(temporary, next),

@@ -1,6 +1,6 @@
 /**
- * One replica's durable log. Writes wait in one queue; a round takes those at its head that can share a
- * sync, and what comes meanwhile is the next round.
+ * One replica's durable log. Writes wait in one queue. A round takes the leading writes that can
+ * share a sync, and later writes form the next round.
  *
  *   term or vote changed   the vote's file, synced before the batch that may rest on the term
  *   entries, compactions   one batch in the newest segment, one sync
@@ -41,9 +41,9 @@ export class DurableRaftLog implements RaftLog {
   readonly #segment: SegmentWriter;
   #vote: StoredVote;
   #summary: LogSummary;
-  /** Oldest first, without the newest. */
+  /** All segments but the newest, oldest first. */
   readonly #older: SegmentSpan[];
-  /** The highest index that the newest segment speaks of. */
+  /** The highest index that the newest segment mentions. */
   #newestIndex: number;
   readonly #queue: Waiting[] = [];
   #busy = false;
@@ -68,9 +68,9 @@ export class DurableRaftLog implements RaftLog {
   }
 
   /**
-   * Makes durable what was read. It may be in the kernel's memory only: a process that died did not sync
-   * it, and after a failed sync the kernel takes it for written. So it is written again, the same bytes.
-   * Where the newest segment ends in damage a new one follows, and nothing of it is overwritten.
+   * Makes the recovered state durable by writing the same bytes again. They may exist only in the
+   * page cache: a dead process did not sync them, or a failed sync marked them clean. A newest
+   * segment that ends in damage is kept as it is and followed by a new segment.
    */
   beginLife({ lastBatch, isTailDamaged, partial }: Recovered, done: Completion<void>): void {
     const { term, vote } = this.#vote;
@@ -119,7 +119,7 @@ export class DurableRaftLog implements RaftLog {
     this.#files.verify(snapshot, done);
   }
 
-  /** After all that was asked before; the disk is its owner's. */
+  /** Completes after the queued writes. The caller closes the disk. */
   close(done: Completion<void>): void {
     this.#ask({ kind: 'close', done });
   }
@@ -139,7 +139,7 @@ export class DurableRaftLog implements RaftLog {
       return;
     }
     const over = this.#over;
-    // The disk is asked even then: nothing completes inside the call that asked.
+    // A failed or closed log still makes an empty read, so that nothing completes inside a call.
     const work = over === null ? this.#stepsOf(round, head) : [this.#look];
     steps(work, (outcome) => this.#finish(round, over === null ? outcome : failed(over)));
   }
@@ -157,7 +157,7 @@ export class DurableRaftLog implements RaftLog {
     this.#round();
   }
 
-  /** What shares the next sync. */
+  /** Takes the queued writes that can share the next sync. */
   #take(): readonly Waiting[] {
     const [head] = this.#queue;
     if (head === undefined) return [];
@@ -225,7 +225,7 @@ export class DurableRaftLog implements RaftLog {
     }
     const { term, vote } = hardState ?? this.#vote;
     const isNew = term !== this.#vote.term || vote !== this.#vote.vote;
-    // Something is always asked of the disk: nothing completes inside the call that asked.
+    // An empty round rewrites the vote, so that nothing completes inside a call.
     if (isNew || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
     if (records.length === 0) return work;
     if (this.#segment.isFull) work.push((next) => this.#beginSegment(next));
@@ -249,7 +249,7 @@ export class DurableRaftLog implements RaftLog {
     return work;
   }
 
-  /** Both copies at once: they are in blocks that a disk writes one by one. */
+  /** Writes both copies of the vote in one call. A disk writes their blocks independently. */
   #voteSteps({ term, vote }: Pick<HardState, 'term' | 'vote'>): readonly Step[] {
     const { damaged, sequence } = this.#vote;
     const newestSegment = this.#segment.sequence;
@@ -266,7 +266,7 @@ export class DurableRaftLog implements RaftLog {
     ];
   }
 
-  /** Oldest first, so that what a crash leaves of them is without a gap. */
+  /** Removes compacted segments, oldest first, so that a crash leaves no gap. */
   #drop(throughIndex: number, done: Completion<void>): void {
     const work: Step[] = [];
     while ((this.#older[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {

@@ -1,7 +1,7 @@
 /**
- * What every file of the log begins with: `magic, version, length, crc32c`, then who it belongs to and
- * what its kind adds. These 16 bytes stay the same in every version, so that a newer file is told from
- * a damaged one.
+ * The header of every log file: `magic, version, length, crc32c`, then the owner's identity and the
+ * fields of the file's kind. The layout of the first 16 bytes never changes, so that a newer file
+ * can be told from a damaged file.
  */
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -14,7 +14,7 @@ export const FORMAT_VERSION = 1;
 const PREFIX_BYTES = 16;
 const GROUP_BYTES_MAX = 256;
 
-/** Distinct, and far from what a zeroed or a text file begins with. */
+/** The magic numbers are unlike the start of a zeroed file or a text file. */
 export const MAGIC_SEGMENT = 0x53574344;
 export const MAGIC_STATE = 0x56574344;
 export const MAGIC_SNAPSHOT = 0x50574344;
@@ -38,8 +38,9 @@ export function writeFileHeader(
 }
 
 /**
- * The body behind a good header, positioned after the identity, and where it ends. Throws a coded
- * error: damaged, of a newer version, of another replica.
+ * Returns a reader positioned after the identity, and the header's end. Throws `ERR_DWCP_CORRUPT`
+ * for damage, `ERR_DWCP_VERSION` for another format and `ERR_DWCP_STORAGE` for another replica's
+ * file.
  */
 export function readFileHeader(
   bytes: Uint8Array,
@@ -75,7 +76,7 @@ export function readFileHeader(
   return { body, end, crc };
 }
 
-/** Of all but the sum itself. */
+/** The CRC of the header without its CRC field. */
 function headerCrc(header: Uint8Array): number {
   return crc32c(header, PREFIX_BYTES, header.length, crc32c(header, 0, 12));
 }

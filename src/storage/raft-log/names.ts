@@ -4,9 +4,9 @@ import { DwcpError } from '../../util/errors.ts';
 
 export const FOLDER = 'raft/';
 export const STATE_FILE = 'raft/state';
-/** What was received of a snapshot so far. */
+/** The received part of a snapshot. */
 export const PARTIAL_FILE = 'raft/partial';
-/** Not yet under its name: nobody counts on it after a crash. */
+/** Marks a file before its rename. Recovery removes such files. */
 export const TEMPORARY_SUFFIX = '.tmp~';
 
 const SEGMENT = /^raft\/(\d{12})\.log$/;
@@ -21,7 +21,7 @@ export function segmentOf(name: string): number | null {
   return digits === undefined ? null : Number(digits);
 }
 
-/** The digest comes from a peer and becomes part of a name. */
+/** Throws `ERR_DWCP_PROTOCOL` for an unsafe digest: a peer's text becomes part of a file name. */
 export function snapshotFile({ index, digest }: Snapshot): string {
   if (!DIGEST.test(digest)) {
     throw new DwcpError(

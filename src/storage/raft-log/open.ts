@@ -35,7 +35,7 @@ export function openRaftLog(
   });
 }
 
-/** The vote first: a segment without it is a lost vote. */
+/** The vote file comes first, because recovery reads a segment without that file as a lost vote. */
 function found(
   disk: Disk,
   identity: RaftLogIdentity,

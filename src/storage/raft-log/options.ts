@@ -1,11 +1,11 @@
 export interface RaftLogOptions {
-  /** A segment that holds so much is followed by a new one; compaction drops whole ones. */
+  /** The size at which a new segment begins. Compaction drops whole segments. */
   readonly segmentBytes: number;
-  /** So many bytes of waiting writes share one sync, and at least one write. */
+  /** The most bytes of queued writes that share one sync. A larger write goes alone. */
   readonly batchBytes: number;
   /**
-   * The newest segment is made longer by its own length, within these bounds, and that is synced before
-   * it is used: a sync of bytes that are there already does not touch the file system's journal.
+   * The newest segment grows by its own length, within these bounds. The growth is synced ahead of
+   * use, so that later syncs do not touch the file system's journal.
    */
   readonly growthBytesMin: number;
   readonly growthBytesMax: number;

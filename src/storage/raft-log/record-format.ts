@@ -1,6 +1,6 @@
 /**
- * One record of a batch: `crc32c, length, kind, content`. The sum covers all behind it and starts from
- * where the record stands, so that bytes which belong elsewhere are not taken for it.
+ * One record of a batch: `crc32c, length, kind, content`. The CRC covers the other fields and is
+ * seeded with the record's position, so that a misplaced record fails its check.
  */
 
 import type { LogPosition } from '../../protocols/raft/log.ts';
@@ -16,7 +16,7 @@ const DIGEST_BYTES_MAX = 256;
 
 export type LogRecord =
   | { readonly type: 'entry'; readonly entry: Entry }
-  /** `replacesLog`: it came from the leader, and nothing before it counts any more. */
+  /** `replacesLog`: the snapshot came from the leader and voids all earlier entries. */
   | { readonly type: 'snapshot'; readonly snapshot: Snapshot; readonly replacesLog: boolean }
   | { readonly type: 'compact'; readonly through: LogPosition };
 
@@ -36,7 +36,7 @@ export function writeRecord(to: ByteWriter, record: LogRecord, seed: number): vo
   to.putU32(from, crc32c(to.written, from + 4, to.length, seed));
 }
 
-/** The record at `at` and where it ends; null when it is not what was written there. */
+/** The record at `at` and its end; null if the record is damaged. */
 export function readRecord(
   bytes: Uint8Array,
   at: number,

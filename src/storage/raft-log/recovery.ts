@@ -1,6 +1,6 @@
 /**
- * What the files of a log amount to when it is opened. Whatever is refused is refused before anything is
- * written; what a crash left half-done and nobody was told about is tidied away at the end.
+ * Recovers a log from its files. All checks come before the first write, so a refused log is left
+ * untouched. The unacknowledged leftovers of a crash are removed at the end.
  */
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { RaftLogIdentity, SnapshotDigest } from '../../ports/raft-log.ts';
@@ -32,12 +32,12 @@ export interface Recovered {
   readonly vote: StoredVote;
   readonly summary: LogSummary;
   readonly entries: readonly Entry[];
-  /** Oldest first; the highest index that each speaks of. */
+  /** The segments, oldest first, each with the highest index that it mentions. */
   readonly segments: readonly SegmentSpan[];
   readonly end: SegmentEnd;
-  /** The newest segment's: whether its sync went well is not known. Null where there is none. */
+  /** The newest segment's last batch, which may not be synced; null for an empty segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
-  /** The newest segment ends in damage: what comes next goes to a new one, and nothing is overwritten. */
+  /** The newest segment ends in damage, so writing continues in a new segment. */
   readonly isTailDamaged: boolean;
   readonly partial: PartialFile | null;
 }
@@ -117,7 +117,7 @@ function segmentsAndVote(
   if (!all.some((sequence) => sequence >= newest)) {
     throw corrupt(segmentFile(newest), 0, 'the newest segment is gone');
   }
-  // A removal that did not last leaves old segments behind a gap.
+  // A crash may undo a removal, which leaves old segments before a gap.
   let first = all.length - 1;
   while (first > 0 && all[first - 1] === (all[first] ?? 0) - 1) first -= 1;
   return { vote, sequences: all.slice(first) };
@@ -200,7 +200,7 @@ function replay(segments: readonly Read[], stored: StoredVote | null): Omit<Reco
   return { vote, summary, entries, segments: spans, end, lastBatch, isTailDamaged };
 }
 
-/** An entry is written after its term, so a term below the log's is a lost one too. */
+/** The term is stored before its entries, so a stored term below the log's means a lost vote. */
 function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
   if (stored !== null && stored.term >= last.term) return stored;
   const sequence = (stored?.sequence ?? 0) + 1;
@@ -208,7 +208,7 @@ function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
   return { sequence, term: last.term, vote: null, newestSegment, damaged: true };
 }
 
-/** The furthest place that the log may have reached; null when it is there again. */
+/** The furthest position that a damaged log may have reached; null once the log has caught up. */
 function lostEndOf(
   known: LogPosition | null,
   damage: TailDamage | null,
@@ -253,7 +253,7 @@ function checkSnapshot(
   });
 }
 
-/** What is damaged of a transfer, or useless by now, is as if it had not begun. */
+/** A damaged or outdated partial snapshot counts as absent. */
 function readPartial(
   disk: Disk,
   identity: RaftLogIdentity,
@@ -272,7 +272,7 @@ function readPartial(
   });
 }
 
-/** What nothing refers to: a crash came before it was named, or before its removal lasted. */
+/** Removes unreferenced files, which a crash left before a rename or during a removal. */
 function tidy(
   disk: Disk,
   files: readonly DiskFile[],

@@ -1,4 +1,4 @@
-/** The log that the records of all batches, taken in order, amount to. */
+/** Rebuilds the log from the records of all batches, in order. */
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
 import type { Batch } from './batch-format.ts';
@@ -7,7 +7,7 @@ import type { LogRecord } from './record-format.ts';
 import type { LogSummary } from './segment-header.ts';
 
 export class Replay {
-  /** Right after {@link #before}, contiguous. */
+  /** The contiguous entries that follow {@link #before}. */
   #entries: Entry[] = [];
   #before: LogPosition;
   #last: LogPosition;
@@ -15,7 +15,7 @@ export class Replay {
   #snapshot: Snapshot;
   #compacted: LogPosition | null;
 
-  /** From where the oldest segment begins: its header says what was before. */
+  /** Starts from the summary in the oldest segment's header. */
   constructor({ last, commit, snapshot, compacted }: LogSummary) {
     this.#before = last;
     this.#last = last;
@@ -37,7 +37,7 @@ export class Replay {
     return this.#compacted;
   }
 
-  /** Throws `ERR_DWCP_CORRUPT` when records do not follow from what is there. */
+  /** Throws `ERR_DWCP_CORRUPT` if the batch does not continue the log. */
   take({ header, records, end }: Batch, file: string): void {
     for (const record of records) {
       if (!this.#take(record)) throw corrupt(file, end, 'its entries do not follow one another');
@@ -49,7 +49,7 @@ export class Replay {
     this.#commit = header.commit;
   }
 
-  /** What counts of the entries: those above the compacted part, or the snapshot. */
+  /** The entries after the compacted part, or after the snapshot if nothing is compacted. */
   entries(file: string): readonly Entry[] {
     const base = (this.#compacted ?? this.#snapshot).index;
     if (this.#last.index <= base) return [];

@@ -1,7 +1,7 @@
 /**
- * A segment begins with all that the segments before it said and that must not be lost with them: they
- * may be dropped once their entries are compacted. It is synced and named before its first batch, so a
- * damaged header is corruption, and its name proves that the segment before it is synced to its end.
+ * A segment's header summarises all earlier segments, so that compaction may drop them. The header
+ * is synced and renamed before the first batch, so a damaged header is corruption. A segment's
+ * existence proves that the previous segment is synced to its end.
  */
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
@@ -13,22 +13,22 @@ import { MAGIC_SEGMENT, readFileHeader, writeFileHeader } from './file-header.ts
 import { corrupt } from './log-error.ts';
 import { readPosition, readSnapshot, writePosition, writeSnapshot } from './record-format.ts';
 
-/** What the log amounts to at some place, apart from its entries. */
+/** The state of the log at one position, without the entries. */
 export interface LogSummary {
   readonly last: LogPosition;
   readonly commit: number;
   readonly snapshot: Snapshot;
   readonly compacted: LogPosition | null;
-  /** Where a damaged end may have reached; null once a leader brought the log past it. */
+  /** The furthest position that a damaged tail may have held; null once the log has caught up. */
   readonly lostEnd: LogPosition | null;
 }
 
 export interface SegmentHeader extends LogSummary {
   readonly sequence: number;
-  /** Up to where the segment before is synced; what stands behind it there is nothing. */
+  /** The synced length of the previous segment. Later bytes in that file are ignored. */
   readonly previousEnd: number;
   readonly nextBatch: number;
-  /** How long the file was when it got its name. */
+  /** The file's length at its creation. */
   readonly fileBytes: number;
 }
 
@@ -53,7 +53,7 @@ export function writeSegmentHeader(
   return padded;
 }
 
-/** Throws a coded error. `end` is where the first batch stands. */
+/** Throws as `readFileHeader` does. `end` is the offset of the first batch. */
 export function readSegmentHeader(
   bytes: Uint8Array,
   identity: RaftLogIdentity,

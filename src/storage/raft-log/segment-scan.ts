@@ -1,11 +1,12 @@
 /**
- * What a segment holds, and whether what cannot be read at its end was certainly synced. The rules, for a
- * damaged place of the newest segment (in older ones all is synced):
+ * Reads a segment's batches and judges damage. In older segments all damage is corruption. Damage
+ * in the newest segment is corruption if the damaged bytes were certainly synced:
  *
- *   the file is shorter than a good header says, which was synced first     corruption
- *   a good batch stands behind it: it was written after this one's sync     corruption
- *   anything stands behind the batch whose header is good                   corruption
- *   else the last batch is damaged: torn, or synced and flipped             ambiguous
+ * - The file is shorter than a good header says, and that length was synced first.
+ * - A good batch follows, which was written after the damaged batch's sync.
+ * - The damaged batch has a good header, and any data follows the batch.
+ *
+ * Other damage in the last batch is ambiguous: a torn write, or synced bytes that flipped.
  */
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import {
@@ -23,12 +24,12 @@ export interface ScannedSegment {
   readonly batches: readonly Batch[];
   /** Where the next batch goes, or where the damage begins. */
   readonly end: number;
-  /** So much of the file is synced; behind it are zeros that may go. */
+  /** The synced length of the file. Zeros beyond this length may be lost. */
   readonly fileBytes: number;
   readonly damage: TailDamage | null;
 }
 
-/** What a damaged last batch brought the log to, where its header tells, or how many entries at most. */
+/** A damaged last batch: the log's end if the header is intact, else the most entries that fit. */
 export type TailDamage =
   | { readonly at: number; readonly last: LogPosition }
   | { readonly at: number; readonly entriesMax: number };
@@ -36,12 +37,12 @@ export type TailDamage =
 export interface ScanOptions {
   readonly file: string;
   readonly sequence: number;
-  /** The first batch's place and number. */
+  /** The first batch's offset and sequence number. */
   readonly from: number;
   readonly nextBatch: number;
   /** How long the file certainly is. */
   readonly fileBytes: number;
-  /** Null for the newest segment. */
+  /** The synced length according to the next segment; null for the newest segment. */
   readonly syncedEnd: number | null;
 }
 
@@ -77,7 +78,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
   }
 }
 
-/** Null when nothing stands there: the log simply ends. */
+/** Returns null if only zeros follow: the log simply ends. */
 function damagedFrom(
   bytes: Uint8Array,
   at: number,
@@ -96,7 +97,7 @@ function damagedFrom(
   return { at, entriesMax: Math.ceil(bodyBytes / ENTRY_RECORD_BYTES_MIN) };
 }
 
-/** The last byte at or behind `from` that is not zero; -1 when all are. */
+/** The offset of the last non-zero byte at or after `from`, or -1. */
 function lastByteFrom(bytes: Uint8Array, from: number): number {
   for (let at = bytes.length - 1; at >= from; at -= 1) if (bytes[at] !== 0) return at;
   return -1;

@@ -1,6 +1,6 @@
 /**
- * The newest segment: batches are appended and synced one at a time. It grows ahead of them, and its length
- * is synced before a batch relies on it, so a file that is shorter than its headers say was cut.
+ * The newest segment: batches are appended and synced one at a time. The file grows ahead of the
+ * batches, and its new length is synced first. So a file shorter than its headers say was cut.
  */
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
@@ -24,7 +24,7 @@ export interface SegmentEnd {
   readonly nextBatch: number;
 }
 
-/** Zeros are written for so many batches or more: their syncs do not touch the file system's journal. */
+/** Growth is filled with zeros if more than this many batches fit. Their syncs skip the journal. */
 const SHORT_BATCHES = 4;
 
 export class SegmentWriter {
@@ -56,7 +56,7 @@ export class SegmentWriter {
     return this.#end.offset >= this.#options.segmentBytes;
   }
 
-  /** The next segment, whole and under its name before anything is written to it. */
+  /** Creates the next segment durably, before any batch is written there. */
   begin(summary: LogSummary, done: Completion<void>): void {
     const { sequence, offset, nextBatch } = this.#end;
     const next = sequence + 1;
@@ -71,7 +71,7 @@ export class SegmentWriter {
     createDurably(this.#disk, name, file, done);
   }
 
-  /** One batch and its sync. `last` is the end of the log after it. */
+  /** Appends and syncs one batch. `last` is the end of the log after the batch. */
   append(
     records: readonly LogRecord[],
     { last, commit }: Pick<LogSummary, 'last' | 'commit'>,
@@ -98,7 +98,7 @@ export class SegmentWriter {
     steps([grow, write], done);
   }
 
-  /** What is there already, once more. */
+  /** Rewrites and syncs bytes that the file already holds. */
   repeat(offset: number, bytes: Uint8Array, done: Completion<void>): void {
     this.#writeAndSync(offset, bytes, done);
   }
@@ -112,7 +112,7 @@ export class SegmentWriter {
     return sectorEnd(end + growth);
   }
 
-  /** A hole reads as zeros, too, and costs no writing: a large batch is work enough for a disk once. */
+  /** Grows the file by a hole. For large batches, writing zeros would double the disk's work. */
   #lengthen(to: number, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
     this.#synced(to, (next) => this.#disk.truncate(name, to, next), done);
@@ -128,7 +128,7 @@ export class SegmentWriter {
     this.#synced(offset, (next) => this.#disk.writeAt(name, offset, bytes, next), done);
   }
 
-  /** Both are asked at once: the disk does them in order. */
+  /** Queues the change and the sync together. The disk performs them in order. */
   #synced(offset: number, change: Step, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
     let changed: Outcome<void> | null = null;

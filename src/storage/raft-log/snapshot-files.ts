@@ -1,4 +1,4 @@
-/** Snapshots on the disk: the ones in use by name, and at most one that is being received. */
+/** The snapshot files: complete snapshots under their names, and at most one partial snapshot. */
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity, SnapshotDigest } from '../../ports/raft-log.ts';
 import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
@@ -39,7 +39,7 @@ export class SnapshotFiles {
     this.#partial = { layout, writtenBytes: receivedBytes, syncedBytes: receivedBytes };
   }
 
-  /** One that was cut here: under its name once it is whole and synced. */
+  /** Saves this replica's own snapshot. The file gets its name once it is complete and synced. */
   save(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
     assert(data.length === snapshot.sizeBytes, 'a snapshot has the size that its name says');
     const name = snapshotFile(snapshot);
@@ -93,7 +93,7 @@ export class SnapshotFiles {
     });
   }
 
-  /** The received bytes get their name; an empty snapshot has nothing to receive. */
+  /** Renames the partial file. An empty snapshot has no partial file and is created directly. */
   install(snapshot: Snapshot, done: Completion<void>): void {
     const name = snapshotFile(snapshot);
     const partial = this.#partial;
@@ -118,7 +118,8 @@ export class SnapshotFiles {
     const partial = this.#partial;
     const isOther = partial !== null && !isSame(partial.layout.snapshot, snapshot);
     if (!isOther) this.#partial = null;
-    // Of another one nothing was kept that could be removed.
+    // Another snapshot's partial file stays. Removing an unused name still completes
+    // asynchronously.
     this.#disk.remove(isOther ? `${PARTIAL_FILE}${TEMPORARY_SUFFIX}` : PARTIAL_FILE, done);
   }
 
@@ -155,7 +156,7 @@ export class SnapshotFiles {
     });
   }
 
-  /** In a file of its own, even if one was begun before: its old bytes must not be taken for new ones. */
+  /** Starts a new partial file, so that bytes of an earlier attempt cannot be taken as received. */
   #begin(snapshot: Snapshot): readonly Step[] {
     const { bytes, layout } = writeSnapshotHeader(this.#identity, snapshot);
     this.#partial = { layout, writtenBytes: 0, syncedBytes: 0 };

@@ -1,7 +1,6 @@
 /**
- * A snapshot's file: who and what it is, how much of it is here, then its bytes. `received` says up to
- * where they were synced before the write that carries it, so that a broken transfer goes on from a
- * place that is certainly there.
+ * A snapshot file: the header, the `received` count, then the data. `received` counts only bytes
+ * that were synced before the count was written, so a broken transfer can safely resume there.
  */
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import type { Snapshot } from '../../protocols/raft/types.ts';
@@ -15,10 +14,10 @@ import { readSnapshot, writeSnapshot } from './record-format.ts';
 
 export interface SnapshotLayout {
   readonly snapshot: Snapshot;
-  /** A sector of its own. */
+  /** The offset of `received`, which has a sector of its own. */
   readonly receivedAt: number;
   readonly dataAt: number;
-  /** The sum of `received` starts from it, so that it never speaks of another snapshot's file. */
+  /** The header's CRC. It seeds the CRC of `received`, which ties the count to this snapshot. */
   readonly seed: number;
 }
 
@@ -35,7 +34,7 @@ export function writeSnapshotHeader(
   return { bytes, layout };
 }
 
-/** Throws a coded error. */
+/** Throws as `readFileHeader` does. */
 export function readSnapshotHeader(
   file: Uint8Array,
   identity: RaftLogIdentity,
@@ -55,7 +54,7 @@ export function writeReceived({ seed }: SnapshotLayout, bytes: number): Uint8Arr
   return to.written;
 }
 
-/** 0 where it is not readable: the transfer starts anew. */
+/** Returns 0 for a damaged count, so that the transfer starts anew. */
 export function readReceived(file: Uint8Array, { seed, receivedAt }: SnapshotLayout): number {
   const from = new ByteReader(file, receivedAt);
   const crc = from.u32();

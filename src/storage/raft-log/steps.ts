@@ -1,7 +1,7 @@
 import type { Completion } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 
-/** Something asked of the disk; the next one is asked only after it went well. */
+/** A disk operation. The next step starts only after this step has succeeded. */
 export type Step = (next: Completion<void>) => void;
 
 export function steps(all: readonly Step[], done: Completion<void>): void {

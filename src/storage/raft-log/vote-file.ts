@@ -1,25 +1,25 @@
 /**
- * Term and vote, apart from the log: a damaged last batch is ambiguous, a forgotten vote must not be.
- * The file holds them twice, in blocks that a disk writes one by one. Both are written before one sync,
- * so whatever was told to anybody is in both, and one of them may be damaged without a doubt.
+ * Term and vote live outside the log, because a damaged last batch is ambiguous and a vote must not
+ * be. The file holds two copies in separate blocks. Both are written before one sync, so either
+ * copy alone holds every vote that was sent.
  */
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './file-header.ts';
 
-/** What no disk writes in two halves, and no two copies share. */
+/** Each copy has a disk block of its own, which is written as a whole. */
 const COPY_BYTES = 4096;
 export const VOTE_FILE_BYTES: number = 2 * COPY_BYTES;
 
 export interface StoredVote {
-  /** Higher with every write. */
+  /** A counter that rises with every write. */
   readonly sequence: number;
   readonly term: Term;
   readonly vote: ReplicaId | null;
-  /** This segment is there, or a newer one: a lost file must not look like a shorter log. */
+  /** This segment or a newer segment must exist, so a lost file cannot pass for a shorter log. */
   readonly newestSegment: number;
-  /** Both copies were damaged once: under this identity it is never voted again. */
+  /** The vote was once lost. The replica never votes again under this identity. */
   readonly damaged: boolean;
 }
 
@@ -38,7 +38,7 @@ export function writeVote(identity: RaftLogIdentity, stored: StoredVote): Uint8A
   return file;
 }
 
-/** The newer good copy; null when both are damaged. Throws when it is another replica's, or newer. */
+/** The newer good copy; null if both are damaged. Throws for another replica or another format. */
 export function readVote(
   file: Uint8Array,
   identity: RaftLogIdentity,
