@@ -1,4 +1,4 @@
-/** Our own certificate authority: who holds its key decides which hosts are ours. */
+/** The group's certificate authority. The holder of its key decides which hosts belong. */
 import './reflect.ts';
 import { webcrypto } from 'node:crypto';
 import * as x509 from '@peculiar/x509';
@@ -11,7 +11,7 @@ export const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3650;
 const NODE_DAYS = 825;
-/** Certificates, and lists of those that were revoked. */
+/** The authority signs certificates and revocation lists. */
 const AUTHORITY_USES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
 
 export interface Authority {

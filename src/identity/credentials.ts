@@ -1,6 +1,6 @@
 /**
- * Who this node is and whom it does not take any more, as of now: read again when an operator put new files
- * in place. What is under way goes on with what it began with.
+ * This node's current identity and the revoked peers, reloaded when an operator replaces the files.
+ * Open connections keep the certificate that they began with.
  */
 
 import type { X509Certificate } from 'node:crypto';
@@ -26,7 +26,7 @@ export class Credentials {
     return new Credentials(files, read(files, null));
   }
 
-  /** For who has no files, and so nothing to read again. */
+  /** Fixed credentials without files. `reload` does nothing. */
   static of(identity: NodeIdentity): Credentials {
     return new Credentials(null, { identity, revoked: NOBODY });
   }
@@ -35,23 +35,23 @@ export class Credentials {
     return this.#identity;
   }
 
-  /** What TLS is to check certificates with; null where no list of the authority is configured. */
+  /** The revocation list for TLS; null if no `crlFile` is configured. */
   get revocationList(): RevocationList | null {
     return this.#revoked.list;
   }
 
-  /** By the node that it names, or by its own serial number. */
+  /** Whether the certificate's node id or serial number is revoked. */
   isRevoked(certificate: X509Certificate): boolean {
     return this.#revoked.has(certificate);
   }
 
-  /** The files that say who is revoked: they are watched, the others are read when somebody asks. */
+  /** The files that are watched for revocations. Only `reload` reads the other files. */
   get revocationFiles(): readonly string[] {
     const { crlFile, revokedFile } = this.#files ?? {};
     return [crlFile, revokedFile].filter((path) => path !== undefined);
   }
 
-  /** Throws, and nothing changes, when the new files are no good or are those of another node. */
+  /** Throws a coded error and changes nothing if the new files are invalid or name another node. */
   reload(): void {
     if (this.#files === null) return;
     const now = read(this.#files, { identity: this.#identity, revoked: this.#revoked });
@@ -65,7 +65,7 @@ export class Credentials {
     this.#use(now);
   }
 
-  /** Only who is revoked, while new certificates may be on their way. Throws as `reload` does. */
+  /** Reloads only revocations, as certificates may be half replaced. Throws as `reload` does. */
   reloadRevoked(): void {
     if (this.#files === null) return;
     const identity = this.#identity;
@@ -92,7 +92,7 @@ interface Loaded {
 function read(files: IdentityFiles, inUse: Loaded | null): Loaded {
   const identity = loadNode(files);
   const { authorityPem } = identity;
-  // A new authority begins to count anew.
+  // A new authority numbers its revocation lists from the start.
   const isSame = inUse !== null && inUse.identity.authorityPem === authorityPem;
   return { identity, revoked: readRevoked(files, authorityPem, isSame ? inUse.revoked : null) };
 }

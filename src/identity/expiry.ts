@@ -1,6 +1,6 @@
 /**
- * What ends soon. A certificate that has ended is refused by every peer, and a list of revocations that has ended
- * makes this host refuse all of them: an operator has to hear of it before.
+ * Warnings before credentials expire. Every peer refuses an expired certificate, and an expired
+ * revocation list makes this host refuse every peer.
  */
 import { X509Certificate } from 'node:crypto';
 import type { Credentials } from './credentials.ts';
@@ -8,7 +8,7 @@ import type { Credentials } from './credentials.ts';
 const DAY_MS = 86_400_000;
 const SOON_DAYS = 7;
 
-/** A sentence for each, with what to do; none while there is time. */
+/** One sentence with a remedy for each credential that has expired or will within a week. */
 export function expiringSoon(
   { identity, revocationList }: Pick<Credentials, 'identity' | 'revocationList'>,
   nowMs: number = Date.now(),

@@ -12,7 +12,7 @@ export interface IdentityFiles {
   readonly caFile: string;
   /** Node ids and certificate serial numbers that are refused, one per line. */
   readonly revokedFile?: string | undefined;
-  /** The authority's own list of revoked certificates, X.509 in PEM; absent: none is asked for. */
+  /** The authority's X.509 revocation list in PEM; absent: no such list is checked. */
   readonly crlFile?: string | undefined;
 }
 
@@ -48,7 +48,7 @@ export function saveNode(directory: string, identity: NodeIdentity): IdentityFil
   return files;
 }
 
-/** Everything that would make a later handshake fail is found here, with the file's name. */
+/** Checks the files ahead of any handshake. Throws `ERR_DWCP_IDENTITY` for a bad file. */
 export function loadNode(files: IdentityFiles): NodeIdentity {
   const certificatePem = read(files.certFile);
   const privateKeyPem = readKey(files.keyFile);

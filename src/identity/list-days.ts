@@ -1,3 +1,3 @@
-/** For how many days the authority's list of revoked certificates is good, unless told else. */
+/** The default lifetime of the authority's revocation list. */
 export const LIST_DAYS = 90;
 export const LIST_DAYS_MAX = 825;

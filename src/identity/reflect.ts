@@ -1,6 +1,6 @@
 /**
- * The three functions of `reflect-metadata` that @peculiar/x509's injector asks for when it is
- * loaded. Must be imported before it.
+ * The three functions of `reflect-metadata` that @peculiar/x509 needs while it loads. Import this
+ * file before that package.
  */
 interface MetadataReflect {
   getMetadata?: (key: unknown, target: object) => unknown;

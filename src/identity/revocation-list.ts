@@ -1,7 +1,7 @@
 /**
- * A list of revoked certificates as X.509 has it (RFC 5280, section 5): signed by the authority, numbered, and
- * good until a day that it names. TLS checks it at every handshake; here it is checked before it gets there,
- * since a list that TLS cannot use would make it refuse everybody.
+ * An X.509 revocation list (RFC 5280, section 5): signed by the authority, numbered, and with an
+ * expiry date. The list is validated before TLS gets it, because an unusable list would make TLS
+ * refuse every peer.
  */
 import './reflect.ts';
 import { verify, X509Certificate } from 'node:crypto';
@@ -15,18 +15,18 @@ export interface RevocationList {
   /** Grows with every list that the authority signs. */
   readonly number: bigint;
   readonly nextUpdateMs: number;
-  /** As `serialOf` writes them. */
+  /** The revoked serial numbers, normalised by `serialOf`. */
   readonly serials: ReadonlySet<string>;
 }
 
 const require = createRequire(import.meta.url);
-/** Loaded with the first list: it costs a fifth of the start of an agent, and many have none. */
+/** The library loads lazily: it takes a fifth of an agent's start, and many agents have no list. */
 const library = (): typeof x509 => require('@peculiar/x509');
 
 /** More than a cluster has certificates. */
 export const REVOKED_MAX = 100_000;
 const FILE_BYTES_MAX = 16 * 2 ** 20;
-/** OpenSSL knows no other. */
+/** The only tag that OpenSSL accepts. */
 export const PEM_TAG = 'X509 CRL';
 export const CRL_NUMBER = '2.5.29.20';
 
@@ -41,18 +41,18 @@ export function readRevocationList(path: string, authorityPem: string): Revocati
   };
 }
 
-/** The same for `openssl x509 -serial`, with colons, in lower case, and with zeros before it. */
+/** Normalises a serial number: upper case, without colons and leading zeros. */
 export function serialOf(text: string): string {
   return text.replaceAll(':', '').toUpperCase().replace(/^0+/, '');
 }
 
-/** An older list would let those in again who were revoked since. */
+/** An older list would readmit the certificates that were revoked since. */
 export function checkNotOlder(path: string, list: RevocationList, inUse: RevocationList): void {
   if (list.number >= inUse.number) return;
   throw refused(path, `is list ${list.number}, older than list ${inUse.number} that is in use`);
 }
 
-/** Whatever its dates: the authority goes on from its last list. */
+/** Checks the signature but not the dates, because the authority also renews an expired list. */
 export function readSigned(path: string, authorityPem: string): SignedList {
   const list = parse(path, readText(path));
   checkSigner(path, list.crl, authorityPem);
@@ -67,7 +67,7 @@ export interface SignedList {
 function parse(path: string, text: string): SignedList {
   try {
     const crl = new (library().X509Crl)(onlyBlock(text));
-    // All of it is parsed here, so that nothing that is wrong with it comes to light later.
+    // Reading `entries` parses the whole list now, so that no error surfaces later.
     if (crl.entries.length > REVOKED_MAX) throw new Error(`more than ${REVOKED_MAX} entries`);
     return { crl, number: numberOf(crl) };
   } catch (cause) {
@@ -99,7 +99,7 @@ function onlyBlock(text: string): ArrayBuffer {
   return block.rawData;
 }
 
-/** Nothing is known of extensions that may not be ignored, such as lists that name a part of the revoked only. */
+/** Refuses every critical extension: such an extension may mark the list as partial. */
 function numberOf(crl: x509.X509Crl): bigint {
   let number = 0n;
   for (const { type, critical, value } of crl.extensions) {
@@ -133,7 +133,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   if (!isOurs) throw refused(path, 'was not signed by the authority of this node');
 }
 
-/** The first element of the outer sequence, header included. It was parsed before, so its lengths hold. */
+/** The first element of the outer sequence, with its header. Parsing has checked the lengths. */
 function signedPart(der: Uint8Array): Uint8Array {
   const outer = der.subarray(headerBytes(der));
   const header = headerBytes(outer);

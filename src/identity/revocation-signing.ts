@@ -1,6 +1,6 @@
 /**
- * The authority's side of revocation. Its directory has `issued`, what it issued to whom, and `crl.pem`, its last
- * list, from which the next one goes on.
+ * The authority's side of revocation. In the authority's directory `issued` records every issued
+ * certificate, and `crl.pem` is the latest list, which the next list extends.
  */
 import './reflect.ts';
 import { X509Certificate } from 'node:crypto';
@@ -19,9 +19,9 @@ const DAY_MS = 86_400_000;
 export interface ListReceipt {
   readonly crlFile: string;
   readonly number: number;
-  /** What was added to it now. */
+  /** The serial numbers that this call added. */
   readonly added: readonly string[];
-  /** How many it has. */
+  /** The number of certificates on the list. */
   readonly revoked: number;
   /** New handshakes of all nodes fail after that day unless they have a newer list. */
   readonly goodUntil: string;
@@ -31,7 +31,7 @@ export function crlFileOf(directory: string): string {
   return join(directory, 'crl.pem');
 }
 
-/** Without this book nobody could say later which serial numbers a node has. */
+/** Records the serial number, so that a node can later be revoked by name. */
 export function recordIssued(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
   const until = new Date(certificate.validTo).toISOString();
@@ -39,7 +39,7 @@ export function recordIssued(directory: string, certificatePem: string): void {
   appendFileSync(bookOf(directory), line, { mode: 0o600 });
 }
 
-/** The certificates of a node that are still good by their dates. */
+/** The serial numbers of a node's unexpired certificates. */
 export function issuedTo(directory: string, nodeId: string): readonly string[] {
   if (!existsSync(bookOf(directory))) return [];
   const lines = readFileSync(bookOf(directory), 'utf8').split('\n');
@@ -49,7 +49,7 @@ export function issuedTo(directory: string, nodeId: string): readonly string[] {
     .map(([serial]) => serial ?? '');
 }
 
-/** Adds to the list, numbers it on and signs it, for so many days from now. */
+/** Signs the next list, extended by the serial numbers `added` and valid for `days` from now. */
 export async function signList(
   directory: string,
   added: readonly string[],
@@ -68,7 +68,7 @@ export async function signList(
     ...known.map(({ serialNumber, revocationDate }) => ({ serialNumber, revocationDate })),
     ...news.map((serial) => ({ serialNumber: evenHex(serial), revocationDate: new Date(nowMs) })),
   ];
-  // From yesterday on, so that a host whose clock runs behind takes it.
+  // The list is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
   const pem = await sign(authority, { number, entries, thisUpdate, nextUpdate });
   replace(crlFile, pem);
@@ -104,7 +104,7 @@ async function sign(authority: Authority, parts: ListParts): Promise<string> {
 
 function extensions(number: bigint, authority: x509.X509Certificate): x509.Extension[] {
   const bytes = Buffer.from(evenHex(number.toString(16)), 'hex');
-  // A leading bit would make it negative.
+  // A set top bit would make the DER integer negative.
   const body = (bytes[0] ?? 0) < 0x80 ? bytes : Buffer.concat([Buffer.of(0), bytes]);
   const der = Buffer.concat([Buffer.of(2, body.length), body]);
   const keyId = authority.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
@@ -116,7 +116,7 @@ function evenHex(hex: string): string {
   return hex.length % 2 === 0 ? hex : `0${hex}`;
 }
 
-/** At once, since a node may be looking: it finds the one before or this one, never a part. */
+/** Replaces the file atomically, because a node may be reading it. */
 function replace(path: string, text: string): void {
   const draft = `${path}.new`;
   try {

@@ -1,12 +1,15 @@
-/** A revocation counts from the moment on that its file changed, not when somebody next asks for it. */
+/** Watches the revocation files, so that a change takes effect without a reload. */
 import { unwatchFile, watchFile } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 
-/** Looking at a file costs nothing; events of the kernel do not come for files that are replaced or remote. */
+/** Polling is cheap, and kernel events miss files that are replaced or remote. */
 const EVERY_MS = 1000;
 
-/** Returns what ends it. A file that is no good is told once per change, and the one before stays in use. */
+/**
+ * Returns a function that stops the watch. An invalid file is reported once per change, and the
+ * previous revocations stay in force.
+ */
 export function watchRevoked(
   credentials: Credentials,
   onChange: (error: DwcpError | null) => void,

@@ -1,4 +1,4 @@
-/** Who is refused: whom the operator of this host named, and whom the authority's list has. */
+/** The refused peers: those in this host's `revokedFile` and those on the authority's list. */
 import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
@@ -46,7 +46,7 @@ export function readRevoked(
   return new Revoked(names, list);
 }
 
-/** One node id or certificate serial number per line; what follows a `#` is for people. */
+/** One node id or certificate serial number per line; `#` starts a comment. */
 function readNames(path: string): readonly string[] {
   const names = linesOf(path).filter((name) => name !== '');
   if (names.length <= REVOKED_MAX) return names;
