@@ -1,8 +1,8 @@
 import { type Completion, succeeded } from './errors.ts';
 
 /**
- * Asks for one thing after another and completes with all answers; the first failure ends it. With
- * nothing to ask it completes inside the call.
+ * Calls `ask` for one item after another, and completes with all answers or the first failure.
+ * Without items `done` runs inside this call.
  */
 export function inTurn<T, R>(
   items: Iterable<T>,

@@ -1,7 +1,9 @@
-/** Promises that somebody waits for: each ends by its answer, by whoever waits, or with the one who would answer. */
+/**
+ * Pending calls as promises. Each settles by its answer, by its caller giving up, or on `close`.
+ */
 import { type Completion, DwcpError } from './errors.ts';
 
-/** How long a caller waits. What was asked for may still come about after that. */
+/** Limits on a caller's wait. The operation may still take effect afterwards. */
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
@@ -11,7 +13,7 @@ export class OpenCalls {
   readonly #open = new Set<(error: DwcpError) => void>();
   #closed: DwcpError | null = null;
 
-  /** Rejects with `ERR_DWCP_CANCELLED`, `ERR_DWCP_TIMEOUT`, or what {@link close} was told. */
+  /** Rejects with the call's error, `ERR_DWCP_CANCELLED`, `ERR_DWCP_TIMEOUT` or that of `close`. */
   begin<T>(ask: (done: Completion<T>) => void, options: CallOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
@@ -37,14 +39,17 @@ export class OpenCalls {
     });
   }
 
-  /** Ends all that are open, and all that come. */
+  /** Rejects all pending and future calls with `error`. */
   close(error: DwcpError): void {
     this.#closed = error;
     for (const fail of [...this.#open]) fail(error);
   }
 }
 
-/** Calls back once, at once where the signal was aborted before. Returns what ends the watch. */
+/**
+ * Calls `giveUp` on an abort or a time-out, and inside this call for a signal that is already
+ * aborted. Returns a function that stops the watch.
+ */
 export function whenGivenUp(
   { signal, timeoutMs }: CallOptions,
   giveUp: (error: DwcpError) => void,
@@ -60,7 +65,7 @@ export function whenGivenUp(
   };
 }
 
-/** `AbortSignal.timeout` says so by the name of its reason. */
+/** The reason of `AbortSignal.timeout` is named `TimeoutError` and counts as a time-out. */
 function aborted(reason: unknown): DwcpError {
   if (reason instanceof Error && reason.name === 'TimeoutError') return timedOut(reason.message);
   return new DwcpError('ERR_DWCP_CANCELLED', 'the caller gave up', { cause: reason });

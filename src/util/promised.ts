@@ -1,14 +1,14 @@
-/** Between completions and promises, for real twins whose work is a sequence of steps. */
+/** Adapters between completions and promises, for real twins that work in sequential steps. */
 import { type Completion, DwcpError, failed, succeeded } from './errors.ts';
 
-/** Resolves or rejects with what the asked work was completed with. */
+/** Resolves with the completion's value, or rejects with its error. */
 export function promised<T>(ask: (done: Completion<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     ask((outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error)));
   });
 }
 
-/** Completes with what `work` ends with; what it throws without a code becomes a failed guest. */
+/** Completes with the result of `work`. An error without a code becomes `ERR_DWCP_GUEST_FAILED`. */
 export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
   work().then(
     (value) => done(succeeded(value)),
@@ -16,7 +16,7 @@ export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
   );
 }
 
-/** What has a code keeps it. */
+/** Returns a `DwcpError` unchanged and wraps anything else as `ERR_DWCP_GUEST_FAILED`. */
 export function guestError(error: unknown): DwcpError {
   if (error instanceof DwcpError) return error;
   const message = error instanceof Error ? error.message : String(error);

@@ -1,4 +1,4 @@
-/** Chance that a seed decides, for searches that must find the same twice. Quick, and no good for secrets. */
+/** Seeded random numbers for repeatable searches. Fast, and unfit for secrets. */
 export interface SeededStream {
   /** Uniform integer in `[0, bound)`; `bound` is at most 2^31. */
   below(bound: number): number;

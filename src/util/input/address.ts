@@ -1,9 +1,9 @@
-/** Where to listen and whom to call: IPv4, IPv6 and the names of hosts. */
+/** Network addresses: IPv4, IPv6 and host names. */
 import type { Form } from './form.ts';
 import { whole } from './number.ts';
 
 export interface Address {
-  /** Without brackets. */
+  /** An IPv6 address has no brackets here. */
   readonly host: string;
   readonly port: number;
 }
@@ -23,7 +23,7 @@ export const host: Form<string> = {
   },
 };
 
-/** As text, or in its two parts. Port 0 lets the kernel choose. */
+/** Accepts `HOST:PORT` or `{ host, port }`. Port 0 lets the kernel choose. */
 export const address: Form<Address> = {
   allowed:
     'HOST:PORT with a port from 0 to 65535, such as 10.0.0.1:7000, [::1]:7000 or host-a:7000',
@@ -36,12 +36,12 @@ export const address: Form<Address> = {
   },
 };
 
-/** With brackets where the colons of the host would be taken for that of the port. */
+/** Returns `HOST:PORT`, with brackets around an IPv6 address. */
 export function formatAddress({ host: name, port: number }: Address): string {
   return name.includes(':') ? `[${name}]:${number}` : `${name}:${number}`;
 }
 
-/** An IPv6 address outside of brackets does not tell where it ends. */
+/** An IPv6 address needs brackets, or its last group could be taken for the port. */
 function partsOf(text: string): object | null {
   const match = /^(\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(text);
   return match === null ? null : { host: match[1], port: match[2] };
@@ -52,7 +52,7 @@ function isIpv4(text: string): boolean {
   return parts.length === 4 && parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) < 256);
 }
 
-/** Its zone, as in fe80::1%eth0, is the kernel's to judge. */
+/** The zone, as in fe80::1%eth0, is left for the kernel to check. */
 function isIpv6(text: string): boolean {
   return URL.canParse(`http://[${text.replace(/%[A-Za-z0-9._-]+$/, '')}]/`);
 }

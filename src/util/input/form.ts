@@ -1,13 +1,13 @@
 /**
- * What input may look like, said once for everybody who takes it: the library, the admin service, the
- * configuration, and what peers say. A form reads what people write in any ordinary way, and refuses the rest.
+ * Input validation shared by the library, the admin service, the configuration and the wire. A form
+ * accepts the usual ways to write a value and refuses the rest.
  */
 import { DwcpError, type ErrorCode } from '../errors.ts';
 
 export interface Form<T> {
   /** Ends the sentence "NAME must be ...". */
   readonly allowed: string;
-  /** Null for what is not of this form. */
+  /** Returns the parsed value, or null for invalid input. */
   readonly read: (value: unknown) => T | null;
 }
 
@@ -26,7 +26,7 @@ export function accept<T>(
   throw new DwcpError(code, message, { hint: `It must be ${form.allowed}.` });
 }
 
-/** As it would stand in a program, on one line and not for ever. */
+/** A value as a one-line literal for an error message, cut to a bounded length. */
 export function shown(value: unknown): string {
   const text = typeof value === 'string' ? JSON.stringify(value) : plain(value);
   return text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX).replace(/\p{Cs}$/u, '')}...` : text;
@@ -37,7 +37,7 @@ function plain(value: unknown): string {
   try {
     return isObject ? JSON.stringify(value) : String(value);
   } catch {
-    return 'an object'; // One that holds itself, say.
+    return 'an object'; // A circular object, for example.
   }
 }
 

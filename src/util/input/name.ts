@@ -1,15 +1,15 @@
 /** Names of guests, nodes and operators. */
 import type { Form } from './form.ts';
 
-/** A name becomes a file name, with up to 15 bytes of ours behind it, and the name of a memory file. */
+/** A guest's name becomes a file name with a suffix of up to 15 bytes, and the name of a memfd. */
 export const GUEST_NAME_BYTES_MAX = 240;
 const TEXT_BYTES_MAX = 255;
 
-/** No control characters, no separators of lines or folders, no half of a character. */
+/** No control characters, line separators, slashes or lone surrogates. */
 const GUEST_NAME = /^(?!\.{1,2}$)(?=.*\S)[^/\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/u;
 const NODE_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
-/** All that libvirt and Proxmox take: "Web Server 01" and "données" are names like any other. */
+/** Any name that libvirt and Proxmox accept, such as "Web Server 01" or "données". */
 export const guestName: Form<string> = {
   allowed: `a name of 1 to ${GUEST_NAME_BYTES_MAX} bytes without "/" and control characters, such as "Web Server 01"`,
   read: (value) => {
@@ -24,7 +24,7 @@ export const nodeId: Form<string> = {
   read: (value) => (typeof value === 'string' && NODE_ID.test(value) ? value : null),
 };
 
-/** Who gave an order, as the log of the group keeps it. */
+/** The name of the operator who gave an order, as the group's log records it. */
 export const operatorName: Form<string> = {
   allowed: `a name of 1 to ${TEXT_BYTES_MAX} bytes`,
   read: (value) => {
@@ -33,7 +33,7 @@ export const operatorName: Form<string> = {
   },
 };
 
-/** A file or folder; nobody means the empty one, and no kernel takes a zero byte. */
+/** A path: not empty, and without the zero byte that no kernel accepts. */
 export const path: Form<string> = {
   allowed: 'the path of a file or folder',
   read: (value) => {
@@ -47,7 +47,7 @@ export const argument: Form<string> = {
   read: (value) => (typeof value === 'string' && !value.includes('\0') ? value : null),
 };
 
-/** A name as somebody types it into a shell. */
+/** Quotes a name for a shell where necessary. */
 export function shellWord(name: string): string {
   return /^[A-Za-z0-9._-]+$/.test(name) && !name.startsWith('-')
     ? name

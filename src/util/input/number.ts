@@ -1,4 +1,4 @@
-/** Numbers, sizes, switches and words. Text that is a number counts as one, as it does in variables. */
+/** Numbers, sizes, switches and words. Numeric text is accepted, for environment variables. */
 import { parseBytes } from '../units.ts';
 import type { Form } from './form.ts';
 
@@ -58,7 +58,7 @@ const FLAGS: ReadonlyMap<string, boolean> = new Map([
   ['false', false],
 ]);
 
-/** The first that can read it. */
+/** Accepts either form. The first form wins. */
 export function either<A, B>(one: Form<A>, other: Form<B>): Form<A | B> {
   return {
     allowed: `${one.allowed}, or ${other.allowed}`,
