@@ -1,4 +1,4 @@
-/** CPU time of this process, every thread of it, native ones included. */
+/** The CPU time of all threads of this process, native threads included. */
 export function processCpuUs(): number {
   const { user, system } = process.cpuUsage();
   return user + system;

@@ -5,11 +5,11 @@ import { DwcpError, failed, succeeded } from '../util/errors.ts';
 
 export interface GroupKeys {
   readonly privateKey: KeyObject;
-  /** Of the members, the first one's first; raw, 32 bytes. */
+  /** The members' raw 32-byte keys. Member 1 is at index 0. */
   readonly publicKeys: readonly Uint8Array[];
 }
 
-/** What stands before the 32 bytes of a key in its usual encoding (RFC 8410). */
+/** The bytes that precede a raw key in its SPKI encoding (RFC 8410). */
 const SPKI_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
 
 export function publicKeyOf(raw: Uint8Array): KeyObject {
@@ -48,7 +48,7 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
   };
 }
 
-/** The same question, answered at once: for who has time, such as a court. */
+/** Verifies one signature synchronously, for callers that may block. */
 export function isSignedBy(
   publicKeys: readonly Uint8Array[],
   { member, statement, signature }: SignatureCheck,

@@ -1,6 +1,7 @@
 /**
- * What full links carried, five seconds a line, in a file for each peer: seconds and Mbit/s, as measured traces are written.
- * So forecasts go on after a restart, and `dwcp bench forecast` can judge them on links of one's own.
+ * The rates of saturated links, in one file per peer. Each line covers five seconds and has the
+ * format of measured traces: seconds and Mbit/s. The files let forecasts continue after a restart,
+ * and `dwcp bench forecast` can read them.
  */
 import { appendFile, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,12 +13,12 @@ export interface LinkSamples {
 }
 
 const BYTES_PER_MEGABIT = 125_000;
-/** Two files of a peer have together half a year of a link that is always full. */
+/** A peer's two files hold half a year of a link that is always saturated. */
 const FILE_BYTES_MAX = 50 * 2 ** 20;
-/** Of the last file, enough for an hour of samples. */
+/** The tail of the newer file that is used: enough for an hour of samples. */
 const READ_BYTES_MAX = 40_000;
 
-/** Samples are worth less than a running agent: where they cannot be written they are lost. */
+/** File errors are ignored, because samples are worth less than a running agent. */
 export function linkSamples(folder: string): LinkSamples {
   return {
     read: (peer) => {
