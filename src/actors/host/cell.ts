@@ -110,7 +110,7 @@ export class Cell<S, M> implements ActorContext<M> {
     return !this.stopping && this.mailbox.size > 0;
   }
 
-  /** Everything but the children, who are gone by now. */
+  /** Ends the actor: timers, `onStop`, mailbox and watchers. The children have already ended. */
   end(): void {
     for (const armed of this.#timers.values()) armed.timer.cancel();
     this.#timers.clear();
@@ -214,7 +214,7 @@ export class Cell<S, M> implements ActorContext<M> {
       `the behaviour of ${this.self.path} returned a promise; it must be synchronous`,
     );
     this.#state = { value: state };
-    // An effect may ask for further ones, so the list is walked, not copied.
+    // An effect may add further effects, so the list is drained, not copied.
     for (let run = this.#effects.shift(); run !== undefined; run = this.#effects.shift()) run();
   }
 

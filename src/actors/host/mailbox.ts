@@ -8,8 +8,8 @@ export interface Letter<M> {
 }
 
 /**
- * First in, first out, bounded for ordinary messages. Reserved ones (completions, timers,
- * terminated) are always taken: each was asked for by the actor itself, so they are bounded by it.
+ * First in, first out, bounded for ordinary messages. Reserved messages (completions, timers,
+ * terminated) are always accepted, because the actor's own requests bound their number.
  */
 export class Mailbox<M> {
   readonly #limit: number;
@@ -55,7 +55,7 @@ export class Mailbox<M> {
         this.#head = 0;
       }
       if (letter.cancelled) continue;
-      // Out of the queue it can no longer be cancelled, so the count cannot go down twice.
+      // Marking a taken letter keeps a later `cancel` from lowering the count again.
       letter.cancelled = true;
       this.#live -= 1;
       if (!letter.reserved) this.#ordinary -= 1;

@@ -11,10 +11,10 @@ import type { ActorHost, DeadLetter } from './system.ts';
 
 export interface NactHostOptions {
   readonly clock: Clock;
-  /** An assertion failed in an actor. Default: print it and exit with 70. */
+  /** An assertion failed in an actor. Default: print the error and exit with 70. */
   readonly onFatal?: (error: Error) => void;
   readonly onDeadLetter?: (letter: DeadLetter) => void;
-  /** An actor threw something else and is stopped. Default: nothing but its watchers' message. */
+  /** An actor threw any other error and is stopped. By default only its watchers are told. */
   readonly onCrash?: (crash: ActorCrash) => void;
 }
 
@@ -38,7 +38,7 @@ export function createNactHost(options: NactHostOptions): ActorHost {
     settle: (done) => {
       if (!stopped) stop(system);
       stopped = true;
-      // Behind the immediates that nact's actors may have armed before they were stopped.
+      // `done` runs after the immediates that nact's actors armed before they stopped.
       setImmediate(done);
     },
   });
@@ -56,7 +56,7 @@ class NactBell implements Bell {
     // nact resolves by path: the incarnation in the name keeps a late ring away from a namesake.
     const name = `${cell.name}!${cell.self.incarnation}`;
     const turn = (): void => {
-      // What comes up meanwhile is taken in this turn or rung for at its end: never a turn for nothing.
+      // `#rung` stays set during the turn, so messages that arrive meanwhile cause no empty turn.
       const isMore = cell.turn(MESSAGES_PER_TURN);
       this.#rung = false;
       if (isMore) this.ring();

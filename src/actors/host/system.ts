@@ -1,6 +1,6 @@
 /**
- * What an actor is here, apart from who schedules it. Two hosts implement it: nact in production
- * (`nact-host.ts`) and the simulator's scheduler; one contract suite proves both.
+ * The actor interface, independent of the scheduler. Two hosts implement the interface: nact in
+ * production (`nact-host.ts`) and the simulator's scheduler. One contract suite tests both.
  */
 import type { Completion, Outcome } from '../../util/errors.ts';
 
@@ -25,7 +25,7 @@ export interface SpawnOptions<S, M> {
   readonly name: string;
   readonly behavior: Behavior<S, M>;
   readonly initialState: (context: ActorContext<M>) => S;
-  /** Ordinary messages that may wait; reserved ones (completions, timers, terminated) come on top. */
+  /** The most ordinary messages that may wait. Completions, timers and terminated do not count. */
   readonly mailboxLimit: number;
   /** Runs once when the actor stops, whatever the reason, after its children stopped. */
   readonly onStop?: (state: S) => void;
@@ -35,13 +35,13 @@ export interface ActorContext<M> {
   readonly self: ActorRef<M>;
   nowUs(): number;
   spawn<S2, M2>(options: SpawnOptions<S2, M2>): ActorRef<M2>;
-  /** A child or oneself: children first, then the queue goes to counted dead letters. */
+  /** Stops this actor or a child, descendants first. Queued messages become dead letters. */
   stop(ref: ActorRef<never> | ActorRef<M>): void;
-  /** `toMessage` is delivered once, never refused, behind no more than what was queued before. */
+  /** Queues one message when `ref` has terminated. A full mailbox never refuses that message. */
   watch<M2>(ref: ActorRef<M2>, toMessage: (terminated: Terminated) => M): void;
   /** Reserves a slot now, so that the answer of a port is never refused. */
   completion<T>(toMessage: (outcome: Outcome<T>) => M): Completion<T>;
-  /** For ports that report many times; each report is an ordinary message and may find it full. */
+  /** A callback for repeated reports. Each is an ordinary message, which a full mailbox refuses. */
   listener<T>(toMessage: (event: T) => M): (event: T) => TellResult;
   /** Replaces a timer of the same id. A cancelled or replaced timer never fires, even if queued. */
   setTimer(id: string, atUs: number, message: M): void;
