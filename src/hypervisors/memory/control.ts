@@ -1,4 +1,4 @@
-/** The conversation with one guest process: a line asked, a line of JSON answered, in order. */
+/** The control socket of one guest process: each command line gets one line of JSON, in order. */
 import { connect, type Socket } from 'node:net';
 import { z } from 'zod';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -14,7 +14,7 @@ export interface GuestProcess {
   /** Where the process has its memory mapped, in decimal: it may exceed 2^53. */
   readonly address: string;
   readonly memoryFd: number;
-  /** Whether the kernel tracks its writes. */
+  /** Whether the workload runs; false while the guest is paused. */
   readonly isRunning: boolean;
 }
 
@@ -72,7 +72,7 @@ export class GuestControl {
     this.#onClose = listener;
   }
 
-  /** A frozen guest does not answer: the time-out then says so. */
+  /** Fails with `ERR_DWCP_TIMEOUT` for a frozen guest, which cannot answer. */
   ask<T>(command: string, schema: z.ZodType<T>, done: Completion<T>): void {
     if (this.#isClosed) {
       setImmediate(() => done(failed(gone(this.#path))));
@@ -124,7 +124,7 @@ export class GuestControl {
   }
 }
 
-/** Tries until the guest listens, `isPossible` says that it never will, or time is up. */
+/** Retries until the guest listens, `isPossible` returns false, or the time-out passes. */
 export function connectControl(
   path: string,
   isPossible: () => boolean,

@@ -1,7 +1,7 @@
 /**
- * Which guest processes this data directory started, a file beside each control socket. It is there
- * before the guest answers, so that a crash of the agent leaves no process that nobody knows; and it
- * describes the process, because a frozen one cannot be asked.
+ * One file beside each control socket records a guest process that this data directory started. The
+ * file exists before the guest answers, so an agent's crash leaves no unknown process. The file
+ * also describes the process, because a frozen process cannot be asked.
  */
 import { readdirSync, readFileSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -31,14 +31,14 @@ export function guestDirectory(dataDir: string): string {
   return join(dataDir, 'memory-guests');
 }
 
-/** Not synced: it is about a process, and neither outlives the other's kernel. */
+/** The file is not synced, because its process does not survive a power loss either. */
 export function writeGuestFile(socketPath: string, file: GuestFile): void {
   const path = pathOf(socketPath);
   writeFileSync(`${path}.new`, `${JSON.stringify(file)}\n`, { mode: 0o600 });
   renameSync(`${path}.new`, path);
 }
 
-/** Null when there is none, or one that was not written by us. */
+/** Returns null for a missing or malformed file. */
 export function readGuestFile(socketPath: string): GuestFile | null {
   try {
     return schema.parse(JSON.parse(readFileSync(pathOf(socketPath), 'utf8')));
@@ -52,7 +52,7 @@ export function removeGuestFiles(socketPath: string): void {
     try {
       unlinkSync(path);
     } catch {
-      // Gone already: that is what was wanted.
+      // The file is already gone.
     }
   }
 }

@@ -53,7 +53,7 @@ export class MemoryGuest implements Guest {
     this.#onExit = listener;
   }
 
-  /** Runs when the guest is let go of, such as unmapping the memory it arrived in. */
+  /** Registers a clean-up for `detach`, such as unmapping the guest's memory. */
   onDetach(cleanUp: () => void): void {
     this.#cleanUps.push(cleanUp);
   }
@@ -80,12 +80,12 @@ export class MemoryGuest implements Guest {
     });
   }
 
-  /** Between two operations; the process itself goes on and answers. */
+  /** Pauses the workload between two operations. The process keeps answering commands. */
   pause(done: Completion<void>): void {
     this.#command('pause', done);
   }
 
-  /** Nothing about it ties it to its host. */
+  /** Always succeeds: nothing ties a memory guest to its host. */
   preflight(_options: PreflightOptions, done: Completion<void>): void {
     setImmediate(() => done(succeeded(undefined)));
   }
@@ -133,7 +133,7 @@ export class MemoryGuest implements Guest {
   }
 }
 
-/** Connects to a guest process and checks that it is the one the reference names. */
+/** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
 export function openGuest(
   reference: Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number },
   isPossible: () => boolean,
@@ -165,7 +165,7 @@ export function openGuest(
   });
 }
 
-/** A frozen guest cannot be asked, so the caller says what it is; it answers once it is unfenced. */
+/** A frozen guest cannot answer until it is unfenced, so the caller describes the process. */
 export function openFrozenGuest(
   reference: GuestReference,
   process: GuestProcess,

@@ -15,7 +15,7 @@ import type { MemoryGuest } from './guest.ts';
 import { mapGuestMemory, PAGE_BYTES } from './memory.ts';
 
 export interface MemoryIncomingOptions extends IncomingOptions {
-  /** An earlier agent, or link, has filled some of its memory already. */
+  /** An earlier agent or link has already filled part of the guest's memory. */
   readonly isResumed: boolean;
 }
 
@@ -33,7 +33,7 @@ export function openMemoryIncoming(
   setImmediate(() => done(outcome));
 }
 
-/** Of a page that never landed over this link; see `native/engine/transfer.h`. */
+/** Every digest byte of a page that never landed over this link; see `native/engine/transfer.h`. */
 const NEVER_LANDED = 0xff;
 
 class MemoryIncoming implements IncomingGuest {
@@ -44,7 +44,7 @@ class MemoryIncoming implements IncomingGuest {
   readonly #closeReceiver: () => void;
   readonly #region: NativeRegion;
   readonly #hasBefore: boolean;
-  /** By first page: what was there before anything landed over this link. */
+  /** Digests of the memory before anything landed over this link, by each block's first page. */
   readonly #before = new Map<number, Uint8Array>();
   #isResumed = false;
 
@@ -67,13 +67,14 @@ class MemoryIncoming implements IncomingGuest {
       this.#receiver.close();
       region.close();
     };
-    // What landed stays comparable after the resume, until the guest is let go of.
+    // The receiver outlives the resume, because the comparison needs its digests.
     guest.onDetach(this.#closeReceiver);
   }
 
   /**
-   * Every chunk was acknowledged before the session asks, and acknowledged means landed. Nothing of the peer may be
-   * able to write from here on: the commit that follows makes the memory the guest's.
+   * All chunks have landed before the session calls this. The peer's RDMA access ends here, before
+   * the commit: the memory is deregistered first, and the queue pairs are closed only if the device
+   * refuses that.
    */
   loaded(done: Completion<void>): void {
     const isRevoked = this.#receiver.revoke();
@@ -111,7 +112,7 @@ class MemoryIncoming implements IncomingGuest {
     setImmediate(() => done(succeeded(this.#guest)));
   }
 
-  /** What landed is noted by the link: with it, the notes are gone. */
+  /** The link keeps the digests of landed pages, so they are lost when the link closes. */
   #landed(firstPage: number, pageCount: number): Outcome<Uint8Array> {
     try {
       const digests = this.#receiver.digests(firstPage, pageCount);
@@ -137,7 +138,7 @@ class MemoryIncoming implements IncomingGuest {
   }
 }
 
-/** Gives the pages that never landed over this link the digest that they had before it. */
+/** Fills in the earlier digest of each page that never landed over this link. */
 function fillIn(
   digests: Uint8Array,
   firstPage: number,

@@ -5,7 +5,7 @@ import type { GuestProcess } from './control.ts';
 
 export const PAGE_BYTES = 4096;
 
-/** Opened through /proc, for which we must be its user or root. */
+/** Maps the memory through /proc, which requires the guest's user or root. */
 export function mapGuestMemory(process: GuestProcess): NativeRegion {
   const fd = openSync(`/proc/${process.pid}/fd/${process.memoryFd}`, constants.O_RDWR);
   try {

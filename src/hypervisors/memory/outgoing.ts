@@ -1,6 +1,6 @@
 /**
- * The source's end of moving a memory guest: its rounds, and at the end the workload is parked, the process frozen,
- * and what was written last is sent.
+ * The source's end of moving a memory guest. After the rounds the workload is parked, the process
+ * is frozen, and the last dirty pages are sent.
  */
 import { createTracker } from '../../native.ts';
 import type {
@@ -17,7 +17,7 @@ import * as fence from '../process-fence.ts';
 import type { GuestProcess } from './control.ts';
 import { mapGuestMemory } from './memory.ts';
 
-/** What moving asks of the guest it moves. */
+/** The part of a guest that an outgoing migration needs. */
 export interface MovableGuest {
   readonly reference: GuestReference;
   readonly process: GuestProcess;
@@ -68,7 +68,7 @@ class MemoryOutgoing implements OutgoingMigration {
     this.#rounds.round(done);
   }
 
-  /** Its writers keep the rate they were started with. */
+  /** Always fails: a memory guest's writers keep their initial rate. */
   throttle(_percent: number, done: Completion<void>): void {
     const what = 'a memory guest cannot be slowed down';
     setImmediate(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
@@ -78,12 +78,12 @@ class MemoryOutgoing implements OutgoingMigration {
     const rounds = this.#rounds;
     this.#guest.pause((paused) => {
       if (!paused.ok) return done(paused);
-      // Aborted meanwhile: a freeze now would stop a guest that runs again, and nobody would thaw it.
+      // After an abort the guest runs again, and nothing would undo a freeze.
       if (rounds.isClosed) return done(failed(rounds.aborted()));
       fence.freeze(this.#guest.reference, (frozen) => {
         if (!frozen.ok) return done(frozen);
         if (rounds.isClosed) return done(failed(rounds.aborted()));
-        // Its memory is read from outside.
+        // The process has nothing to write, because the agent reads the memory directly.
         this.#onWritten();
         rounds.lastRound(done);
       });
