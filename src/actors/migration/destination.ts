@@ -43,7 +43,7 @@ export interface DestinationSessionOptions extends SessionParts {
   readonly from: string;
   readonly to: string;
   readonly begin: DestinationBeginning;
-  /** What an earlier process left, of all of the guest or of a part, alive. */
+  /** The living guest, whole or partial, that an earlier agent process left. */
   readonly arrived: Guest | null;
   readonly hypervisor: Hypervisor | null;
   readonly link: SessionLink | null;
@@ -79,9 +79,9 @@ export class DestinationSession {
   readonly #machine: DestinationMachine;
   readonly #shell: MigrationShell<DestinationMessage>;
   #incoming: IncomingGuest | null = null;
-  /** Until something is received on in it. */
+  /** The guest that an earlier process left, until `#incoming` takes it over. */
   #left: Guest | null;
-  /** Of one incoming guest: the next begins to speak anew. */
+  /** The return path of the current incoming guest. A new guest starts a new log. */
   #returns = new ReturnLog();
   #round = 0;
   #remainingBytes = 0;
@@ -94,7 +94,7 @@ export class DestinationSession {
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
     this.#step({ type: 'start' }, context);
-    // Applied before this session was there to hear of it.
+    // The prepare may have been applied before this session existed.
     const vm = options.ownership.get(this.#guestName);
     this.#step({ type: 'applied', vm }, context);
   }
@@ -113,7 +113,7 @@ export class DestinationSession {
       case 'applied':
         return this.#step(message, context);
       case 'claimed':
-        // A claim gives a frozen guest back; what is on its way here is settled by its own commit.
+        // A claim wakes a frozen source. An incoming guest is settled by its own commit.
         return;
       case 'input':
         return this.#step(message.input, context);
@@ -144,7 +144,7 @@ export class DestinationSession {
     this.#step(input, context);
   }
 
-  /** The source says what it took before it says that it is back: then the rest is said again. */
+  /** The source sends `returnTaken` before `reattach`, so only the missing bytes are resent. */
   #onReturnPath(
     { returnTaken, reattach }: dwcp.IEnvelope,
     context: ActorContext<DestinationMessage>,
@@ -251,7 +251,7 @@ export class DestinationSession {
     context.effect(() => hypervisor.prepareIncoming(options, done));
   }
 
-  /** The receiver of before is closed first: what is on its way to it must not land any more. */
+  /** The old receiver is closed first, so that its chunks in flight cannot land any more. */
   #resumeIncoming(terms: MigrationTerms, context: ActorContext<DestinationMessage>): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);
@@ -292,7 +292,7 @@ export class DestinationSession {
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
-        // An arrival would be noted of a process that is gone.
+        // If this message were lost, the arrival record would name a dead process.
         if (onReplaced({ reference, reason }) !== 'accepted') void onFailure(deafSession());
       },
       onReturn: (data) => {
@@ -301,7 +301,7 @@ export class DestinationSession {
     };
   }
 
-  /** Behind an applied commit only. A guest that an earlier process left may run already. */
+  /** Precondition: the commit is applied. A guest left by an earlier process may already run. */
   #resume(context: ActorContext<DestinationMessage>): void {
     const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome }));
     const left = this.#left;
@@ -317,7 +317,7 @@ export class DestinationSession {
     );
   }
 
-  /** Behind an applied commit, too. Guests of a kind that never stands still are let run. */
+  /** Precondition: the commit is applied. A kind of guest without `arriveHeld` is resumed. */
   #arriveHeld(context: ActorContext<DestinationMessage>): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arriveHeld === undefined) return this.#resume(context);

@@ -3,7 +3,7 @@ import type { Random } from '../../ports/random.ts';
 
 export interface MigrationIds {
   readonly migrationId: string;
-  /** The same as a number, for the data plane. */
+  /** The same id as a number, for the data plane. */
   readonly transferId: number;
 }
 
@@ -13,8 +13,8 @@ export function newMigrationId(random: Random): MigrationIds {
 }
 
 /**
- * The log takes an id once. A move that begins again, because its destination was full, is one more attempt under an id of
- * its own, `7f3a.2`; whoever asked for the move knows the first alone.
+ * The log accepts an id only once. A move that retries after a full destination therefore gets a
+ * new id per attempt, such as `7f3a.2`. The user sees only the first id.
  */
 export function attemptId(migrationId: string, attempt: number): string {
   return attempt === 1 ? migrationId : `${migrationId}.${attempt}`;

@@ -17,7 +17,7 @@ export const NO_TRANSFER: TransferProgress = {
   dirtyBytesPerSec: 0,
 };
 
-/** What was sent by an outgoing migration and by those before it. */
+/** Adds the counters of earlier outgoing migrations to the current progress. */
 export function added(now: TransferProgress, before: TransferProgress): TransferProgress {
   return {
     ...now,
@@ -53,7 +53,7 @@ export class GoodputMeter {
 
 const PAGE_BYTES = 4096;
 
-/** How many bytes of memory a byte on the wire carried since the sample before; zero pages are not counted. */
+/** Memory bytes per wire byte since the previous sample, without zero pages. */
 export class CodecGain {
   #memoryBytes = 0;
   #wireBytes = 0;
@@ -99,7 +99,7 @@ const PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
   finished: 'completed',
 };
 
-/** `failure` is why a migration is given up, if it is. */
+/** The phase that users see. `failure` tells a cancelled migration from a failed migration. */
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
   const told = PHASES[phase];
   return told === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : told;

@@ -23,9 +23,9 @@ export interface WaitingRecord {
   readonly migrationId: string;
   readonly transferId: number;
   readonly options: MigrateOptions;
-  /** Smaller numbers were asked for earlier. */
+  /** The position in the queue; earlier requests have smaller numbers. */
   readonly place: number;
-  /** That is to come, from 1. */
+  /** The number of the next attempt, from 1. */
   readonly attempt: number;
 }
 
@@ -50,7 +50,7 @@ export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
   return { to, terms: terms(record, fields), reference: reference(record, fields) };
 }
 
-/** With the same checks as if a peer had sent them. */
+/** Stored terms get the same checks as terms from a peer. */
 function terms(record: StoredRecord, fields: Fields): MigrationTerms {
   const value = fields['terms'];
   if (typeof value !== 'object' || value === null) throw damaged(record, 'terms');

@@ -81,12 +81,12 @@ export class SessionTable {
     return this.#sessions.get(migrationId);
   }
 
-  /** By the id that whoever asked for the move knows. */
+  /** Finds a session by the id that the user sees, whichever attempt is running. */
   ofMove(migrationId: string): Session | undefined {
     return [...this.#sessions.values()].find((each) => askedId(each.migrationId) === migrationId);
   }
 
-  /** Its guest is on the way here. */
+  /** Whether a destination session exists for this guest. */
   isReceiving(guestName: string): boolean {
     return [...this.#sessions.values()].some(
       (session) => session.side === 'destination' && session.guestName === guestName,
@@ -99,14 +99,14 @@ export class SessionTable {
     );
   }
 
-  /** What a link has to say concerns every session with that peer. */
+  /** Passes a link's news to every session with that peer. */
   tellPeers(peer: string, news: LinkNews): void {
     for (const session of this.#sessions.values()) {
       if (session.peer === peer) session.ref.tell({ type: 'news', news });
     }
   }
 
-  /** What was applied concerns every session with that guest. */
+  /** Passes an applied state to every session of that guest. */
   tellAbout(guestName: string, command: SessionCommand & { type: 'applied' }): void {
     for (const session of this.#sessions.values()) {
       if (session.guestName === guestName) session.ref.tell(command);
@@ -180,7 +180,7 @@ export class SessionTable {
     });
   }
 
-  /** The source's word on how it went; the session itself ends by itself. */
+  /** Handles a source session's result. The session stops itself. */
   sourceFinished(
     migrationId: string,
     outcome: Outcome<SourceSessionResult>,
@@ -216,7 +216,7 @@ export class SessionTable {
     return ref;
   }
 
-  /** The side that sends is the one that is limited. */
+  /** `to` is null at the destination, because only the sender has a bandwidth limit. */
   #publish(status: SessionStatus, to: string | null): void {
     const { view } = this.#options;
     const maxBandwidth = to === null ? 0 : this.#limitTo(to);

@@ -1,6 +1,6 @@
 /**
- * The conversation of one migration between its wire form and the machines' form. Everything that
- * comes from a peer is checked here once; what does not fit is `ERR_DWCP_PROTOCOL`.
+ * Converts a migration's messages between the wire form and the machines' form. Every message from
+ * a peer is checked here once; an invalid message is `ERR_DWCP_PROTOCOL`.
  */
 
 import { dwcp } from '#wire';
@@ -309,7 +309,7 @@ function json(text: string): Readonly<Record<string, unknown>> {
   return value as Readonly<Record<string, unknown>>;
 }
 
-/** A source has no say over more than an hour of this host's memory. */
+/** Caps the grace period, so that an absent source holds this host's memory for an hour at most. */
 function resumeGrace(value: number | null | undefined): number {
   return Math.min(RESUME_GRACE_MS_MAX, integer(value, 'resumeGraceMs'));
 }
