@@ -20,7 +20,7 @@ import type { SimTcp, TcpEnd, TcpEvent } from './tcp.ts';
 const CHALLENGE_BYTES = 16;
 const MAX_JOIN_BYTES = 256;
 const SMALL_FRAME_BYTES = 64;
-/** What waits in a socket before a stream pulls no more. */
+/** The unacknowledged bytes at which a stream stops pulling chunks. */
 const SOCKET_BUFFER_BYTES = 256 * 1024;
 
 type Frame =
@@ -28,7 +28,7 @@ type Frame =
   | { readonly type: 'join'; readonly message: Uint8Array }
   | LinkFrame;
 
-/** Null: the link has no keys. */
+/** `seal` is null on a link without keys. */
 type LinkFrame = { readonly seal: Seal | null } & (
   | { readonly type: 'chunk'; readonly bytes: Uint8Array }
   | SmallFrame
@@ -112,9 +112,9 @@ class SimBulkStream implements BulkStream, Carrier {
   #listener: ((event: BulkStreamEvent) => void) | null = null;
   readonly #early: BulkStreamEvent[] = [];
   #link: SimBulkLink | null = null;
-  /** Of the session that it joined. */
+  /** The keys of the session that this stream joined. */
   #keys: SimLinkKeys | null = null;
-  /** What came between the join and the attachment waits in the kernel. */
+  /** Frames that arrived between the join and the attachment, as the kernel would buffer them. */
   readonly #unread: TcpEvent[] = [];
   #isClosed = false;
   #bytesSent = 0;
@@ -248,7 +248,7 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#end.send(frame, bytes, trace);
   }
 
-  /** Sealed for one sending. */
+  /** Every send of a small frame gets a fresh seal. */
   #sendSmall(frame: SmallFrame, trace: string | number): void {
     if (this.#isClosed || this.#end === null) return;
     const seal = this.#keys?.sealer.sealSmall(SMALL_FRAME_BYTES) ?? null;
@@ -315,7 +315,7 @@ class SimBulkStream implements BulkStream, Carrier {
     if (isDamaged) return this.fail('ERR_DWCP_CORRUPT', 'a frame failed its checksum');
     if (seal !== null && keys?.opener.mark(seal) !== true) return link.replayed(this);
     this.#onSmall(link, frame);
-    // Whoever sees the wire can say it again.
+    // An eavesdropper can replay the frame.
     if (seal !== null && this.#host.world.buggify('an answer is replayed')) {
       this.#onLinkFrame(frame, false);
     }

@@ -15,7 +15,7 @@ const HANDSHAKE_TIMEOUT_US = 5_000_000;
 const HANDSHAKE_BYTES = 2_000;
 const SECRET_BYTES = 32;
 
-/** The three flights of TLS 1.3, reduced to who one is and what both end up sharing. */
+/** The three flights of TLS 1.3, reduced to the identities and the shared secret. */
 type Flight =
   | { readonly type: 'clientHello'; readonly secret: Uint8Array }
   | { readonly type: 'serverFinished'; readonly node: string }
@@ -97,7 +97,7 @@ class SimChannel implements ControlChannel {
   readonly secret: Uint8Array;
   readonly #end: TcpEnd;
   #listener: ((event: ControlEvent) => void) | null = null;
-  /** What came before the subscription: the socket's receive buffer. */
+  /** Events from before the subscription: the socket's receive buffer. */
   readonly #early: ControlEvent[] = [];
   #isClosed = false;
 
@@ -136,7 +136,7 @@ class SimChannel implements ControlChannel {
       return this.#deal({ type: 'frame', frame: event.data as Uint8Array });
     }
     this.#isClosed = true;
-    // TLS takes no record that was touched: the connection ends there.
+    // TLS ends the connection at a damaged record.
     if (event.type === 'data') this.#end.abort();
     this.#deal({ type: 'closed', error: event.type === 'ended' ? null : broken(event) });
   }

@@ -5,7 +5,7 @@ import type { HostPort } from '../../src/ports/transport.ts';
 export class SimNetwork {
   readonly clock: Clock;
   latencyUs: number;
-  /** What the kernels of this network lack. */
+  /** A congestion control that the kernels of this network lack. */
   refusedCongestion: string | null = null;
   readonly #listeners = new Map<string, unknown>();
   readonly #cut = new Set<string>();
@@ -109,7 +109,7 @@ export class SimNetwork {
     this.clock.setTimer(this.clock.nowUs(), run);
   }
 
-  /** Bytes that never come twice in this network; not a secret to anybody but the model's actors. */
+  /** Bytes that are unique within this network, but predictable. */
   uniqueBytes(count: number): Uint8Array {
     this.#names += 1;
     const bytes = new Uint8Array(count);
@@ -118,11 +118,11 @@ export class SimNetwork {
   }
 }
 
-/** What one direction of a pair could carry, with always something to send. */
+/** The capacity of one direction between two hosts, with a sender that is never idle. */
 export interface SimLoad {
-  /** What a single stream reaches, whoever else sends. */
+  /** The highest rate of a single stream. */
   readonly laneBytesPerSec: number;
-  /** What all streams together reach. */
+  /** The highest rate of all streams together. */
   readonly wireBytesPerSec: number;
 }
 

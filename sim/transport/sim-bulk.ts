@@ -1,7 +1,7 @@
 /**
- * Bulk streams of the simulated network: connecting, joining, attaching, breaking. They carry no
- * chunks yet: asking for a transfer is refused, not pretended. How fast they would is a model of the
- * network ({@link SimLoad}), so that whoever steers their number has something to steer by.
+ * Bulk streams of `SimNetwork`: connecting, joining, attaching, breaking. These streams refuse
+ * transfers; the streams of `bulk.ts` carry chunks. Throughput is modelled by {@link SimLoad}, so
+ * that the stream climber has rates to steer by.
  */
 import { NO_RDMA_COUNTERS, type RdmaWish } from '../../src/ports/rdma.ts';
 import type {
@@ -73,7 +73,7 @@ class SimStream implements BulkStream, SimConnection {
   readonly remote: string;
   readonly a: string;
   b = '';
-  /** Of the model's load. */
+  /** This stream's share of the modelled load. */
   ackedBytes = 0;
   readonly #network: SimNetwork;
   congestionControl: CongestionControl;
@@ -212,7 +212,7 @@ class SimBulkLink implements BulkLink {
   readonly streams = new Set<SimStream>();
   #rdma = NO_RDMA_COUNTERS;
   maxBytesPerSec = 0;
-  /** What was asked, in order. */
+  /** The tunings requested so far, in order. */
   readonly tunings: BulkLinkTuning[] = [];
   readonly #network: SimNetwork;
   readonly #nodeId: string;
@@ -249,7 +249,7 @@ class SimBulkLink implements BulkLink {
     return { idlePulls: this.#idlePulls, lanes };
   }
 
-  /** What the model's load carried since the last look, in equal shares. */
+  /** Credits each stream an equal share of the modelled load since the last call. */
   #flow(): void {
     const nowUs = this.#network.clock.nowUs();
     const passedUs = nowUs - this.#flowedUs;
@@ -287,7 +287,7 @@ class SimBulkLink implements BulkLink {
     return true;
   }
 
-  /** Every stream says what the network was told to refuse, and is effective at once. */
+  /** Takes effect at once, or returns `ENOENT` for the network's `refusedCongestion`. */
   tune(tuning: BulkLinkTuning): string | null {
     this.tunings.push(tuning);
     this.#chunkBytes = tuning.chunkBytes;

@@ -120,7 +120,7 @@ class SimEnd implements ControlChannel {
     if (this.#closed) return 'closed';
     if (this.#inFlightBytes + frame.length > MAX_BUFFERED_BYTES) return 'full';
     const bytes = Uint8Array.from(frame);
-    // What a cut wire swallows stays in the sender's buffer, as TCP's would.
+    // Bytes lost on a cut wire stay in the sender's buffer, as with TCP.
     this.#inFlightBytes += bytes.length;
     this.#network.deliver(this.#self, this.peer, () => {
       this.#inFlightBytes -= bytes.length;

@@ -1,8 +1,8 @@
 /**
- * Connections of a simulated world: a reliable byte stream each way over links that lose, delay, clog
- * and cut. What is lost is sent again, later and later, until one side gives up. A cut is silence: each
- * end finds out by itself, or never (half-open). Ends belong to the process that opened them and go
- * with it; the segments in between belong to the machines.
+ * Connections of a simulated world: a reliable byte stream each way over links that lose, delay,
+ * clog and cut. Lost segments are retransmitted with back-off until one side gives up. A cut is
+ * silent: each end notices by itself or stays half-open. An end dies with its process, but segments
+ * in flight survive.
  */
 import { assert } from '../../src/util/assert.ts';
 import type { SimEvent } from '../world/event-queue.ts';
@@ -26,7 +26,7 @@ export interface TcpAddress {
 interface Segment {
   readonly bytes: number;
   readonly data: unknown;
-  /** What the trace shows of it. */
+  /** The segment's label in the trace. */
   readonly trace: unknown;
 }
 
@@ -66,7 +66,7 @@ export class SimTcp {
     this.#listeners.delete(`${host.name}:${port}`);
   }
 
-  /** The end is told `connected` by its first event, or that it broke. */
+  /** Calls `connected` with the new end, or with null if refused. Returns a cancel function. */
   dial(host: SimHost, address: TcpAddress, connected: (end: TcpEnd | null) => void): () => void {
     const { world } = this;
     const { network } = world;
@@ -92,7 +92,7 @@ export class SimTcp {
       const backUs = lost ? null : network.carry(target, host, SEGMENT_OVERHEAD_BYTES);
       if (backUs === null) return;
       const listener = this.#listeners.get(key);
-      // The machine is there even when its agent is not: it refuses.
+      // A machine whose agent is down refuses the connection.
       if (listener === undefined || !target.up)
         return later(backUs, 'rst', host, () => finish(null));
       const [ours, theirs] = this.#pair(host, target);
@@ -111,7 +111,7 @@ export class SimTcp {
     };
   }
 
-  /** Breaks every connection between two machines; `tell` says which of the two hear of it. */
+  /** Breaks the connections between two machines, but only at the ends on the hosts in `tell`. */
   reset(a: SimHost, b: SimHost, tell: readonly SimHost[]): void {
     for (const end of [...this.ends]) {
       const isOfPair = (end.host === a && end.remote === b) || (end.host === b && end.remote === a);
@@ -129,7 +129,7 @@ export class SimTcp {
     return [left, right];
   }
 
-  /** The kernel closes the sockets of a killed process: what was sent goes out, or a reset does. */
+  /** The kernel closes a killed process's sockets, by chance gracefully or with a reset. */
   #crashed(host: SimHost): void {
     for (const [key, listener] of [...this.#listeners]) {
       if (listener.host === host) this.#listeners.delete(key);
@@ -149,14 +149,14 @@ export class TcpEnd {
   readonly #incarnation: number;
   #peer: TcpEnd | null = null;
   #listener: ((event: TcpEvent) => void) | null = null;
-  /** Received and not yet given to the process, which may stand still. */
+  /** Received events that the process has not taken yet, perhaps because it is paused. */
   readonly #inbox: TcpEvent[] = [];
   #draining = false;
-  /** Sent and not acknowledged, oldest first; the first `#onWire` of them travel. */
+  /** Unacknowledged segments, oldest first. The first `#onWire` of them are in flight. */
   #queue: Segment[] = [];
   #onWire = 0;
   #unackedBytes = 0;
-  /** Delivered, but the way back was cut. */
+  /** Delivered bytes whose acknowledgement is blocked by a cut return path. */
   #ackWaitsBytes = 0;
   #lastArrivalUs = 0;
   #generation = 0;
@@ -198,7 +198,7 @@ export class TcpEnd {
     this.#push({ data, bytes, trace });
   }
 
-  /** What was sent still arrives. Nothing is heard any more. */
+  /** Closes gracefully: sent data still arrives, but the listener gets no more events. */
   close(): void {
     if (!this.#open || this.#closing) return;
     this.#listener = () => {};
@@ -206,7 +206,7 @@ export class TcpEnd {
     this.#closing = true;
   }
 
-  /** Nothing that is on its way counts any more; the peer hears of it if the wire lets it. */
+  /** Drops the data in flight and sends a reset, which may be lost. */
   abort(): void {
     if (!this.#open) return;
     this.#shut();
@@ -221,7 +221,7 @@ export class TcpEnd {
     this.#closing = true;
   }
 
-  /** This end only: the other one finds out by itself. */
+  /** Breaks this end only. The peer must notice by itself. */
   broke(errno: string): void {
     if (!this.#open) return;
     this.#shut();
@@ -256,7 +256,7 @@ export class TcpEnd {
     this.#tcp.world.schedule(atUs, 'segment', label, trace, arrive);
   }
 
-  /** Whichever event it is, the oldest segment is what arrives: order is the connection's. */
+  /** Always delivers the oldest segment, so that reordered events cannot reorder the stream. */
   #arrive(trace: unknown): void {
     const { world } = this.#tcp;
     const { network } = world;
@@ -302,7 +302,7 @@ export class TcpEnd {
     if (!this.#closing) this.#receive({ type: 'writable' });
   }
 
-  /** Sends again later, and gives up in the end. What travels may be lost with it. */
+  /** Schedules a retransmission, or gives up. `isAllLost` drops the segments in flight. */
   #stall(isAllLost: boolean): void {
     const { world } = this.#tcp;
     if (isAllLost) {
@@ -338,7 +338,7 @@ export class TcpEnd {
     });
   }
 
-  /** This end was open until now, so what it is told comes the way of every event. */
+  /** Reports the peer's reset after the return trip, or a time-out if the reset is lost. */
   #resetComes(): void {
     const { world } = this.#tcp;
     const backUs = world.network.carry(this.remote, this.host, SEGMENT_OVERHEAD_BYTES);
@@ -364,7 +364,7 @@ export class TcpEnd {
     });
   }
 
-  /** Never inside the call of whoever listens. */
+  /** Delivers the inbox. Never runs inside a call that the listener made. */
   #drain(): void {
     if (this.#draining || this.#listener === null || this.#isOrphan()) return;
     for (let event = this.#inbox.shift(); event !== undefined; event = this.#inbox.shift()) {

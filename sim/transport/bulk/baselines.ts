@@ -1,4 +1,4 @@
-/** What a sender of pages remembers of what it sent; see `native/codec/baselines.h`. */
+/** The sender's copies of sent pages, as bases for deltas; see `native/codec/baselines.h`. */
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 import type { PageRecord } from './frame.ts';
 
@@ -13,12 +13,12 @@ interface Baseline {
 }
 
 /**
- * A delta is made only against a version that the peer acknowledged, and only when no other one is on its way: so a
- * page has at most one unacknowledged version that anything may be based on.
+ * A delta is made only against the page's last sent version, and only once the peer has
+ * acknowledged that version.
  */
 export class SimBaselines {
   readonly #pagesMax: number;
-  /** The page that was sent longest ago comes first. */
+  /** Baselines by page, in the order of their creation. */
   readonly #of = new Map<number, Baseline>();
 
   constructor(pagesMax: number) {
@@ -29,7 +29,7 @@ export class SimBaselines {
     return this.#of.size * PAGE_BYTES;
   }
 
-  /** The page is `words` from `seq` on. Null when it must go whole. */
+  /** Records `words` as sent in chunk `seq`. Returns a delta, or null if none is possible. */
   advance(
     page: number,
     seq: number,
@@ -53,12 +53,12 @@ export class SimBaselines {
     return record;
   }
 
-  /** May a delta be made against what went out in chunk `seq`? */
+  /** Whether the version sent in chunk `seq` may be the base of a delta. */
   mayBase(seq: number, ackedSeq: number): boolean {
     return seq <= ackedSeq;
   }
 
-  /** The peer does not have what we think, or the page went as something else. */
+  /** Drops a baseline after the peer refused the page, or the page went as zeros. */
   forget(page: number): void {
     this.#of.delete(page);
   }

@@ -50,7 +50,7 @@ export interface Carrier {
   readonly id: number;
   readonly congestionControl: string;
   setCongestionControl(name: CongestionControl): void;
-  /** Of chunks that it carried and the peer acknowledged. */
+  /** The bytes of the chunks that this stream carried. */
   ackedBytes: number;
   readonly mayWrite: boolean;
   sendChunk(frame: Uint8Array, seal: Seal | null): void;
@@ -59,26 +59,26 @@ export interface Carrier {
   sendRefused(name: ChunkName, first: number, pages: readonly number[]): void;
   sendHeard(name: ChunkName, refusals: number): void;
   fail(code: 'ERR_DWCP_PROTOCOL' | 'ERR_DWCP_CORRUPT', message: string): void;
-  /** As if it had come over this stream. */
+  /** Delivers a frame as if this stream had received it. */
   inject(frame: Uint8Array, seal: Seal): void;
   close(): void;
 }
 
 const TRANSFERS_MAX = 64;
 const BURST_BYTES = 65_536;
-/** What a sender did not hear of is told again. */
+/** The interval at which unconfirmed refusals are repeated. */
 const REPEAT_US = 250_000;
-/** Of deltas: what they are made against is no longer there. */
+/** The chance that a delta's base page is corrupted at the receiver. */
 const ROT_PERMYRIAD = 300;
 
-/** What links have in common with others of their host and world. */
+/** The parts that a link shares with the other links of its host and world. */
 export interface LinkSurroundings {
   readonly sockets: LocalSockets;
   readonly observers: readonly TransferObserver[];
   readonly seals: SealObserver | null;
-  /** What a host keeps of what landed there; null for a host that keeps nothing. */
+  /** A host's content cache; null for a host without a cache. */
   readonly caches: ((host: string) => SimContentCache | null) | null;
-  /** What a host measures of the way to a peer. */
+  /** The round trip that this host measures to a peer. */
   readonly rttUs: (peer: string) => number;
 }
 
@@ -96,7 +96,7 @@ export class SimBulkLink implements BulkLink {
   #sessions = 0;
   #sharesContent = false;
   #repeats: SimEvent | null = null;
-  /** A chunk that somebody on the way kept. */
+  /** A chunk that an eavesdropper kept for a replay. */
   #overheard: { readonly frame: Uint8Array; readonly seal: Seal } | null = null;
   #isPumping = false;
   #bytesPerSec = 0;
@@ -107,7 +107,7 @@ export class SimBulkLink implements BulkLink {
   #tunedUs = 0;
   #landedUs: number | null = null;
   #stallUs = 0;
-  /** How long after the last change each stream was effective. */
+  /** Per stream, the microseconds until a chunk of the latest tuning was acknowledged. */
   readonly #effective = new Map<number, number>();
   readonly #counts = {
     wireBytesSent: 0,
@@ -150,7 +150,7 @@ export class SimBulkLink implements BulkLink {
 
   // ---- the port -----------------------------------------------------------------------------------
 
-  /** A simulated host has no such device, and its streams go on without. */
+  /** A simulated host has no RDMA device, so its streams fall back to TCP. */
   setRdma(wish: RdmaWish, why: string): void {
     this.#rdma = withoutDevice(wish, why);
   }
@@ -162,7 +162,7 @@ export class SimBulkLink implements BulkLink {
     this.kick();
   }
 
-  /** Pages go by names under it; what a codec makes of the rest is not simulated. */
+  /** The policy enables deltas and references by content. Compression is not simulated. */
   setCodecPolicy(policy: CodecPolicy): void {
     this.#transferHost.codec = policy;
   }
@@ -216,7 +216,7 @@ export class SimBulkLink implements BulkLink {
     };
   }
 
-  /** Whether the way or we are the limit is not simulated: `busyUs` stands still. */
+  /** The bottleneck is not simulated, so `busyUs` stays 0. */
   pathFacts(): BulkPathFacts {
     const rttUs = this.#around.rttUs(this.peer);
     return {
@@ -307,7 +307,7 @@ export class SimBulkLink implements BulkLink {
 
   attach(stream: Carrier): void {
     this.#streams.push(stream);
-    // Every new stream repeats what was granted: the sender may know nothing of it.
+    // Every new stream repeats the acknowledgements and credit, which the sender may have missed.
     for (const { name, ack } of this.#acks()) stream.sendAck(name, ack);
     this.#tellRefusals();
     this.kick();
@@ -331,13 +331,13 @@ export class SimBulkLink implements BulkLink {
     }
     const receiver = this.#receivers.find(({ name }) => isSame(name, chunk));
     if (receiver === undefined) return stream.sendReset(nameOf(chunk));
-    // What lost its stream comes again as it was, and is a duplicate here, too. What would be news is none.
+    // A reinjected chunk may repeat its nonce as a duplicate. An old nonce on new data is a replay.
     if (!isFresh && !receiver.holds(chunk.seq)) return this.replayed(stream);
     this.#take(stream, receiver, chunk, frame.length);
     if (seal !== null) this.#listenIn(stream, frame, seal);
   }
 
-  /** Whoever sees the wire can keep a frame, and send it again later. */
+  /** Simulates an eavesdropper that keeps a frame and replays it later. */
   #listenIn(stream: Carrier, frame: Uint8Array, seal: Seal): void {
     const kept = this.#overheard;
     this.#overheard ??= { frame, seal };
@@ -346,13 +346,13 @@ export class SimBulkLink implements BulkLink {
     stream.inject(kept.frame, kept.seal);
   }
 
-  /** A frame that the peer did not seal so. */
+  /** Ends a stream whose frame failed authentication. */
   forged(stream: Carrier): void {
     this.#counts.framesForged += 1;
     stream.fail('ERR_DWCP_CORRUPT', 'a frame is not what the peer sealed');
   }
 
-  /** One that was here before. */
+  /** Ends a stream that carried a replayed frame. */
   replayed(stream: Carrier): void {
     this.#counts.framesReplayed += 1;
     this.#host.world.sometimes('a replayed frame ended its stream');
@@ -374,7 +374,7 @@ export class SimBulkLink implements BulkLink {
     stream.sendAck(receiver.name, receiver.ack());
   }
 
-  /** Until the sender heard of them: a stream that ends takes along what it carried. */
+  /** Repeats refusals until the sender confirms them, because a dying stream loses its frames. */
   #tellRefusals(): void {
     let isWaiting = false;
     for (const receiver of this.#receivers) {
@@ -418,7 +418,7 @@ export class SimBulkLink implements BulkLink {
     sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer knows no such transfer'));
   }
 
-  /** Lets every stream that has room pull what there is. */
+  /** Lets every stream with room pull chunks until none are left. */
   kick(): void {
     if (this.#isPumping || this.#isClosed) return;
     this.#isPumping = true;
@@ -479,7 +479,7 @@ export class SimBulkLink implements BulkLink {
     this.#around.seals?.sent(staged.seal as Seal, tag);
   }
 
-  /** A bucket that may go into debt, as `native/engine/pacing.h`. */
+  /** A token bucket that may go into debt, as in `native/engine/pacing.h`. */
   #isThrottled(): boolean {
     if (this.#bytesPerSec === 0) return false;
     const { world } = this.#host;

@@ -153,7 +153,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     return seq <= this.#ack.cumulative || this.#held.has(seq);
   }
 
-  /** Held until its turn: acknowledged is what the local side took. */
+  /** Holds a chunk until its turn. The chunk is acknowledged once the local socket has taken it. */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
     if (chunk.type !== 'bytes') return null;
     if (this.#isOver) return 'duplicate';

@@ -1,13 +1,13 @@
 /**
- * Pages that landed on a host, by content, as its disk keeps them: they outlive visits, links and agents. Now and then
- * an entry is lost, or its bytes are no longer those that were written.
+ * A host's disk cache of landed pages, by content. Entries outlive migrations, links and agents.
+ * Now and then an entry is lost or corrupted.
  */
 import type { ContentCacheCounters } from '../../../src/ports/content-cache.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 import type { SimHost } from '../../world/host.ts';
 import { fingerprintOf, wordsOf } from './fingerprint.ts';
 
-/** Fewer than two guests have, so that older ones make room. */
+/** Fewer pages than two guests have, so that eviction happens. */
 const PAGES_MAX = 96;
 const LOST_PERMYRIAD = 300;
 const ROTTEN_PERMYRIAD = 300;
@@ -22,7 +22,7 @@ export class SimContentCache {
     this.#host = host;
   }
 
-  /** What a peer hears of it when a transfer begins: from then on it is a guess. */
+  /** The contents that a peer learns when a transfer begins. The peer's copy may become stale. */
   contents(): Set<number> {
     return new Set(this.#pages.keys());
   }
@@ -77,7 +77,7 @@ export class SimContentCache {
     return null;
   }
 
-  /** Disks rot: what is read is looked at before it is used. */
+  /** Disks rot, so every page is checked before use. */
   isIntact(content: number, bytes: Uint8Array): boolean {
     return fingerprintOf(wordsOf(bytes)) === content;
   }

@@ -1,6 +1,6 @@
 /**
- * What a simulation tells contents apart by, in place of keyed strong hashes: nobody in it looks for collisions. Any
- * one word that differs gives another fingerprint.
+ * A cheap stand-in for the keyed page hash, since no simulated host searches for collisions.
+ * Changing any single word changes the fingerprint.
  */
 import { assert } from '../../../src/util/assert.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
@@ -8,7 +8,7 @@ import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 const PRIME_A = 0x01000193;
 const PRIME_B = 0x85ebca6b;
 
-/** A safe integer. */
+/** Returns a safe integer. */
 export function fingerprintOf(words: Uint32Array): number {
   let a = 0x811c9dc5 | 0;
   let b = 0x9e3779b9 | 0;
@@ -20,7 +20,7 @@ export function fingerprintOf(words: Uint32Array): number {
   return (a >>> 0) * 0x200000 + (b >>> 11);
 }
 
-/** The same bytes as words: they begin and end where words do. */
+/** A view of `bytes` as words. Offset and length must be multiples of 4. */
 export function wordsOf(bytes: Uint8Array): Uint32Array {
   assert(bytes.byteOffset % 4 === 0 && bytes.length % 4 === 0, 'bytes that are words');
   return new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length / 4);

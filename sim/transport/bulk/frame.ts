@@ -1,6 +1,6 @@
 /**
- * A chunk as bytes: header, then the map of its pages, then one record per page, each by the name it goes under. What
- * the wire damages is found by the checksum or by nobody, as in `native/engine/frame.h`.
+ * A chunk as bytes: the header, the page map, then one record per page. Only the checksum detects
+ * damage on the wire, as in `native/engine/frame.h`.
  */
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 
@@ -19,7 +19,7 @@ export interface ChunkName {
   readonly epoch: number;
 }
 
-/** What a chunk says of one page. Contents go by their fingerprints. */
+/** One page in a chunk. `content`, `base` and `result` are fingerprints. */
 export type PageRecord =
   | { readonly kind: 'zero' }
   | { readonly kind: 'whole'; readonly bytes: Uint8Array }
@@ -28,7 +28,7 @@ export type PageRecord =
       readonly kind: 'delta';
       readonly base: number;
       readonly result: number;
-      /** Places in the page, and what stands there now, by turns. */
+      /** Pairs of word index and new value. */
       readonly changes: Uint32Array;
     };
 
@@ -36,7 +36,7 @@ export interface PageChunk extends ChunkName {
   readonly type: 'pages';
   readonly seq: number;
   readonly pages: readonly number[];
-  /** Of one of `pages`, by its place there. */
+  /** The record of `pages[index]`. */
   readonly record: (index: number) => PageRecord;
 }
 
@@ -47,7 +47,7 @@ export interface ByteChunk extends ChunkName {
   readonly isEnd: boolean;
 }
 
-/** Copies what the records hold. */
+/** Copies the records' bytes, so that the frame is independent of guest memory. */
 export function encodePages(
   name: ChunkName,
   seq: number,
@@ -152,7 +152,7 @@ export function tagOfFrame(frame: Uint8Array): number {
   return viewOf(frame).getUint32(TAG_AT);
 }
 
-/** The same frame with one bit turned. */
+/** A copy of the frame with one bit flipped. */
 export function damaged(frame: Uint8Array, bit: number): Uint8Array {
   const copy = frame.slice();
   const at = Math.floor(bit / 8) % copy.length;
@@ -182,7 +182,7 @@ function seal(frame: Uint8Array, view: DataView): void {
   view.setUint32(TAG_AT, tagOf(frame));
 }
 
-/** In place of the CRC: quicker, and any one bit that turns gives another tag. */
+/** A faster stand-in for the CRC. Any single flipped bit changes the tag. */
 function tagOf(frame: Uint8Array): number {
   const words = new Uint32Array(frame.buffer, frame.byteOffset, frame.length >> 2);
   let tag = frame.length;

@@ -4,13 +4,13 @@ import type { SimHost } from '../../world/host.ts';
 export type LocalEvent =
   | { readonly type: 'readable' }
   | { readonly type: 'writable' }
-  /** The other side is gone; what it wrote can still be read. */
+  /** The other side has stopped writing. Unread bytes can still be read. */
   | { readonly type: 'ended' };
 
 const BUFFER_BYTES = 256 * 1024;
 const WAKE_US = 20;
 
-/** By path. The agent's ends go with the agent, a guest's with its process. */
+/** A host's sockets by path. Each end closes with its process, agent or guest. */
 export class LocalSockets {
   readonly #host: SimHost;
   readonly #listeners = new Map<string, Listener>();
@@ -29,7 +29,7 @@ export class LocalSockets {
     this.#listeners.delete(path);
   }
 
-  /** Null: nobody listens there. */
+  /** Returns null if nothing listens at `path`. */
   connect(path: string, by: Side): LocalEnd | null {
     const listener = this.#listeners.get(path);
     if (listener === undefined) return null;
@@ -54,7 +54,7 @@ export class LocalSockets {
   }
 }
 
-/** Whose end of a socket it is: the agent's stand still with it. */
+/** The process that owns an end. A paused agent's ends get no events. */
 export type Side = 'agent' | 'guest';
 
 interface Listener {
@@ -83,14 +83,14 @@ export class LocalEnd {
     this.#peer = peer;
   }
 
-  /** Replaces the listener: an agent that took over a guest is another one. */
+  /** Replaces the listener, because a new agent may take a guest over. */
   subscribe(listener: (event: LocalEvent) => void): void {
     this.#listener = listener;
     if (this.#unreadBytes > 0) this.#wake('readable');
     if (!this.#peerWrites) this.#wake('ended');
   }
 
-  /** How much of it was taken. */
+  /** Returns the number of bytes accepted. */
   write(bytes: Uint8Array): number {
     const peer = this.#peer as LocalEnd;
     if (this.#closed || this.#ended || peer.#closed) return bytes.length;
@@ -126,7 +126,7 @@ export class LocalEnd {
     return this.#unreadBytes;
   }
 
-  /** Nothing more will come than what is unread. */
+  /** The peer has stopped writing. Unread bytes may remain. */
   get isAtEnd(): boolean {
     return !this.#peerWrites;
   }
@@ -148,7 +148,7 @@ export class LocalEnd {
     this.#unreadBytes = 0;
   }
 
-  /** Whether anybody is at the other end. */
+  /** Whether the other end is closed. */
   get isBroken(): boolean {
     return (this.#peer as LocalEnd).#closed;
   }

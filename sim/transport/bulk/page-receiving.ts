@@ -1,4 +1,4 @@
-/** What lands of a region's pages, and what is refused; see `native/engine/page_transfer.cc`. */
+/** Lands or refuses the received pages of a region; see `native/engine/page_transfer.cc`. */
 import { type LinkCore, LinkReceiveCore } from '../../../src/native.ts';
 import { PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
 import type {
@@ -15,7 +15,7 @@ import { type Ack, NOTHING, type Receiving, type TransferHost } from './sending.
 
 type Delta = PageRecord & { readonly kind: 'delta' };
 
-/** What stands in a page from now on; null for zeros. */
+/** A page's new content. `bytes` is null for zeros. */
 interface Landing {
   readonly bytes: Uint8Array | null;
   readonly content: number;
@@ -71,7 +71,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     for (const [index, page] of pages.entries()) {
       if (admitted.has(page)) this.#takePage(seq, page, chunk.record(index));
     }
-    // An acknowledgement tells of every refusal in what it acknowledges.
+    // An acknowledgement counts every refusal in the chunks that it covers.
     this.#ack = { ...(ack as unknown as Ack), refused: this.#refusals.total };
     if (isKnown) return 'duplicate';
     this.#landedPages += admitted.size - (this.#refusals.total - refusedBefore);
@@ -106,7 +106,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     this.#news.clear();
   }
 
-  /** Nobody but this writes. */
+  /** Always succeeds, because no RDMA peer writes to simulated memory. */
   revoke(): boolean {
     return true;
   }
@@ -148,7 +148,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     return content === expected;
   }
 
-  /** Built aside, and null unless base and result are what the sender has: nothing but that is ever written. */
+  /** Applies a delta to a copy. Returns null unless base and result match their fingerprints. */
   #built(page: number, { base, result, changes }: Delta): Landing | null {
     const words = wordsOf(this.#region.memory.page(page)).slice();
     if (!this.fits(fingerprintOf(words), base)) return null;

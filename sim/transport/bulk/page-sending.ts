@@ -1,4 +1,4 @@
-/** Pages of a region, each by the cheapest name it has; see `native/engine/page_transfer.cc`. */
+/** Sends a region's pages, each in its cheapest form; see `native/engine/page_transfer.cc`. */
 import type { PageSet } from '../../../src/ports/memory.ts';
 import type {
   PageSendCounters,
@@ -15,13 +15,13 @@ import { encodePages, type PageRecord } from './frame.ts';
 import { REFUSALS_MAX } from './refusals.ts';
 import { Sending, type TransferHost } from './sending.ts';
 
-/** Fewer than a guest has, so that some pages push out others. */
+/** Fewer pages than a guest has, so that eviction happens. */
 const BASELINES_MAX = 48;
 
 interface Batch {
   readonly pages: readonly number[];
   next: number;
-  /** Null until every page of it was read. */
+  /** The sequence of the batch's last chunk; null until all pages were read. */
   lastSeq: number | null;
 }
 
@@ -34,7 +34,7 @@ export class PageSending extends Sending implements PageSender {
   readonly #counts = { zero: 0, known: 0, delta: 0, whole: 0 };
   #ackedPages = 0;
   #pendingPages = 0;
-  /** By content or base, and of those how many are in chunks that were acknowledged. */
+  /** Pages sent as a delta or by content, and how many of those were acknowledged. */
   #namedPages = 0;
   #namedAcked = 0;
   #baselines: SimBaselines | null = null;
@@ -42,10 +42,10 @@ export class PageSending extends Sending implements PageSender {
   readonly #guess: Set<number>;
   #refusalsTold = 0;
   #refusalsHeard = 0;
-  /** Not yet in `#resend`. */
+  /** Refused pages that are not yet in `#resend`. */
   readonly #refused = new Set<number>();
   #resend: Batch | null = null;
-  /** Every refused page was sent whole up to here, once there is no `#resend`. */
+  /** The sequence of the chunk that completed the last resend. */
   #resendSeq = 0;
 
   constructor(
@@ -80,7 +80,7 @@ export class PageSending extends Sending implements PageSender {
       duplicatePages: known,
       deltaPages: delta,
       rawPages: whole,
-      // No codec is simulated: what it makes of a chunk is no rule.
+      // Compression is not simulated, because no rule of the protocol depends on it.
       compressedPages: 0,
       baselineBytes: this.#baselines?.bytes ?? 0,
       rawBytes: (known + delta + whole) * PAGE_BYTES,
@@ -97,7 +97,7 @@ export class PageSending extends Sending implements PageSender {
 
   override refused(first: number, pages: readonly number[]): number | null {
     if (this.failed) return this.#refusalsHeard;
-    // What lies between will be told again.
+    // Earlier refusals are missing. The receiver will repeat them all.
     if (first > this.#refusalsHeard + 1) return this.#refusalsHeard;
     for (const page of pages.slice(this.#refusalsHeard + 1 - first)) {
       const isNamed = this.#refusalsHeard < this.#namedPages;
@@ -150,7 +150,7 @@ export class PageSending extends Sending implements PageSender {
   }
 
   protected advanced(): void {
-    // What the receiver refused must have landed whole first.
+    // No batch completes before the refused pages have landed whole.
     if (!this.hasLandedRefused()) return;
     for (;;) {
       const [first] = this.#batches;
@@ -162,7 +162,7 @@ export class PageSending extends Sending implements PageSender {
     }
   }
 
-  /** Whether nothing is left of all that was refused. */
+  /** Whether every refused page was resent and acknowledged. */
   hasLandedRefused(): boolean {
     if (this.#refusalsHeard < this.#refusalsTold || this.#refused.size > 0) return false;
     return this.#resend === null && this.#resendSeq <= this.cumulative;
@@ -172,7 +172,7 @@ export class PageSending extends Sending implements PageSender {
     this.#listener?.({ type: 'failed', error });
   }
 
-  /** Whose pages go into the next chunk: refused ones first. */
+  /** The batch for the next chunk. Refused pages go first. */
   #nextBatch(): Batch {
     if (this.#resend === null && this.#refused.size > 0) {
       const pages = [...this.#refused].sort((a, b) => a - b);
@@ -214,7 +214,7 @@ export class PageSending extends Sending implements PageSender {
     return named;
   }
 
-  /** Whatever goes unencoded is no base that a later delta could know of. */
+  /** Baselines are dropped outside the adaptive policy, where they would become stale. */
   #baselinesOfNow(): SimBaselines | null {
     if (this.host.codec.kind !== 'adaptive' || this.#isPlain) this.#baselines = null;
     else this.#baselines ??= new SimBaselines(BASELINES_MAX);
@@ -225,7 +225,7 @@ export class PageSending extends Sending implements PageSender {
     return this.#guess.has(content) ? { kind: 'known', content } : null;
   }
 
-  /** What is named may be refused: no more of it than the receiver will remember. */
+  /** A named page may be refused, so the receiver's refusal log bounds the unsettled names. */
   #mayName(): boolean {
     if (this.host.codec.kind === 'raw' || this.#isPlain) return false;
     const unsettled = this.#refusalsTold - this.#refusalsHeard;

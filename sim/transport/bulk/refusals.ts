@@ -1,12 +1,12 @@
-/** Pages that a receiver could not take, told until the sender heard of them; see `native/engine/refusal_log.h`. */
+/** Refused pages, repeated until the sender confirms them; see `native/engine/refusal_log.h`. */
 import { assert } from '../../../src/util/assert.ts';
 
-/** Whoever names pages stays below it, as natively. */
+/** The sender keeps its unsettled named pages below this bound, as the native sender does. */
 export const REFUSALS_MAX = 4_096;
 
 export class Refusals {
   #heard = 0;
-  /** After those that were heard of. */
+  /** The refused pages that the sender has not confirmed. */
   readonly #pages: number[] = [];
 
   add(page: number): void {
@@ -24,7 +24,7 @@ export class Refusals {
     return { first: this.#heard + 1, pages: [...this.#pages] };
   }
 
-  /** False when nobody told so many. */
+  /** Confirms the first `number` refusals. Returns false if there were fewer. */
   heard(number: number): boolean {
     if (number > this.total) return false;
     if (number <= this.#heard) return true;

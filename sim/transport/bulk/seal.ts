@@ -1,12 +1,12 @@
 /**
- * Who sealed a frame, under which key and nonce: all that a simulation knows of AES-GCM. Who does not have the key can
- * neither read nor make a seal, and a frame that was touched no longer fits its own. See `native/crypto/`.
+ * The simulator's model of AES-GCM: a seal records only the key and the nonce. A seal opens only
+ * under the same key, and never on a damaged frame. See `native/crypto/`.
  */
 import type { BulkKeys } from '../../../src/ports/transport.ts';
 
 export interface Seal {
   readonly secret: string;
-  /** Of the key, within its session and direction. */
+  /** The key's number within its session and direction. */
   readonly generation: number;
   readonly lane: number;
   readonly counter: number;
@@ -14,16 +14,16 @@ export interface Seal {
 
 /** What a checker sees of every encryption and of every chunk that leaves. */
 export interface SealObserver {
-  /** `by` is who seals: one direction of one session in one life of an agent. */
+  /** `by` names the sealer: one direction of one session in one life of an agent. */
   sealed(by: string, seal: Seal, tag: number | null): void;
   sent(seal: Seal, tag: number): void;
 }
 
-/** What a sealed frame is longer by: nonce and tag. */
+/** The bytes that sealing adds to a frame: nonce and tag. */
 export const SEAL_BYTES = 28;
 const CHUNK_LANES = 2;
 const SMALL_LANE = CHUNK_LANES;
-/** Small, so that keys follow each other and windows move on; more than a window of a link. */
+/** The limit is small, so that keys rotate in short runs, but exceeds a link's window. */
 const BYTES_PER_KEY = 512 * 1024;
 const CHUNK_WINDOW = 64;
 /** Acknowledgements are many, and those of a slow stream come late. */
@@ -66,7 +66,7 @@ export class SimSealer {
     return this.#seal(SMALL_LANE, this.drawn(SMALL_LANE, 0), bytes, null);
   }
 
-  /** The counter of an encryption is its own, whatever is sealed. */
+  /** Every encryption draws a fresh counter, independent of the chunk's sequence. */
   drawn(lane: number, _seq: number): number {
     const counter = (this.#counters[lane] as number) + 1;
     this.#counters[lane] = counter;
@@ -97,7 +97,7 @@ export class SimSealer {
 
 export class SimOpener {
   readonly #secret: string;
-  /** The generation after the highest that a frame came in. */
+  /** One more than the highest generation received. */
   #newest = 1;
   readonly #windows = new Map<number, ReplayWindow>();
 
@@ -117,7 +117,7 @@ export class SimOpener {
     return true;
   }
 
-  /** Of a frame that was opened: true the first time only. */
+  /** Marks an opened frame's nonce as seen. Returns false for a repetition. */
   mark({ generation, lane, counter }: Seal): boolean {
     const key = generation * 8 + lane;
     let window = this.#windows.get(key);
@@ -129,7 +129,7 @@ export class SimOpener {
   }
 }
 
-/** Which counters of a lane were seen. What lies behind the window counts as seen. */
+/** The counters seen on a lane. A counter older than the window counts as seen. */
 class ReplayWindow {
   readonly #size: number;
   readonly #seen: Set<number> = new Set();

@@ -23,12 +23,12 @@ export interface Ack {
 
 /** What checkers see of every transfer of a world. */
 export interface TransferObserver {
-  /** Perhaps anew, under the name that it had over a link that is gone. */
+  /** A transfer begins, possibly under a name that was used on an earlier link. */
   begins(name: ChunkName): void;
-  /** `contents` are fingerprints of what was read, page by page. */
+  /** `contents` holds each page's fingerprint at the time it was read. */
   built(name: ChunkName, seq: number, pages: readonly number[], contents: readonly number[]): void;
   landed(name: ChunkName, seq: number, page: number, content: number): void;
-  /** Its base or its content is missing. */
+  /** The receiver lacks the page's base or content. */
   refused(name: ChunkName, seq: number, page: number): void;
   released(name: ChunkName, seq: number): void;
   batchAcked(name: ChunkName): void;
@@ -37,26 +37,26 @@ export interface TransferObserver {
 /** How a transfer speaks to the link that carries it. */
 export interface TransferHost {
   readonly windowBytes: number;
-  /** Of chunks that are built from now on. */
+  /** The size of the chunks built from now on. */
   chunkBytes: number;
   codec: CodecPolicy;
   /** Counts the changes of how the link is tuned. */
   tuning: number;
   readonly observers: readonly TransferObserver[];
-  /** What this host keeps of what lands; null where nothing is kept. */
+  /** This host's content cache, or null. */
   readonly cache: SimContentCache | null;
-  /** What the peer is thought to keep. */
+  /** The contents that the peer's cache probably holds. */
   guess(): Set<number>;
-  /** Now and then a page no longer holds what landed there. */
+  /** Draws whether a landed page is to be corrupted. */
   rots(): boolean;
   sometimes(label: string): void;
   /** There may be something to pull. */
   kick(): void;
   /** Acknowledgements of a receiver changed outside of a chunk's arrival. */
   ackChanged(name: ChunkName): void;
-  /** A chunk was acknowledged that was named under this tuning. */
+  /** A chunk that was built under `tuning` was acknowledged. */
   acked(stream: number, tuning: number): void;
-  /** Later, never inside the call. */
+  /** Schedules `run`, never inside this call. */
   later(run: () => void): void;
 }
 
@@ -66,7 +66,7 @@ export interface Staged {
   readonly frame: Uint8Array;
   readonly tuning: number;
   stream: number;
-  /** With what it leaves; null until then, and on a link without keys. */
+  /** Null until the chunk is first sent, and on a link without keys. */
   seal: Seal | null;
   sealer: SimSealer | null;
 }
@@ -85,9 +85,9 @@ export abstract class Sending {
   protected failed = false;
   protected cumulative = 0;
   protected nextSeq = 1;
-  /** Sent and not released, by sequence: the staging. */
+  /** Sent chunks that are not yet released, by sequence. */
   readonly #staged = new Map<number, Staged>();
-  /** Carried by streams that died. */
+  /** The sequences of the chunks whose streams died. */
   readonly #lost = new Set<number>();
 
   constructor(host: TransferHost, name: ChunkName) {
@@ -142,7 +142,7 @@ export abstract class Sending {
     return true;
   }
 
-  /** How many refusals were heard of then; null when what is refused was never named. */
+  /** Returns the number of refusals heard so far; null if a refused page was never named. */
   refused(_first: number, _pages: readonly number[]): number | null {
     return null;
   }
@@ -186,14 +186,14 @@ export abstract class Sending {
 /** The half of a transfer that receives; streams bring it verified chunks. */
 export interface Receiving {
   readonly name: ChunkName;
-  /** Whether a chunk of this sequence was here. */
+  /** Whether the chunk with this sequence was already received. */
   holds(seq: number): boolean;
   /** Null when the chunk breaks the rules: its stream is then closed. */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null;
   ack(): Ack;
-  /** What the sender did not hear of yet; null for nothing. */
+  /** The refusals that the sender has not confirmed, or null. */
   refusals(): { readonly first: number; readonly pages: readonly number[] } | null;
-  /** False when the sender heard of what nobody said. */
+  /** Returns false if the sender confirms more refusals than were sent. */
   heard(refusals: number): boolean;
   fail(error: DwcpError): void;
 }
