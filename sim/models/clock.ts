@@ -7,8 +7,8 @@ const WALL_EPOCH_MS = 1_700_000_000_000;
 const PPM = 1_000_000;
 
 /**
- * One host's clocks. The monotonic one drifts and never jumps; the wall clock follows it and jumps too.
- * Timers are armed on the monotonic clock, as the kernel's are, and fire at or after their time.
+ * One host's clocks. The monotonic clock drifts but never jumps. The wall clock has the same drift
+ * and may jump. Timers use the monotonic clock, like the kernel's, and never fire early.
  */
 export class HostClock implements Clock {
   readonly #host: SimHost;
@@ -65,7 +65,7 @@ export class HostClock implements Clock {
     timer.fire();
   };
 
-  /** By a timer of this clock: it fired, or was cancelled. */
+  /** Called when a timer of this clock fires or is cancelled. */
   ended(timer: HostTimer): void {
     if (!timer.over) this.#armed -= 1;
     timer.over = true;
@@ -76,7 +76,7 @@ export class HostClock implements Clock {
     return this.#armed;
   }
 
-  /** From now on; what passed so far stays as it was. */
+  /** Changes the drift from now on. The current reading stays the same. */
   setDrift(driftPpm: number): void {
     this.#localBaseUs = this.nowUs();
     this.#worldBaseUs = this.#host.world.nowUs;

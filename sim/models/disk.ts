@@ -12,7 +12,7 @@ import type { SimEvent } from '../world/event-queue.ts';
 import { calmDisk, type DiskPlan } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
 
-/** What a disk writes whole or not at all. */
+/** The unit that a disk writes atomically. */
 const SECTOR_BYTES = 512;
 
 interface SimFile {
@@ -27,7 +27,7 @@ interface SimFile {
 type DiskWork =
   `disk-${'read' | 'write' | 'truncate' | 'fdatasync' | 'rename' | 'remove' | 'syncDir' | 'list'}`;
 
-/** Work of one life of the host. */
+/** A pending operation, which is dropped if the host restarts. */
 interface Asked<T> {
   readonly what: DiskWork;
   readonly name: string;
@@ -50,7 +50,7 @@ export class SimDisk implements Disk {
   stalled = 0;
   full = 0;
   fsyncFails = 0;
-  /** So many writes land in another place of some file, and say that all went well. */
+  /** The number of coming writes that land in a wrong place and still report success. */
   misdirected = 0;
   /** Writes that were acknowledged and are not where they belong. */
   misdirectedWrites = 0;
@@ -66,7 +66,7 @@ export class SimDisk implements Disk {
     this.#host = host;
   }
 
-  /** Fewer bytes than asked for at the end of the file; none of a file that is not there. */
+  /** Yields fewer bytes at the end of the file, and no bytes for a missing file. */
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void {
     this.#ask('disk-read', name, done, () => {
       const bytes = this.#names.get(name)?.bytes ?? new Uint8Array();
@@ -74,7 +74,7 @@ export class SimDisk implements Disk {
     });
   }
 
-  /** Creates the file, and zeros between its end and `offset`. */
+  /** Creates a missing file and fills a gap before `offset` with zeros. */
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void {
     const copy = bytes.slice();
     this.#ask('disk-write', name, done, () => {
@@ -104,7 +104,7 @@ export class SimDisk implements Disk {
       const file = this.#names.get(name);
       if (file === undefined) return succeeded(undefined);
       if (this.fsyncFails > 0) {
-        // As the kernel does: the pages count as clean afterwards, and what they held is lost at a crash.
+        // As in the kernel, the pages now count as clean, so a crash loses their data.
         file.dirty.clear();
         return failed(storageError('EIO', `fdatasync of ${name} failed`));
       }
@@ -155,7 +155,7 @@ export class SimDisk implements Disk {
   crash(): void {
     const chance = this.#host.random('disk/crash');
     const names = new Map(this.#durableNames);
-    // Names change in order: what comes after a lost change is lost too.
+    // Names change in order, so all changes after a lost change are lost too.
     for (const change of this.#nameChanges) {
       if (chance.below(2) === 0) break;
       apply(names, change);
@@ -174,7 +174,7 @@ export class SimDisk implements Disk {
     this.#lastUs = 0;
   }
 
-  /** Turns one bit of what is stored. False when nothing is. */
+  /** Flips one random durable bit. Returns false if no file has durable bytes. */
   rot(): boolean {
     const files = [...this.#names].filter(([, file]) => file.durable.length > 0);
     if (files.length === 0) return false;
@@ -185,7 +185,7 @@ export class SimDisk implements Disk {
     return true;
   }
 
-  /** Turns these bits of one stored byte, for reads too. */
+  /** Flips `bits` of one durable byte. Reads see the change, too. */
   flip(name: string, at: number, bits: number): void {
     const file = this.#names.get(name);
     assert(file !== undefined && at < file.durable.length, `${name} holds a byte at ${at}`);
@@ -223,7 +223,7 @@ export class SimDisk implements Disk {
     if (bytes.length > 0) file.dirty.add(sectorOf(end - 1));
   }
 
-  /** A sector of this file or another one, but not the right one. */
+  /** Picks a wrong sector, in this file or another file. */
   #elsewhere(name: string, offset: number): { readonly name: string; readonly offset: number } {
     this.misdirected -= 1;
     this.misdirectedWrites += 1;
@@ -246,7 +246,7 @@ export class SimDisk implements Disk {
     this.#nameChanges.push(change);
   }
 
-  /** The work happens when it completes: until then a crash leaves nothing of it. */
+  /** An operation takes effect at its completion, so an earlier crash leaves no trace. */
   #ask<T>(what: DiskWork, name: string, done: Completion<T>, work: () => Outcome<T>): void {
     const host = this.#host;
     this.#latency ??= host.random('disk');
@@ -284,7 +284,7 @@ function apply(names: Map<string, SimFile>, change: NameChange): void {
   }
 }
 
-/** In place, where the length stays: a sync costs what was written, not what the file holds. */
+/** Copies only the dirty sectors if the length is unchanged, to keep large files cheap. */
 function sync(file: SimFile): void {
   const { bytes, durable, dirty } = file;
   if (durable.length !== bytes.length) {
@@ -294,13 +294,13 @@ function sync(file: SimFile): void {
   for (const sector of dirty) copySector(bytes, durable, sector);
 }
 
-/** Nothing, where the file ends before it by now. */
+/** Skips a sector beyond the file's current end. */
 function copySector(bytes: Uint8Array, to: Uint8Array, sector: number): void {
   const from = sector * SECTOR_BYTES;
   if (from < bytes.length) to.set(bytes.subarray(from, from + SECTOR_BYTES), from);
 }
 
-/** `durable` after some sectors of the file reached it: those that were not written stay as they were. */
+/** A copy of `durable` with the given sectors taken from the file's current bytes. */
 function withSectors(
   durable: Uint8Array,
   { bytes }: SimFile,
