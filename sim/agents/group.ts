@@ -34,9 +34,9 @@ export interface Member extends SpawnedOwner {
 }
 
 export interface GroupOptions extends Pick<ReplicaOptions, 'limits' | 'timing' | 'proposals'> {
-  /** A test's hand between a replica and its application. */
+  /** Lets a test intercept the calls from a replica to its application. */
   readonly tamper: (application: Application, host: SimHost) => Application;
-  /** And between a replica and its log. */
+  /** Lets a test intercept the calls from a replica to its log. */
   readonly tamperLog: (log: RaftLog, host: SimHost) => RaftLog;
 }
 
@@ -50,7 +50,7 @@ export class SimGroup {
   readonly refused: Map<string, string> = new Map();
   readonly #world: World;
   readonly #options: Partial<GroupOptions>;
-  /** What a host does for others once its member runs. */
+  /** Starts a host's services once its member runs. */
   readonly #serve: (host: SimHost, member: Member) => void;
   readonly #names: readonly string[];
   readonly #members = new Map<string, Member>();
@@ -112,8 +112,8 @@ export class SimGroup {
     if (lost !== null && host.disk.misdirectedWrites === 0) {
       this.#world.violate('log-recovery', lost);
     } else if (lost !== null) {
-      // Its disk put the end of its log elsewhere, or something over it. That leaves no trace which one host could
-      // see, and a group would lose an entry by it: here such a host is kept away, as if somebody knew.
+      // A misdirected write destroyed the end of the log. No host can detect that alone, and the
+      // group could lose an entry. The simulator therefore keeps this host out of the group.
       this.#world.sometimes('a log lost its end without a trace');
       return;
     }
@@ -199,7 +199,7 @@ export class SimGroup {
     this.#startAgain(host);
   }
 
-  /** A disk that fails in passing is tried again; a log that is damaged for good is nobody's. */
+  /** A host restarts after a transient disk error and stays out of service with a corrupt log. */
   #failed(host: SimHost, error: DwcpError): void {
     const isDamage = error.code === 'ERR_DWCP_CORRUPT';
     if (isDamage && !this.damaged.has(host)) {
