@@ -67,6 +67,8 @@ export class Replay {
         this.#compacted = record.through;
         return record.through.index <= this.#snapshot.index;
       case 'snapshot':
+        // The leader's snapshot may have been installed while this replica was saving an older one.
+        if (!record.replacesLog && record.snapshot.index <= this.#snapshot.index) return true;
         this.#snapshot = record.snapshot;
         if (record.replacesLog) this.#replace(record.snapshot);
         return true;

@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { founder } from '../../src/raft.ts';
+import type { Batch } from '../../src/storage/raft-log/batch-format.ts';
+import { Replay } from '../../src/storage/raft-log/replay.ts';
+
+test("an own snapshot that the leader's overtook while it was saved does not count", () => {
+  const { snapshot } = founder([1, 2, 3]);
+  const replay = new Replay({
+    last: snapshot,
+    commit: 0,
+    snapshot,
+    compacted: null,
+    lostEnd: null,
+  });
+  const records: Batch['records'] = [
+    { type: 'snapshot', snapshot: { ...snapshot, index: 10, term: 1 }, replacesLog: true },
+    { type: 'snapshot', snapshot: { ...snapshot, index: 2, term: 1 }, replacesLog: false },
+  ];
+  const header = { last: { index: 10, term: 1 }, commit: 10 };
+  replay.take({ header, records, end: 0 } as Batch, 'segment');
+  assert.deepEqual([replay.snapshot.index, replay.entries('segment')], [10, []]);
+});
