@@ -164,6 +164,8 @@ export class NodeDisk implements Disk {
         listFolder(this.#root, at, (error, files, below) => {
           if (error !== null) return answer(error, []);
           for (const file of files) if (file.name.startsWith(prefix)) found.push(file);
+          // A process that was killed may have left these names unsynced.
+          if (files.length > 0) this.#changed.add(at);
           if (at === '.') folders.push(...below);
           next();
         });
