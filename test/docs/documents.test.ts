@@ -69,7 +69,7 @@ for (const document of DOCUMENTS) {
 
   test(`every npm script that ${document} names exists`, () => {
     const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
-    const named = [...read(document).matchAll(/\bnpm run ([a-z:]+)/g)].map((match) => match[1]);
+    const named = [...read(document).matchAll(/\bnpm run ([a-z:-]+)/g)].map((match) => match[1]);
     assert.deepEqual(
       named.filter((name) => name !== undefined && scripts[name] === undefined),
       [],
