@@ -40,7 +40,7 @@ export class Hosts {
     const { binary, args, env } = JSON.parse(script) as QemuBinary;
     const qemu = { binary, args, env };
     const cluster = await startDemoCluster({
-      settings: { qemu, link: { mode }, migrations: { concurrent: 8 } },
+      settings: { qemu, link: { mode }, migrations: { concurrent: 8 }, group: { electionMs: 500 } },
     });
     const hosts = new Hosts(cluster);
     await hosts.linked();

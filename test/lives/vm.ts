@@ -1,7 +1,7 @@
 /** A VM as its operator and its guest see it, by the monitor that it takes along. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
+import { isListening, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { Status, VmModel } from './model.ts';
@@ -37,7 +37,8 @@ export async function withMonitor<T>(
   const folders = existsSync(guests) ? readdirSync(guests) : [];
   const path = folders
     .map((folder) => join(guests, folder, name))
-    .find((socket) => existsSync(socket));
+    // A VM that was released here once has left a dead socket.
+    .find(isListening);
   if (path === undefined) throw new Error(`"${name}" has no monitor in ${guests}`);
   const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
   try {
