@@ -137,6 +137,8 @@ async function underway(from: Id, to: Id): Promise<MigrationSession> {
     error: () => {},
   });
   await until(() => isFar, 'it is in pre-copy');
+  // The round must outlast the test's own work on however busy a machine.
+  await nodeOf(from).setMigrationBandwidth(session.id, 2 ** 20);
   return session;
 }
 
