@@ -250,6 +250,8 @@ export interface OutgoingMigration {
   abort(done: Completion<void>): void;
   /** After the commit: the source guest is killed for good. Idempotent. */
   release(done: Completion<void>): void;
+  /** The node stops: closes what this process holds, and leaves the guest as a dead agent would. Absent in models. */
+  detach?(): void;
   /** Bytes of the destination's `onReturn`, in order. Ignored by guests that have no such stream. */
   writeReturn(bytes: Uint8Array): void;
 }
@@ -316,6 +318,8 @@ export interface IncomingGuest {
   resume(done: Completion<Guest>): void;
   /** In its place, for a guest that stood still when it left. Absent where none does. */
   arriveHeld?(done: Completion<Guest>): void;
+  /** As {@link OutgoingMigration.detach}. */
+  detach?(): void;
   /** Kills the incoming guest. Idempotent. */
   discard(done: Completion<void>): void;
 }

@@ -24,6 +24,7 @@ import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import { OpenEnd } from './open-end.ts';
 import { faultOf, NO_TRANSFER } from './progress.ts';
 import {
   type LinkNews,
@@ -71,6 +72,7 @@ export function destinationSession(
       session.receive(message, context);
       return session;
     },
+    onStop: (session) => session.stopped(),
   };
 }
 
@@ -78,6 +80,7 @@ export class DestinationSession {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
   readonly #shell: MigrationShell<DestinationMessage>;
+  readonly #end: OpenEnd;
   #incoming: IncomingGuest | null = null;
   /** The guest that an earlier process left, until `#incoming` takes it over. */
   #left: Guest | null;
@@ -91,12 +94,17 @@ export class DestinationSession {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
     this.#left = options.arrived;
+    this.#end = new OpenEnd(options.arrived);
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
     this.#step({ type: 'start' }, context);
     // The prepare may have been applied before this session existed.
     const vm = options.ownership.get(this.#guestName);
     this.#step({ type: 'applied', vm }, context);
+  }
+
+  stopped(): void {
+    if (!this.#isFinished) this.#end.detach();
   }
 
   receive(message: DestinationMessage, context: ActorContext<DestinationMessage>): void {
@@ -248,7 +256,7 @@ export class DestinationSession {
       const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `no ${terms.guestKind} guests here`);
       return context.effect(() => done(failed(error)));
     }
-    context.effect(() => hypervisor.prepareIncoming(options, done));
+    context.effect(() => hypervisor.prepareIncoming(options, this.#end.opening(done)));
   }
 
   /** The old receiver is closed first, so that its chunks in flight cannot land any more. */
@@ -258,7 +266,7 @@ export class DestinationSession {
     const resume = (guest: Guest): void => {
       if (guest.resumeIncoming === undefined || options === null)
         return done(failed(notRegainable()));
-      guest.resumeIncoming(options, done);
+      guest.resumeIncoming(options, this.#end.opening(done));
     };
     const left = this.#left;
     if (left !== null) return context.effect(() => resume(left));

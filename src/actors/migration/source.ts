@@ -28,6 +28,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { transportOf } from '../link/rdma.ts';
+import { OpenEnd } from './open-end.ts';
 import { added, CodecGain, faultOf, GoodputMeter, NO_TRANSFER, publicPhase } from './progress.ts';
 import {
   type LinkNews,
@@ -93,6 +94,7 @@ export function sourceSession(
       session.receive(message, context);
       return session;
     },
+    onStop: (session) => session.stopped(),
   };
 }
 
@@ -102,6 +104,7 @@ export class SourceSession {
   readonly #shell: MigrationShell<SourceMessage>;
   /** Null while no outgoing migration is open: what comes then was said to the one before. */
   #returns: ReturnReader | null = null;
+  readonly #end = new OpenEnd();
   readonly #goodput = new GoodputMeter();
   readonly #gain = new CodecGain();
   readonly #startedAtUs: number;
@@ -136,6 +139,10 @@ export class SourceSession {
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(options.guest, context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
+  }
+
+  stopped(): void {
+    if (!this.#isFinished) this.#end.detach();
   }
 
   receive(message: SourceMessage, context: ActorContext<SourceMessage>): void {
@@ -354,7 +361,7 @@ export class SourceSession {
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),
     };
-    context.effect(() => guest.openOutgoing(options, opening));
+    context.effect(() => guest.openOutgoing(options, this.#end.opening(opening)));
   }
 
   #help(help: LadderHelp, context: ActorContext<SourceMessage>): void {

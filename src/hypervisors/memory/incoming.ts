@@ -133,6 +133,10 @@ class MemoryIncoming implements IncomingGuest {
     this.#guest.unfence((outcome) => done(outcome.ok ? succeeded(this.#guest) : outcome));
   }
 
+  detach(): void {
+    this.#guest.detach();
+  }
+
   discard(done: Completion<void>): void {
     this.#guest.kill(done);
   }

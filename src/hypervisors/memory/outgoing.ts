@@ -120,6 +120,10 @@ class MemoryOutgoing implements OutgoingMigration {
     this.#guest.kill(done);
   }
 
+  detach(): void {
+    this.#rounds.close();
+  }
+
   writeReturn(): void {
     throw new DwcpError('ERR_DWCP_PROTOCOL', 'a memory guest has no return path');
   }

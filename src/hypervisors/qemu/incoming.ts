@@ -221,6 +221,12 @@ export class QemuIncoming implements IncomingGuest {
     return landed(firstPage, pageCount);
   }
 
+  detach(): void {
+    this.#close();
+    // A twin that is being replaced has its connection later.
+    void Promise.resolve(this.#replacing).then(() => this.#guest.detach());
+  }
+
   discard(done: Completion<void>): void {
     const waiting = this.#waiting;
     this.#waiting = null;

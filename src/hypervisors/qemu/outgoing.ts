@@ -300,6 +300,10 @@ class QemuOutgoing implements OutgoingMigration {
     this.#guest.kill(done);
   }
 
+  detach(): void {
+    this.#close();
+  }
+
   writeReturn(bytes: Uint8Array): void {
     if (!this.#isClosed) this.#carrier.writeReturn(bytes);
   }

@@ -162,6 +162,10 @@ class DirectOutgoing implements OutgoingMigration {
     this.#guest.kill(done);
   }
 
+  detach(): void {
+    this.#close();
+  }
+
   writeReturn(bytes: Uint8Array): void {
     if (!this.#rounds.isClosed) this.#devices.writeReturn(bytes);
   }

@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { killVms } from '../../bench/migration-qemu.ts';
+
+const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
+
+for (const kind of ['memory', 'direct', 'stream']) {
+  test(`a process whose nodes stop in the middle of a move (${kind}) ends by itself`, () => {
+    const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'));
+    const run = spawnSync(process.execPath, [HOST, folder, kind], {
+      encoding: 'utf8',
+      timeout: 120_000,
+    });
+    killVms(folder);
+    rmSync(folder, { recursive: true, force: true });
+    assert.deepEqual([run.status, run.stdout], [0, 'ERR_DWCP_CLOSED\n'], run.stderr);
+  });
+}

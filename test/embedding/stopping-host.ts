@@ -1,0 +1,42 @@
+/** A host agent that stops both of its nodes in the middle of a move, and then has nothing left to do. */
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { first, firstValueFrom } from 'rxjs';
+import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { saveNode } from '../../src/identity/files.ts';
+import { memoryGuest, qemuGuest, startNode } from '../../src/index.ts';
+
+const [, , folder = '', kind = ''] = process.argv;
+const host = '127.0.0.1';
+const qemu = JSON.parse(execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' }));
+const authority = await createAuthority();
+
+async function start(id: string, peer: string, port: number) {
+  const identity = saveNode(join(folder, id), await issueNode(authority, id));
+  const dataDir = join(folder, id, 'data');
+  const peers = [{ id: peer, host, port }];
+  return startNode({ id, identity, dataDir, peers, qemu, listen: { host, port: 0 } });
+}
+
+function guest() {
+  if (kind === 'memory') return memoryGuest({ name: 'vm', memoryBytes: 2 ** 24 });
+  const noise = join(folder, 'noise.bin');
+  writeFileSync(noise, randomBytes(2 ** 24));
+  const filled =
+    kind === 'disk'
+      ? ['-drive', `if=virtio,format=raw,file=${noise}`]
+      : ['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
+  const args = ['-m', '64M', '-S', '-nodefaults', '-display', 'none', ...filled];
+  return qemuGuest({ name: 'vm', qemu, args });
+}
+
+const b = await start('b', 'a', 1);
+const a = await start('a', 'b', b.address.controlPort);
+await a.adopt(guest());
+const slowly = { to: 'b', maxBandwidth: 2 ** 18, disks: 'copy' } as const;
+const move = a.migrate('vm', { ...slowly, throttlePercentMax: kind === 'stream' ? 50 : 0 });
+await firstValueFrom(move.progress$.pipe(first(({ wireBytes }) => wireBytes > 0)));
+await Promise.all([a.stop(), b.stop()]);
+console.log(await move.done.catch(({ code }) => code));
