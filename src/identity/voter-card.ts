@@ -3,19 +3,10 @@
  * So a vote is the word of a node of the authority, for anybody who has the authority's certificate.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
+import type { VoterCard } from '../ports/signatures.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
-
-export interface VoterCard {
-  readonly group: string;
-  readonly nodeId: string;
-  /** Ed25519, raw, in hex. */
-  readonly publicKey: string;
-  readonly certificatePem: string;
-  /** With the certificate's key, in base64. */
-  readonly signature: string;
-}
 
 type Claim = Pick<VoterCard, 'group' | 'nodeId' | 'publicKey'>;
 

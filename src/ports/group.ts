@@ -17,7 +17,44 @@ export interface GroupMember {
   readonly vms: readonly string[];
 }
 
+/** How the group agrees. */
+export interface GroupConsensus {
+  readonly engine: 'raft' | 'pbft';
+  /** From 1 on; grows with every change of the engine, and under PBFT of the hosts. */
+  readonly era: number;
+  /** Unix time; null in the first era. */
+  readonly sinceMs: number | null;
+  readonly why: string;
+  /** Changes that wait for the consent of more voters, as the words after `dwcp group`. */
+  readonly motions: readonly {
+    readonly what: string;
+    readonly by: readonly string[];
+    readonly needed: number;
+  }[];
+  /** The hosts against which this host has a suspicion or a proof. */
+  readonly reputes: readonly HostRepute[];
+}
+
+export interface HostRepute {
+  readonly host: string;
+  /** One for each suspicion, halved every ten minutes. No proof of anything. */
+  readonly suspicion: number;
+  readonly suspectedOf: string | null;
+  readonly convictedOf: string | null;
+  /** This host moves no VM there. */
+  readonly isQuarantined: boolean;
+}
+
 export type GroupChange =
+  | SeatChange
+  /** Changes the engine. `why` is shown in the status of all hosts. */
+  | { readonly type: 'consensus'; readonly engine: 'raft' | 'pbft'; readonly why?: string }
+  /** Under PBFT: takes back this host's consent to a change that still waits for others. */
+  | { readonly type: 'withdraw' }
+  /** Under PBFT: an operator's word that the owner of `vm` is fenced, so that `host` may claim it. */
+  | { readonly type: 'vouch'; readonly vm: string; readonly host: string };
+
+export type SeatChange =
   /** Gives a vote to a host that has joined. */
   | { readonly type: 'add'; readonly host: string }
   /** From then on nothing that the host says counts. One that VMs need stays, unless `hostIsFenced`. */

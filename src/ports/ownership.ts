@@ -4,6 +4,7 @@ import type {
   VmOwnership,
 } from '../protocols/ownership/types.ts';
 import type { Completion } from '../util/errors.ts';
+import type { GroupConsensus } from './group.ts';
 
 /**
  * The replicated word on who may run which VM, as one host sees it. Only what this host has
@@ -20,6 +21,8 @@ export interface Ownership {
     patienceMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void;
+  /** This host stopped its copy for good. A group without trust commits no migration before its log has that word. */
+  fenced?(migrationId: string): void;
   /** As of what this host has applied, which may be old: for status, and for what only refuses. */
   get(vm: string): VmOwnership | null;
   list(): readonly VmOwnership[];
@@ -36,4 +39,6 @@ export interface GroupView {
   readonly appliedIndex: number;
   /** Null while a leader is known; else what is missing, for people. */
   readonly problem: string | null;
+  /** Absent from an older agent. */
+  readonly consensus?: GroupConsensus;
 }

@@ -8,6 +8,17 @@ export interface SignatureCheck {
   readonly signature: Uint8Array;
 }
 
+/** A host's voting key under its certificate; see `identity/voter-card.ts`. */
+export interface VoterCard {
+  readonly group: string;
+  readonly nodeId: string;
+  /** Ed25519, raw, in hex. */
+  readonly publicKey: string;
+  readonly certificatePem: string;
+  /** With the certificate's key, in base64. */
+  readonly signature: string;
+}
+
 /** Ed25519 with the keys of one group. */
 export interface Signatures {
   /** With this host's own key. */
