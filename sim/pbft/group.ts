@@ -22,7 +22,7 @@ import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
 export const DOMAIN: Domain = { group: '9'.repeat(64), epoch: 1 };
 
 export interface GroupOptions {
-  /** The member that each core is; a number that comes twice has a twin. */
+  /** The member that each core is; a number that comes twice has a twin, one above `members` no vote. */
   readonly cores: readonly MemberId[];
   readonly members: number;
   readonly seed: number;
@@ -120,6 +120,7 @@ export class PbftGroup {
     const pbft = createPbft({
       self: core.member,
       members,
+      listeners: Math.max(members, ...this.#options.cores) - members,
       domain: DOMAIN,
       life: core.life,
       digest: sha256,
@@ -199,6 +200,7 @@ export class PbftGroup {
         core.convictions.push(effect.conviction);
         return;
       case 'viewChanged':
+      case 'suspected':
         return;
       case 'halted':
         core.isUp = false;

@@ -107,6 +107,8 @@ export class PbftMember {
         return this.#cluster.watch.executed(this.id, effect.certificate);
       case 'convicted':
         return this.#cluster.watch.convicted(this.id, effect.conviction);
+      case 'suspected':
+        return;
       case 'viewChanged':
         return this.#host.world.sometimes('a view ended');
       case 'halted':

@@ -13,21 +13,34 @@ const SENT_AT_ONCE = 8;
 
 export function tellStanding(state: PbftState): void {
   state.sendToOthers({ type: 'status', ...state.standing });
+  state.sendToListeners({ type: 'status', ...state.standing });
   state.setTimer('status', state.timing.statusUs);
   const request = state.own.outstanding?.said ?? null;
   if (request !== null) state.sendToOthers(request);
   retryTransfer(state);
-  fetchBatches(state);
+  for (const digest of missingBatches(state)) {
+    state.sendToOthers({ type: 'fetch', what: 'batch', digest });
+  }
 }
 
 /** Batches that something committed or proposed names, and that did not come with it. */
-function fetchBatches(state: PbftState): void {
+export function missingBatches(state: PbftState): readonly Digest[] {
   const next = state.slots.find(state.executed + 1)?.committed?.vote.digest;
   const wanted = [next, ...[...state.early.values()].map(({ vote }) => vote.digest)];
-  for (const digest of new Set(wanted)) {
-    if (digest === undefined || state.batches.has(digest)) continue;
-    state.sendToOthers({ type: 'fetch', what: 'batch', digest });
-  }
+  return [...new Set(wanted)]
+    .filter((digest) => digest !== undefined)
+    .filter((digest) => !state.batches.has(digest));
+}
+
+/** A member that left a view alone is served like a listener until the others leave it, too. */
+export function workingView(state: PbftState): number | null {
+  if (state.active && !state.isListener) return state.view;
+  const views = [...state.standings].flatMap(([member, { view, active }]) =>
+    active && member <= state.members ? view : [],
+  );
+  return (
+    views.find((view) => views.filter((each) => each === view).length >= state.weakQuorum) ?? null
+  );
 }
 
 export function answerFetch(
@@ -47,11 +60,14 @@ export function answerFetch(
 export function takeStanding(state: PbftState, from: MemberId, standing: Standing): void {
   const before = state.standings.get(from);
   state.standings.set(from, standing);
-  tellOfView(state, from, standing);
+  if (state.isListener) return;
+  if (from <= state.members) tellOfView(state, from, standing);
   const { certificate, chunks } = state.stable;
-  if (certificate !== null && standing.executed < state.low) {
-    return send(state, from, { type: 'stable', certificate, chunks });
+  // The votes for a stable checkpoint are gone: only its certificate moves the window of a host that missed them.
+  if (certificate !== null && standing.stable < state.low) {
+    send(state, from, { type: 'stable', certificate, chunks });
   }
+  if (standing.executed < state.low) return;
   // What is on its way need not be sent again.
   if (before !== undefined && before.executed !== standing.executed) return;
   const first = standing.executed + 1;

@@ -77,6 +77,7 @@ export function viewChangesIn(
     const statement = decodeStatement(rules.domain, each.statement);
     const viewChange = statement?.body;
     if (statement === null || viewChange?.type !== 'viewChange') return null;
+    if (statement.member > rules.members) return null;
     if (viewChange.view !== view || !isSoundViewChange(viewChange, rules)) return null;
     all.push({ member: statement.member, signed: each, viewChange });
   }

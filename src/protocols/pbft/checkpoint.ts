@@ -22,7 +22,7 @@ export function takeCheckpoint(state: PbftState, sequence: number): void {
   const chunks = chunksOf(bytes, state.limits.chunkBytes).map(state.digest);
   const vote = { view: 0, sequence, digest: rootOf(state.digest, chunks) };
   state.checkpoints.set(sequence, { vote, state: bytes, chunks });
-  say(state, { type: 'checkpoint', vote });
+  if (!state.isListener) say(state, { type: 'checkpoint', vote });
 }
 
 export function takeCheckpointVote(

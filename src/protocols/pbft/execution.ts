@@ -16,6 +16,7 @@ export function executeCommitted(state: PbftState): void {
     // The view is a good one.
     if (state.active) state.failedViews = 0;
     state.emit({ type: 'executed', certificate });
+    state.sendToListeners({ type: 'committed', certificate, batch });
     if (sequence % state.limits.checkpointEvery === 0) takeCheckpoint(state, sequence);
   }
 }

@@ -6,7 +6,7 @@ import type { PbftState } from './state.ts';
 import { viewTimeoutUs } from './view-change.ts';
 
 export function awaitOldest(state: PbftState): void {
-  if (!state.active) return;
+  if (!state.active || state.isListener) return;
   const { waitingFor } = state;
   if (waitingFor !== null && !state.machine.isServed(waitingFor.member, waitingFor)) return;
   const [oldest] = state.pending;

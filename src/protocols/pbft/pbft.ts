@@ -9,7 +9,7 @@
  *   view-change leaving a primary              new-view    what goes over to the next one
  *   catch-up    what somebody missed           saying      signed, durable, then said
  */
-import { tellStanding } from './catch-up.ts';
+import { tellStanding, workingView } from './catch-up.ts';
 import { executeCommitted, settleRequests } from './execution.ts';
 import { propose } from './ordering.ts';
 import { awaitOldest } from './patience.ts';
@@ -29,6 +29,7 @@ export function createPbft(options: PbftOptions): Pbft {
     status: () => ({
       ...state.standing,
       primary: state.primary,
+      workingView: workingView(state),
       halted: state.halted,
       waiting: state.own.count,
     }),
@@ -62,6 +63,7 @@ function perform(
       return persisted(state, input.token);
     case 'timer':
       if (input.id === 'status') return tellStanding(state);
+      state.emit({ type: 'suspected', member: state.primary, reason: 'slow or silent as primary' });
       return leaveView(state, state.view + 1, 'its primary took too long');
     case 'propose':
       return state.own.add(input);

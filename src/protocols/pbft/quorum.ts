@@ -4,6 +4,9 @@
  */
 import type { MemberId } from './types.ts';
 
+/** The fewest members that survive a liar. */
+export const MEMBERS_MIN = 4;
+
 /** Members that may lie, die or both. */
 export function faultyMax(members: number): number {
   return Math.floor((members - 1) / 3);

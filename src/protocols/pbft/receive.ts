@@ -3,7 +3,7 @@
 import type { SignatureCheck } from '../../ports/signatures.ts';
 import { accuse, suspectProposal } from './accusation.ts';
 import { type BatchedRequest, decodeBatch } from './batch.ts';
-import { answerFetch, takeStanding } from './catch-up.ts';
+import { answerFetch, missingBatches, takeStanding } from './catch-up.ts';
 import { certificateChecks, hasQuorum, innerChecks, isSound, isStable } from './certificate.ts';
 import { adoptStable, rootOf } from './checkpoint.ts';
 import { retryEarly } from './ordering.ts';
@@ -19,7 +19,7 @@ type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 export function receive(state: PbftState, from: MemberId, message: Message): void {
   switch (message.type) {
     case 'said':
-      return hear(state, from, message);
+      return state.isListener ? undefined : hear(state, from, message);
     case 'status':
       return takeStanding(state, from, message);
     case 'committed':
@@ -31,6 +31,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
     case 'chunk':
       return takeChunk(state, message.bytes);
     case 'batch':
+      if (!missingBatches(state).includes(state.digest(message.bytes))) return;
       return takeBatch(state, from, message.bytes, () => retryEarly(state));
   }
 }
@@ -39,10 +40,13 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
   const { rules } = state;
   const { signed, batch } = said;
   const statement = decodeStatement(rules.domain, signed.statement);
-  if (statement === null || statement.member > rules.members) return;
+  if (statement === null || statement.member > state.hosts) return;
   // Own words come back in what others forward.
   if (statement.member === state.self) return;
   const { member, body } = statement;
+  if (member > rules.members && body.type !== 'request') return;
+  // A request that no batch holds would cost every primary its view.
+  if (body.type === 'request' && signed.statement.length > state.limits.batchBytes) return;
   if ('vote' in body && !state.isNear(body.vote.sequence)) return;
   const sound = isSound(member, body, rules);
   const inner = sound ? innerChecks(body, rules) : [];
@@ -65,7 +69,8 @@ function takeBatch(state: PbftState, from: MemberId, bytes: Uint8Array, then: ()
   const digest = state.digest(bytes);
   if (state.batches.has(digest)) return then();
   const requests = decodeBatch(state.rules.domain, bytes);
-  if (requests === null || bytes.length > 2 * state.limits.batchBytes) return;
+  // The limit counts statements; the other half is for their signatures.
+  if (requests === null || bytes.length > 1.5 * state.limits.batchBytes) return;
   state.gate.ask(from, requests.map(checkOf), (valid) => {
     if (valid.includes(false)) return;
     state.batches.set(digest, bytes);

@@ -65,6 +65,8 @@ const WITNESS_HORIZON = 256;
 export class PbftState {
   readonly self: MemberId;
   readonly rules: Rules;
+  /** Members and listeners. */
+  readonly hosts: number;
   readonly quorum: number;
   readonly weakQuorum: number;
   readonly timing: PbftTiming;
@@ -135,7 +137,8 @@ export class PbftState {
 
   constructor(options: PbftOptions) {
     const { self, members, domain, digest } = options;
-    assert(self >= 1 && self <= members, 'a member is one of its group');
+    this.hosts = members + (options.listeners ?? 0);
+    assert(self >= 1 && self <= this.hosts, 'a member is one of its group');
     this.self = self;
     this.timing = { ...PBFT_TIMING, ...options.timing };
     this.limits = checkedLimits(options.limits);
@@ -157,6 +160,9 @@ export class PbftState {
 
   get members(): number {
     return this.rules.members;
+  }
+  get isListener(): boolean {
+    return this.self > this.members;
   }
   get primary(): MemberId {
     return primaryOf(this.view, this.members);
@@ -194,6 +200,12 @@ export class PbftState {
     for (let to = 1; to <= this.members; to += 1) {
       if (to !== this.self) this.emit({ type: 'send', to, message });
     }
+  }
+
+  sendToListeners(message: Message): void {
+    if (this.isListener) return;
+    for (let to = this.members + 1; to <= this.hosts; to += 1)
+      this.emit({ type: 'send', to, message });
   }
 
   setTimer(id: TimerId, delayUs: number): void {

@@ -147,6 +147,8 @@ export type Effect =
   /** With the COMMITs that made it final. */
   | { readonly type: 'executed'; readonly certificate: Certificate }
   | { readonly type: 'viewChanged'; readonly view: number; readonly reason: string }
+  /** No proof: the member may be slow, cut off or dead. */
+  | { readonly type: 'suspected'; readonly member: MemberId; readonly reason: string }
   /** Proof, good for anybody who has the group's keys. */
   | { readonly type: 'convicted'; readonly conviction: Conviction }
   | { readonly type: 'halted'; readonly reason: string };
@@ -198,6 +200,8 @@ export interface PbftLimits {
 export interface PbftOptions {
   readonly self: MemberId;
   readonly members: number;
+  /** Hosts without a vote, numbered behind the members. They sign requests, and run only what a certificate proves. */
+  readonly listeners?: number;
   readonly domain: Domain;
   /** Above that of every earlier life of this host: its requests are numbered from there on. */
   readonly life: number;
@@ -211,6 +215,8 @@ export interface PbftOptions {
 
 export interface PbftStatus extends Standing {
   readonly primary: MemberId;
+  /** The view in which the group works as far as this host hears, perhaps without it; null between views. */
+  readonly workingView: number | null;
   readonly halted: string | null;
   /** Commands of this host that wait. */
   readonly waiting: number;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PbftGroup } from '../../../sim/pbft/group.ts';
-import { equivocating, selective } from '../../../sim/pbft/liars.ts';
+import { equivocating, said, selective } from '../../../sim/pbft/liars.ts';
 import { runChaos } from './chaos.ts';
 
 test('a primary that proposes two things is convicted by all others, and replaced', () => {
@@ -48,3 +48,25 @@ for (const [name, lie] of Object.entries({ equivocating, selective })) {
     }
   });
 }
+
+test('a host without a vote makes no quorum, whatever it signs', () => {
+  const group = new PbftGroup({ cores: [1, 2, 3, 4, 5, 6, 7], members: 4, seed: 1 });
+  const core = group.core(3);
+  const leaving = [5, 6, 7].map((host) =>
+    said(host, { type: 'viewChange', view: 2, stable: null, prepared: [] }),
+  );
+  const newView = said(2, {
+    type: 'newView',
+    view: 2,
+    viewChanges: leaving.map(({ signed }) => signed),
+  });
+  for (const message of [...leaving, newView])
+    group.step(core, { type: 'message', from: 2, message });
+  const id = group.propose(group.core(5), 'x');
+  assert.ok(group.run(100_000, () => group.core(5).answers.has(id)));
+  assert.equal(core.pbft.status().view, 1);
+  assert.deepEqual(
+    core.convictions.map(({ accused, offence }) => [accused, offence]),
+    [[2, 'invalid new view']],
+  );
+});
