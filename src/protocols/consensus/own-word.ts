@@ -1,7 +1,8 @@
 /**
- * Ownership among hosts that do not trust each other: a host speaks for itself alone. It cannot claim
- * another's VM, give it away, or say that another took it.
+ * Ownership among hosts that do not trust each other: a host speaks for itself alone. It cannot give
+ * another's VM away, say that another stopped or took it, or consent in another's name.
  */
+import { assert } from '../../util/assert.ts';
 import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
@@ -11,6 +12,7 @@ export class OwnWord implements AuthoredApplication {
   readonly #machine: OwnershipMachine;
 
   constructor(machine: OwnershipMachine) {
+    assert(machine.charter.era.engine === 'pbft', 'the machine asks for testimonies');
     this.#machine = machine;
   }
 
@@ -33,7 +35,7 @@ export class OwnWord implements AuthoredApplication {
 /** Null: no host can say that alone. */
 function speakerOf(command: OwnershipCommand): string | null {
   const { type } = command;
-  if (type === 'claim' || type === 'seat' || type === 'dismiss') return null;
+  if (type === 'seat' || type === 'dismiss') return null;
   return command.type === 'prepare' ? command.from : command.host;
 }
 

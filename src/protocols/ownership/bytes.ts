@@ -41,6 +41,25 @@ export class ByteWriter {
     return this;
   }
 
+  /** A text that may be longer than a name, such as a certificate. */
+  document(text: string): this {
+    const bytes = utf8.encode(text);
+    this.number(bytes.length).#parts.push(bytes);
+    return this;
+  }
+
+  list<T>(items: readonly T[], write: (item: T) => void): this {
+    this.number(items.length);
+    for (const item of items) write(item);
+    return this;
+  }
+
+  optional<T>(item: T | null, write: (item: T) => void): this {
+    this.byte(item === null ? 0 : 1);
+    if (item !== null) write(item);
+    return this;
+  }
+
   finish(): Uint8Array {
     return joined(this.#parts);
   }
@@ -79,8 +98,30 @@ export class ByteReader {
     return value;
   }
 
+  flag(): boolean {
+    const flag = this.byte();
+    return flag > 1 ? this.damaged(false) : flag === 1;
+  }
+
+  optional<T>(read: () => T): T | null {
+    return this.flag() ? read() : null;
+  }
+
+  list<T>(read: () => T): T[] {
+    const items: T[] = [];
+    for (let left = this.number(); left > 0 && !this.#isDamaged; left -= 1) items.push(read());
+    return items;
+  }
+
   name(): string {
-    const length = this.byte();
+    return this.#text(this.byte());
+  }
+
+  document(): string {
+    return this.#text(this.number());
+  }
+
+  #text(length: number): string {
     const bytes = this.#bytes.subarray(this.#at, this.#at + length);
     if (bytes.length < length) return this.damaged('');
     this.#at += length;

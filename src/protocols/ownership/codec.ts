@@ -3,6 +3,7 @@
  * a number in eight bytes, a name behind its length in one.
  */
 import { ByteReader, ByteWriter } from './bytes.ts';
+import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -26,6 +27,10 @@ const COMMANDS = [
   'seat',
   'dismiss',
   'locate',
+  'fence',
+  'vouch',
+  'consent',
+  'withdraw',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -43,6 +48,10 @@ const REFUSALS: readonly OwnershipRefusal[] = [
   'hostInUse',
   'lastVoter',
   'otherSeat',
+  'eraOver',
+  'unfitMotion',
+  'notFenced',
+  'notVouched',
 ];
 
 /** The place of a seat is its byte. */
@@ -84,6 +93,13 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
         .name(command.host)
         .byte(command.isFenced ? 1 : 0)
         .finish();
+    case 'fence':
+    case 'vouch':
+      return writeTestimony(writer, command).finish();
+    case 'consent':
+      return writeConsent(writer.number(command.era), command).finish();
+    case 'withdraw':
+      return writer.number(command.era).name(command.host).finish();
   }
 }
 
@@ -119,7 +135,14 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'seat':
       return { type, host: name(), ...readSeat(reader) };
     case 'dismiss':
-      return { type, host: name(), isFenced: readFlag(reader) };
+      return { type, host: name(), isFenced: reader.flag() };
+    case 'fence':
+    case 'vouch':
+      return readTestimony(reader, type);
+    case 'consent':
+      return { type, era: reader.number(), ...readConsent(reader) };
+    case 'withdraw':
+      return { type, era: reader.number(), host: name() };
     default:
       return reader.damaged(null);
   }
@@ -144,7 +167,7 @@ export function encodeAnswer(answer: OwnershipAnswer): Uint8Array {
 export function decodeAnswer(bytes: Uint8Array): OwnershipAnswer | null {
   const reader = new ByteReader(bytes);
   const verdict = reader.byte();
-  const vm = readOptional(reader, () => readVm(reader));
+  const vm = reader.optional(() => readVm(reader));
   const code = REFUSALS[verdict];
   if (!reader.isWhole || (verdict !== OK && code === undefined)) return null;
   return code === undefined ? { ok: true, vm } : { ok: false, code, vm };
@@ -167,7 +190,7 @@ export function readVm(reader: ByteReader): VmOwnership {
     owner: reader.name(),
     epoch: reader.number(),
     by: readOrigin(reader),
-    migration: readOptional(reader, () => ({ migrationId: reader.name(), to: reader.name() })),
+    migration: reader.optional(() => ({ migrationId: reader.name(), to: reader.name() })),
   };
 }
 
@@ -196,15 +219,6 @@ export function readSeat(reader: ByteReader): {
 } {
   return {
     seat: SEATS[reader.byte()] ?? reader.damaged('none'),
-    replaces: readOptional(reader, () => ({ host: reader.name(), isFenced: readFlag(reader) })),
+    replaces: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
-}
-
-function readOptional<T>(reader: ByteReader, read: () => T): T | null {
-  return readFlag(reader) ? read() : null;
-}
-
-function readFlag(reader: ByteReader): boolean {
-  const flag = reader.byte();
-  return flag > 1 ? reader.damaged(false) : flag === 1;
 }

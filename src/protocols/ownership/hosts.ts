@@ -6,7 +6,7 @@
  */
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readSeat, writeSeat } from './codec.ts';
-import type { GroupHost, HostCommand, OwnershipRefusal } from './types.ts';
+import type { GroupHost, HostCommand, Motion, OwnershipRefusal } from './types.ts';
 
 /** The core may still count on a host that was just dismissed, and has to reach it until it does not. */
 const DISMISSED_KEPT_MAX = 64;
@@ -42,6 +42,10 @@ export class HostTable {
     return this.#version;
   }
 
+  get founders(): readonly string[] {
+    return this.#founders;
+  }
+
   get isFounding(): boolean {
     return this.#isFounding;
   }
@@ -63,6 +67,11 @@ export class HostTable {
   /** Sorted by name. */
   list(): readonly GroupHost[] {
     return [...this.#hosts.values()].sort((a, b) => (a.host < b.host ? -1 : 1));
+  }
+
+  /** Sorted. */
+  voters(): readonly string[] {
+    return this.list().flatMap(({ host, seat }) => (seat === 'voter' ? host : []));
   }
 
   /** Of hosts that were dismissed lately, too. Null for a number that nobody has. */
@@ -88,6 +97,16 @@ export class HostTable {
       case 'dismiss':
         return this.#dismiss(command, isInUse);
     }
+  }
+
+  /** Between two eras a host needs no time as a learner: all voters begin with the same state. */
+  reseat({ adds, removes }: Motion): void {
+    if (adds !== null) {
+      this.#join(adds);
+      const added = this.get(adds);
+      if (added !== null) this.#set({ ...added, seat: 'voter' });
+    }
+    if (removes !== null) this.#remove(removes.host);
   }
 
   #join(host: string): OwnershipRefusal | null {
@@ -138,8 +157,7 @@ export class HostTable {
   ): OwnershipRefusal | null {
     const known = this.#hosts.get(host);
     if (known === undefined) return null;
-    const voters = this.list().filter(({ seat }) => seat === 'voter');
-    if (known.seat === 'voter' && voters.length === 1) return 'lastVoter';
+    if (known.seat === 'voter' && this.voters().length === 1) return 'lastVoter';
     if (!isFenced && isInUse(host)) return 'hostInUse';
     this.#remove(host);
     return null;

@@ -1,11 +1,14 @@
-/** The replicated table of owners: an {@link Application} under Raft, the same on every replica. */
+/** The replicated table of owners: an {@link Application} of either engine, the same on every replica. */
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../raft/sessions/machine.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
+import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
 import { HostTable } from './hosts.ts';
 import { rule, type VmCommand, type VmRecord } from './rules.ts';
+import { Testimonies } from './testimonies.ts';
 import type {
+  EngineName,
   HostCommand,
   OwnershipAnswer,
   OwnershipCommand,
@@ -35,6 +38,8 @@ export interface HostLife {
 
 export interface OwnershipMachineOptions {
   readonly limits?: OwnershipLimits;
+  /** The engine with which the group was founded; default `raft`. */
+  readonly engine?: EngineName;
   /** The hosts that founded the group, the same on every replica; none: whoever speaks is a host of it. */
   readonly founders?: readonly string[];
   /** In log order, after the change is made; a snapshot's changes come in the order of their names. */
@@ -50,6 +55,8 @@ export class OwnershipMachine implements Application {
   readonly #onChange: (vm: string, now: VmOwnership | null) => void;
   readonly #onHosts: () => void;
   readonly hosts: HostTable;
+  readonly charter: Charter;
+  readonly testimonies: Testimonies;
   #vms: Map<string, VmRecord> = new Map();
   #lives: Map<string, HostLife> = new Map();
   /** The highest epoch of a VM that is gone: a namesake begins above it, so no epoch ever returns. */
@@ -60,6 +67,8 @@ export class OwnershipMachine implements Application {
     this.#onChange = options.onChange ?? (() => {});
     this.#onHosts = options.onHosts ?? (() => {});
     this.hosts = new HostTable(options.founders ?? [], this.#limits.hosts);
+    this.charter = new Charter(options.engine ?? 'raft', this.hosts);
+    this.testimonies = new Testimonies(this.hosts);
   }
 
   get(vm: string): VmOwnership | null {
@@ -83,9 +92,35 @@ export class OwnershipMachine implements Application {
   }
 
   apply(command: OwnershipCommand): OwnershipAnswer {
+    if (this.charter.carried !== null) return refused('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
     if (hostsOf(command).some((host) => !this.hosts.has(host))) return refused('unknownHost');
-    return command.type === 'begin' ? this.#begin(command) : this.#applyToVm(command);
+    switch (command.type) {
+      case 'begin':
+        return this.#begin(command);
+      case 'consent':
+      case 'withdraw':
+        return answerOf(this.charter.apply(command, (host) => this.inUse(host).length > 0));
+      case 'fence':
+      case 'vouch':
+        return answerOf(this.testimonies.apply(command, this.get(command.vm)));
+      default:
+        return this.#applyToVm(command);
+    }
+  }
+
+  /** Begins an era from `lastState`: what `encode` wrote when the era before had ended. */
+  beginEra(lastState: Uint8Array): void {
+    this.restore(lastState);
+    // A host that lost its data directory is added anew, and counts its lives from the first again.
+    this.#lives.delete(this.charter.carried?.adds ?? '');
+    this.charter.beginNextEra();
+    this.#forgetDismissed();
+  }
+
+  /** A host that comes back begins with an empty data directory, and its lives with the first. */
+  #forgetDismissed(): void {
+    for (const host of this.#lives.keys()) if (!this.hosts.has(host)) this.#lives.delete(host);
   }
 
   /** The VMs for which the group needs this host: its own, and those that are on their way to it. */
@@ -97,14 +132,11 @@ export class OwnershipMachine implements Application {
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.inUse(host).length > 0);
     const after = this.hosts.list();
-    for (const { host } of before) {
-      // One that comes back begins with an empty data directory, and its lives with the first.
-      if (!this.hosts.has(host)) this.#lives.delete(host);
-    }
+    this.#forgetDismissed();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
       this.#onHosts();
     }
-    return refusal === null ? { ok: true, vm: null } : refused(refusal);
+    return answerOf(refusal);
   }
 
   #applyToVm(command: VmCommand): OwnershipAnswer {
@@ -113,6 +145,10 @@ export class OwnershipMachine implements Application {
     if (!ruling.ok) return { ok: false, code: ruling.code, vm: before?.state ?? null };
     const { next } = ruling;
     if (next === before) return { ok: true, vm: before?.state ?? null };
+    const unproven =
+      this.charter.era.engine === 'pbft' ? this.testimonies.refusalOf(command) : null;
+    if (unproven !== null) return { ok: false, code: unproven, vm: before?.state ?? null };
+    this.testimonies.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
     if (isNew && this.#vms.size >= this.#limits.vms) return { ok: false, code: 'full', vm: null };
     if (next === null) {
@@ -141,6 +177,8 @@ export class OwnershipMachine implements Application {
       return { ok: false, code: 'full', vm: null };
     }
     this.#lives.set(host, { life, nonce });
+    // A host that starts is not fenced any more, whoever vouched for that.
+    this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
   }
 
@@ -156,6 +194,11 @@ export class OwnershipMachine implements Application {
       writeVm(writer, state);
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
+    }
+    // The first version knows neither, and reads the state as long as it ends here.
+    if (!this.charter.isFounding || !this.testimonies.isEmpty) {
+      this.charter.write(writer);
+      this.testimonies.write(writer);
     }
     return writer.finish();
   }
@@ -177,6 +220,13 @@ export class OwnershipMachine implements Application {
       const state = readVm(reader);
       const aborted = Array.from({ length: reader.byte() }, () => reader.name());
       this.#vms.set(state.vm, { state, aborted });
+    }
+    if (reader.isWhole) {
+      this.charter.found();
+      this.testimonies.forget(() => true);
+    } else {
+      this.charter.read(reader);
+      this.testimonies.read(reader);
     }
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
@@ -200,8 +250,12 @@ function isHostCommand(command: OwnershipCommand): command is HostCommand {
 }
 
 /** The hosts that a command speaks for, or gives something to. */
-function hostsOf(command: VmCommand | BeginCommand): readonly string[] {
+function hostsOf(command: OwnershipCommand): readonly string[] {
   return command.type === 'prepare' ? [command.from, command.to] : [command.host];
+}
+
+function answerOf(refusal: OwnershipRefusal | null): OwnershipAnswer {
+  return refusal === null ? { ok: true, vm: null } : refused(refusal);
 }
 
 function refused(code: OwnershipRefusal): OwnershipAnswer {

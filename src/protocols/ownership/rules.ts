@@ -2,7 +2,14 @@
  * What each command does to one VM. Conditional on (vm, epoch, migrationId) throughout: whatever is
  * late, repeated or from an earlier life changes nothing, and an aborted migration stays aborted.
  */
-import type { HostCommand, OwnershipCommand, OwnershipRefusal, VmOwnership } from './types.ts';
+import type {
+  EraCommand,
+  HostCommand,
+  OwnershipCommand,
+  OwnershipRefusal,
+  Testimony,
+  VmOwnership,
+} from './types.ts';
 
 export interface VmRecord {
   readonly state: VmOwnership;
@@ -13,7 +20,10 @@ export interface VmRecord {
 /** A retry is seconds late, not sixteen migrations. */
 const ABORTED_KEPT_MAX = 16;
 
-export type VmCommand = Exclude<OwnershipCommand, HostCommand | { readonly type: 'begin' }>;
+export type VmCommand = Exclude<
+  OwnershipCommand,
+  HostCommand | EraCommand | Testimony | { readonly type: 'begin' }
+>;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */
 export type Ruling =

@@ -6,6 +6,7 @@
  * nothing. No command carries a clock, and none takes a VM from a host by itself: ownership leaves a
  * host by a migration that this host fenced for, or by an operator's claim.
  */
+import type { VoterCard } from '../../ports/signatures.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
 export interface VmOwnership {
@@ -69,12 +70,59 @@ export type HostCommand =
   /** From then on every command that names the host is refused. A host that is in use stays, unless it is fenced. */
   | { readonly type: 'dismiss'; readonly host: string; readonly isFenced: boolean };
 
+export type EngineName = 'raft' | 'pbft';
+
+/** A stretch of the group's life with one log and one engine. Under PBFT its hosts and their keys are fixed, too. */
+export interface Era {
+  /** From 1 on. */
+  readonly number: number;
+  readonly engine: EngineName;
+  /** Unix time by the clock of the host that consented last, for people only; 0 in the first era. */
+  readonly sinceMs: number;
+  readonly why: string;
+  /** The keys of all hosts, by name. Empty under Raft, and in the first era, whose founders exchange theirs. */
+  readonly cards: readonly VoterCard[];
+}
+
+/** What the next era is to be. Consents add up only where their motions are equal. */
+export interface Motion extends Pick<Era, 'engine' | 'cards'> {
+  /** The host that gets a vote. */
+  readonly adds: string | null;
+  readonly removes: ReplacedHost | null;
+}
+
+/** A host's word for a motion. A host has one consent at a time. */
+export interface Consent {
+  readonly host: string;
+  readonly motion: Motion;
+  readonly atMs: number;
+  readonly why: string;
+}
+
+/** What ends an era. `era` is the number of the era that is meant. */
+export type EraCommand =
+  | ({ readonly type: 'consent'; readonly era: number } & Consent)
+  | { readonly type: 'withdraw'; readonly era: number; readonly host: string };
+
+/** What `host` testifies about a VM under `epoch`, where hosts do not trust each other. */
+export interface Testimony {
+  /** `fence`: the owner stopped its copy for good. `vouch`: a voter's operator knows the owner to be fenced. */
+  readonly type: 'fence' | 'vouch';
+  readonly vm: string;
+  readonly epoch: number;
+  readonly host: string;
+  /** The migration that may commit, or the host that may claim. */
+  readonly inFavourOf: string;
+}
+
 /**
  * Every command is idempotent: proposed twice, it answers the second time what it answered the first,
  * as long as nothing else happened to the VM.
  */
 export type OwnershipCommand =
   | HostCommand
+  | EraCommand
+  | Testimony
   /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
   /** Its guest ended on the host that owns it. A prepared migration must be aborted first. */
@@ -147,7 +195,15 @@ export type OwnershipRefusal =
   | 'hostInUse'
   | 'lastVoter'
   /** Only a learner gets a vote, and no voter loses it by a change of seat. */
-  | 'otherSeat';
+  | 'otherSeat'
+  /** The command came behind the last entry of its era, and belongs into the next era's log. */
+  | 'eraOver'
+  /** The motion leaves too few voters, or its keys are not those of the hosts. */
+  | 'unfitMotion'
+  /** The log does not have the source's fence yet. */
+  | 'notFenced'
+  /** Too few voters vouch for the claim. */
+  | 'notVouched';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */
 export type OwnershipAnswer =

@@ -1,0 +1,124 @@
+/** What a whole agent needs for PBFT on a simulated host: the shipped log on its disk, and keys that cost no time. */
+import type { Keyring, OpenedKeys, PbftParts } from '../../src/actors/pbft/options.ts';
+import type { VoterCard } from '../../src/ports/signatures.ts';
+import type { Storage } from '../../src/ports/storage.ts';
+import type { Signer } from '../../src/protocols/consensus/hand-over.ts';
+import { openPbftLogOfEra } from '../../src/storage/pbft-log/open.ts';
+import { type Completion, type Outcome, succeeded } from '../../src/util/errors.ts';
+import type { SimHost } from '../world/host.ts';
+import { isSimulatedSignature, simulatedSignature } from './signing.ts';
+
+const KEY = 'voter/keys';
+
+interface Kept {
+  readonly own: VoterCard;
+  founders: readonly VoterCard[] | null;
+}
+
+/** `onError` is called when the disk refuses the log. */
+export function simPbftParts(host: SimHost, storage: Storage, onError: () => void): PbftParts {
+  const told =
+    <T>(done: Completion<T>): Completion<T> =>
+    (outcome) => {
+      if (!outcome.ok) onError();
+      done(outcome);
+    };
+  let keys: Outcome<OpenedKeys> | null = null;
+  const waiting: Completion<OpenedKeys>[] = [];
+  return {
+    openKeys: (group, done) => {
+      if (keys !== null) return done(keys);
+      if (waiting.push(done) > 1) return;
+      openKeys(host, storage, group, (opened) => {
+        keys = opened;
+        for (const each of waiting) each(opened);
+      });
+    },
+    openLog: (era, done) =>
+      openPbftLogOfEra(
+        host.disk,
+        era,
+        told((opened) => {
+          if (!opened.ok) return done(opened);
+          const { log, records } = opened.value;
+          done(
+            succeeded({
+              records,
+              log: { write: (some, replaces, written) => log.write(some, replaces, told(written)) },
+            }),
+          );
+        }),
+      ),
+    dateMs: () => Math.ceil(host.world.nowUs / 1000),
+  };
+}
+
+/** A simulated key is the number of its secret. */
+export function simulatedCard(nodeId: string, secret: number, group: string = ''): VoterCard {
+  return { group, nodeId, publicKey: `${secret}`, certificatePem: nodeId, signature: '' };
+}
+
+export function simulatedSigner(own: VoterCard): Signer {
+  return {
+    sign: (statement) => ({
+      card: own,
+      signature: simulatedSignature(Number(own.publicKey), statement),
+    }),
+    isSigned: (statement, { card, signature }) =>
+      card.certificatePem === card.nodeId &&
+      isSimulatedSignature({ member: Number(card.publicKey), statement, signature }),
+  };
+}
+
+function openKeys(
+  host: SimHost,
+  storage: Storage,
+  group: string,
+  done: Completion<OpenedKeys>,
+): void {
+  storage.list(KEY, (listed) => {
+    if (!listed.ok) return done(listed);
+    const [record] = listed.value;
+    const kept: Kept =
+      record === undefined
+        ? {
+            own: simulatedCard(host.name, host.incarnation * 1000 + host.index, group),
+            founders: null,
+          }
+        : JSON.parse(new TextDecoder().decode(record.value));
+    const keep = (then: Completion<void>): void =>
+      storage.put(KEY, new TextEncoder().encode(JSON.stringify(kept)), then);
+    const keys: OpenedKeys = {
+      keyring: keyringOf(kept, keep),
+      life: host.incarnation + 1,
+      tampered: (_, body) => [body],
+    };
+    keep((outcome) => done(outcome.ok ? succeeded(keys) : outcome));
+  });
+}
+
+function keyringOf(kept: Kept, keep: (done: Completion<void>) => void): Keyring {
+  const signer = simulatedSigner(kept.own);
+  return {
+    ...signer,
+    own: kept.own,
+    get founders() {
+      return kept.founders;
+    },
+    problemOf: () => null,
+    found: (cards, done) => {
+      kept.founders = cards;
+      keep(done);
+    },
+    signatures: (cards) => ({
+      sign: (statement, done) => done(succeeded(signer.sign(statement).signature)),
+      verify: (checks, done) => {
+        const valid = checks.map(({ member, statement, signature }) => {
+          const card = cards[member - 1];
+          return card !== undefined && signer.isSigned(statement, { card, signature });
+        });
+        done(succeeded(valid));
+      },
+    }),
+  };
+}

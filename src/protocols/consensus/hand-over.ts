@@ -1,0 +1,114 @@
+/** The hand-over: the voters' signed word on the state with which an era ended. A quorum of them founds the next era. */
+import { dwcp } from '#wire';
+import type { VoterCard } from '../../ports/signatures.ts';
+import type { EngineName } from '../ownership/types.ts';
+import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
+
+/** A motion carries the key of every host, and every voter sends every batch to each of them. */
+export const PBFT_HOSTS_MAX = 64;
+
+const DOMAIN = 'dwcp-hand-over-1';
+
+/** Whom a host believes in an era. */
+export interface Regime {
+  readonly era: number;
+  readonly engine: EngineName;
+  readonly voters: readonly string[];
+  /** Empty while the host has not heard of its group. */
+  readonly founders: readonly string[];
+}
+
+/** The regime that begins; see `EraHandOver` in `proto/era.proto`. */
+export interface HandOver extends Regime {
+  readonly signers: readonly string[];
+  readonly digest: string;
+  readonly stateBytes: number;
+}
+
+export interface HostSignature {
+  readonly card: VoterCard;
+  readonly signature: Uint8Array;
+}
+
+export interface EraCertificate {
+  readonly handOver: HandOver;
+  /** The bytes of `handOver` that were signed. */
+  readonly statement: Uint8Array;
+  readonly signatures: readonly HostSignature[];
+}
+
+/** Signs and checks at once: an era ends seldom. */
+export interface Signer {
+  sign(statement: Uint8Array): HostSignature;
+  /** The card is of the authority, and the signature of the card's key. */
+  isSigned(statement: Uint8Array, signature: HostSignature): boolean;
+}
+
+export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate {
+  const { founders, voters, signers } = handOver;
+  const lists = { founders: [...founders], voters: [...voters], signers: [...signers] };
+  const statement = dwcp.EraHandOver.encode({ ...handOver, ...lists, domain: DOMAIN }).finish();
+  return { handOver, statement, signatures: [signer.sign(statement)] };
+}
+
+/**
+ * The certificate without the signatures that prove nothing; null unless a host under `regime` may go on to its era.
+ * Under PBFT a quorum of the voters that the host
+ * knows must have signed. Under Raft the voters may have changed while the host was away, so it believes who they were.
+ */
+export function provenPart(
+  certificate: EraCertificate,
+  regime: Regime,
+  signer: Signer,
+): EraCertificate | null {
+  const { handOver, statement, signatures } = certificate;
+  const isOurs =
+    regime.founders.length === 0 || regime.founders.join() === handOver.founders.join();
+  const voters = new Set(regime.engine === 'raft' ? handOver.signers : regime.voters);
+  if (!isOurs || handOver.era <= regime.era || voters.size < MEMBERS_MIN) return null;
+  const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
+    .flatMap((name) => signatures.find(({ card }) => card.nodeId === name) ?? [])
+    .filter((signature) => signer.isSigned(statement, signature));
+  const known = valid.filter(({ card }) => voters.has(card.nodeId));
+  return known.length >= quorumOf(voters.size) ? { ...certificate, signatures: valid } : null;
+}
+
+export function certificateToWire({ statement, signatures }: EraCertificate): dwcp.IEraCertificate {
+  return { statement, signatures: [...signatures] };
+}
+
+/** Null where the statement is no hand-over. The signatures are not checked. */
+export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate | null {
+  const statement = wire.statement ?? new Uint8Array();
+  const signatures = (wire.signatures ?? []).map(({ card, signature }) => ({
+    card: cardFromWire(card ?? {}),
+    signature: Uint8Array.from(signature ?? []),
+  }));
+  try {
+    const { domain, era, engine, founders, voters, signers, digest, stateBytes } =
+      dwcp.EraHandOver.decode(statement);
+    if (domain !== DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
+    const handOver: HandOver = { era, engine, founders, voters, signers, digest, stateBytes };
+    return { handOver, statement, signatures };
+  } catch {
+    return null;
+  }
+}
+
+export function chainToWire(chain: readonly EraCertificate[]): dwcp.IEraChain {
+  return { certificates: chain.map(certificateToWire) };
+}
+
+export function chainFromWire({ certificates }: dwcp.IEraChain): readonly EraCertificate[] {
+  return (certificates ?? []).flatMap((wire) => certificateFromWire(wire) ?? []);
+}
+
+export function cardFromWire(wire: dwcp.IPbftCard): VoterCard {
+  return {
+    group: wire.group ?? '',
+    nodeId: wire.nodeId ?? '',
+    publicKey: wire.publicKey ?? '',
+    certificatePem: wire.certificatePem ?? '',
+    signature: wire.signature ?? '',
+  };
+}

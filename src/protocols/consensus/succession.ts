@@ -1,0 +1,214 @@
+/**
+ * The succession of eras, as one host goes through it.
+ *
+ *   applies the last entry -> signs the hand-over -> hears a quorum of equal hand-overs ---> enters the next era
+ *   was away -> hears the chain of certificates -> fetches the state that the last names --^
+ *
+ * The old engine runs until the host enters: others may need it to apply the last entry. Every message may be lost.
+ */
+import { dwcp } from '#wire';
+import { isEqual } from '../pbft/bytes.ts';
+import { quorumOf } from '../pbft/quorum.ts';
+import { joined } from '../raft/sessions/table.ts';
+import {
+  certificateFromWire,
+  certificateToWire,
+  chainFromWire,
+  chainToWire,
+  type EraCertificate,
+  type HandOver,
+  provenPart,
+  type Regime,
+  type Signer,
+  signHandOver,
+} from './hand-over.ts';
+
+/** What an era begins with: the last state of the era before, and the certificates that lead to it. */
+export interface Heritage {
+  /** The oldest first; empty in the first era. */
+  readonly chain: readonly EraCertificate[];
+  readonly state: Uint8Array;
+}
+
+export interface SuccessionOptions {
+  readonly self: string;
+  readonly regime: Regime;
+  readonly heritage: Heritage;
+  readonly signer: Signer;
+  readonly digest: (bytes: Uint8Array) => string;
+}
+
+export type SuccessionInput =
+  /** This host applied the last entry of its era. */
+  | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
+  | { readonly type: 'message'; readonly peer: string; readonly message: dwcp.EraMessage }
+  | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
+  | { readonly type: 'timer' };
+
+export type SuccessionEffect =
+  | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
+  | { readonly type: 'setTimer'; readonly atUs: number }
+  /** The last effect of this core: the next era has its own. */
+  | { readonly type: 'enter'; readonly heritage: Heritage };
+
+interface Peer {
+  /** As the peer said last. */
+  era: number;
+  /** The peer's own hand-over, checked. */
+  word: EraCertificate | null;
+  /** Each peer has its own transfer, so that a liar spoils no other. */
+  transfer: Transfer | null;
+}
+
+interface Transfer {
+  readonly chain: readonly EraCertificate[];
+  readonly handOver: HandOver;
+  readonly chunks: Uint8Array[];
+}
+
+const AGAIN_US = 500_000;
+const CHUNK_BYTES = 128 << 10;
+/** A host that missed more eras follows only if a quorum of the voters that it knows signed one of these. */
+const CHAIN_MAX = 16;
+/** A chain travels in one frame. */
+const CHAIN_BYTES_MAX = 512 << 10;
+
+export class Succession {
+  readonly #options: SuccessionOptions;
+  readonly #peers = new Map<string, Peer>();
+  #ended: { readonly word: EraCertificate; readonly state: Uint8Array } | null = null;
+  #isOver = false;
+  #isTimed = false;
+  #effects: SuccessionEffect[] = [];
+
+  constructor(options: SuccessionOptions) {
+    this.#options = options;
+  }
+
+  step(input: SuccessionInput & { readonly nowUs: number }): readonly SuccessionEffect[] {
+    if (this.#isOver) return [];
+    this.#effects = [];
+    this.#take(input);
+    const isAhead = [...this.#peers.values()].some(({ era }) => era < this.#options.regime.era);
+    if (!this.#isTimed && !this.#isOver && (isAhead || this.#ended !== null)) {
+      this.#isTimed = true;
+      this.#effects.push({ type: 'setTimer', atUs: input.nowUs + AGAIN_US });
+    }
+    return this.#effects;
+  }
+
+  #take(input: SuccessionInput): void {
+    switch (input.type) {
+      case 'ended':
+        this.#ended = {
+          word: signHandOver(input.handOver, this.#options.signer),
+          state: input.state,
+        };
+        this.#remindAll();
+        return this.#countWords();
+      case 'message':
+        return this.#hear(input.peer, input.message);
+      case 'linkUp':
+        this.#peers.delete(input.peer);
+        return this.#remind(input.peer);
+      case 'linkDown':
+        return void this.#peers.delete(input.peer);
+      case 'timer':
+        this.#isTimed = false;
+        return this.#remindAll();
+    }
+  }
+
+  #remindAll(): void {
+    for (const name of this.#peers.keys()) this.#remind(name);
+  }
+
+  #remind(name: string): void {
+    if (this.#peer(name).era < this.#options.regime.era) this.#send(name, { asks: true });
+    if (this.#ended !== null) this.#send(name, { word: certificateToWire(this.#ended.word) });
+  }
+
+  #hear(name: string, message: dwcp.EraMessage): void {
+    const { regime, heritage } = this.#options;
+    const { era, word, chain, fetch, chunk } = message;
+    this.#peer(name).era = era;
+    if (message.asks) return this.#send(name, {});
+    if (chain) return this.#takeChain(name, chainFromWire(chain));
+    if (chunk) return this.#takeChunk(name, chunk);
+    if (message.body === 'fetch') {
+      const offset = fetch ?? 0;
+      const data = heritage.state.subarray(offset, offset + CHUNK_BYTES);
+      return this.#send(name, { chunk: { offset, data } });
+    }
+    const missed = heritage.chain.filter(({ handOver }) => handOver.era > era);
+    if (missed.length > 0) return this.#send(name, { chain: chainToWire(missed) });
+    if (word && era === regime.era) this.#takeWord(name, certificateFromWire(word));
+  }
+
+  #takeWord(name: string, word: EraCertificate | null): void {
+    const peer = this.#peer(name);
+    const signature = word?.signatures[0];
+    if (peer.word !== null || word === null || signature?.card.nodeId !== name) return;
+    if (!this.#options.signer.isSigned(word.statement, signature)) return;
+    peer.word = { ...word, signatures: [signature] };
+    this.#countWords();
+  }
+
+  #countWords(): void {
+    if (this.#ended === null) return;
+    const { word: own, state } = this.#ended;
+    const { signers } = own.handOver;
+    const signatures = signers.flatMap((name) => {
+      const word = name === this.#options.self ? own : this.#peers.get(name)?.word;
+      return word && isEqual(word.statement, own.statement) ? word.signatures : [];
+    });
+    if (signatures.length >= quorumOf(signers.length)) this.#enter([{ ...own, signatures }], state);
+  }
+
+  #takeChain(name: string, offered: readonly EraCertificate[]): void {
+    const { regime, signer } = this.#options;
+    const chain: EraCertificate[] = [];
+    for (const certificate of offered.slice(-CHAIN_MAX)) {
+      const proven = provenPart(certificate, chain.at(-1)?.handOver ?? regime, signer);
+      if (proven !== null) chain.push(proven);
+    }
+    const peer = this.#peer(name);
+    const handOver = chain.at(-1)?.handOver;
+    if (handOver?.era !== peer.era) return;
+    if (peer.transfer?.handOver.era !== peer.era) peer.transfer = { chain, handOver, chunks: [] };
+    this.#send(name, { fetch: peer.transfer.chunks.length * CHUNK_BYTES });
+  }
+
+  #takeChunk(name: string, { offset, data }: dwcp.IEraChunk): void {
+    const peer = this.#peer(name);
+    if (peer.transfer === null || !data || data.length > CHUNK_BYTES) return;
+    const { chain, handOver, chunks } = peer.transfer;
+    if ((offset ?? 0) !== chunks.length * CHUNK_BYTES) return;
+    const fetch = chunks.push(data) * CHUNK_BYTES;
+    if (fetch < handOver.stateBytes) return this.#send(name, { fetch });
+    peer.transfer = null;
+    const state = joined(chunks);
+    if (this.#options.digest(state) === handOver.digest) this.#enter(chain, state);
+  }
+
+  #enter(certificates: readonly EraCertificate[], state: Uint8Array): void {
+    this.#isOver = true;
+    const chain = [...this.#options.heritage.chain, ...certificates].slice(-CHAIN_MAX);
+    while (
+      chain.length > 1 &&
+      dwcp.EraChain.encode(chainToWire(chain)).finish().length > CHAIN_BYTES_MAX
+    )
+      chain.shift();
+    this.#effects.push({ type: 'enter', heritage: { chain, state } });
+  }
+
+  #peer(name: string): Peer {
+    const peer = this.#peers.get(name) ?? { era: 1, word: null, transfer: null };
+    this.#peers.set(name, peer);
+    return peer;
+  }
+
+  #send(peer: string, body: Omit<dwcp.IEraMessage, 'era'>): void {
+    this.#effects.push({ type: 'send', peer, message: { ...body, era: this.#options.regime.era } });
+  }
+}

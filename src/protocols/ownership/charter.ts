@@ -1,0 +1,137 @@
+/**
+ * The charter: the era of the group, and the consents to end it. Under Raft one consent carries a motion, under PBFT the
+ * consents of a quorum. The carrying consent is the last entry of its era: nothing changes the state after it, so all
+ * hosts hand over the same bytes.
+ */
+import { isEqual } from '../pbft/bytes.ts';
+import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
+import { type ByteReader, ByteWriter } from './bytes.ts';
+import { readConsent, readEra, writeConsent, writeEra, writeMotion } from './era-codec.ts';
+import type { HostTable } from './hosts.ts';
+import type { Consent, EngineName, Era, EraCommand, Motion, OwnershipRefusal } from './types.ts';
+
+/** The consents to one motion, the oldest first. */
+export type Backing = [Consent, ...Consent[]];
+
+/** The hosts, or the voters, of the era that `motion` begins; sorted. */
+export function namesAfter(
+  names: readonly string[],
+  { adds, removes }: Pick<Motion, 'adds' | 'removes'>,
+): readonly string[] {
+  const all = new Set(adds === null ? names : [...names, adds]);
+  return [...all].filter((host) => host !== removes?.host).sort();
+}
+
+export class Charter {
+  readonly #first: Era;
+  readonly #hosts: HostTable;
+  #era: Era;
+  #consents: readonly Consent[] = [];
+  /** Derived from the consents. */
+  #backings: readonly Backing[] = [];
+  #carried: Consent | null = null;
+
+  constructor(engine: EngineName, hosts: HostTable) {
+    this.#first = { number: 1, engine, sinceMs: 0, why: 'the group was founded so', cards: [] };
+    this.#era = this.#first;
+    this.#hosts = hosts;
+  }
+
+  get era(): Era {
+    return this.#era;
+  }
+
+  /** The motion that ended this era; null while the era lasts. */
+  get carried(): Motion | null {
+    return this.#carried?.motion ?? null;
+  }
+
+  get backings(): readonly Backing[] {
+    return this.#backings;
+  }
+
+  get consentsNeeded(): number {
+    return this.#era.engine === 'raft' ? 1 : quorumOf(this.#hosts.voters().length);
+  }
+
+  /** Nothing happened since the founding, so the charter need not be written down. */
+  get isFounding(): boolean {
+    return this.#era.number === 1 && this.#consents.length === 0;
+  }
+
+  /** Null when the command is noted. A command for another era changes nothing. */
+  apply(command: EraCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+    if (command.era !== this.#era.number) return null;
+    const consents = this.#consents.filter(({ host }) => host !== command.host);
+    if (command.type === 'consent') {
+      const refusal = this.#refusal(command, isInUse);
+      if (refusal !== null) return refusal;
+      consents.push(command);
+    }
+    this.#count(consents);
+    return null;
+  }
+
+  /** Turns the last state of an era into the first state of the next. */
+  beginNextEra(): void {
+    if (this.#carried === null) return;
+    const { motion, atMs: sinceMs, why } = this.#carried;
+    const { engine, cards } = motion;
+    this.#hosts.reseat(motion);
+    this.#era = { number: this.#era.number + 1, engine, sinceMs, why, cards };
+    this.#count([]);
+  }
+
+  #refusal({ host, motion }: Consent, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+    const { engine, adds, removes, cards } = motion;
+    const hosts = this.#hosts.list();
+    const voters = this.#hosts.voters();
+    if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
+    if (hosts.some(({ seat }) => seat === 'learner')) return 'otherSeat';
+    if (removes?.isFenced === false && isInUse(removes.host)) return 'hostInUse';
+    // A motion changes the engine or the hosts of PBFT. Raft changes its hosts within an era.
+    const isReseating = adds !== null || removes !== null;
+    if (isReseating !== (engine === this.#era.engine)) return 'unfitMotion';
+    if (engine === 'raft') return isReseating || cards.length > 0 ? 'unfitMotion' : null;
+    const names = namesAfter(
+      hosts.map((each) => each.host),
+      motion,
+    );
+    const hasKeys =
+      names.length === cards.length && cards.every(({ nodeId }, at) => nodeId === names[at]);
+    return hasKeys && namesAfter(voters, motion).length >= MEMBERS_MIN ? null : 'unfitMotion';
+  }
+
+  #count(consents: readonly Consent[]): void {
+    const backings: Backing[] = [];
+    for (const consent of consents) {
+      const backing = backings.find(([{ motion }]) => isSameMotion(motion, consent.motion));
+      if (backing === undefined) backings.push([consent]);
+      else backing.push(consent);
+    }
+    this.#consents = consents;
+    this.#backings = backings;
+    this.#carried = backings.find(({ length }) => length >= this.consentsNeeded)?.at(-1) ?? null;
+  }
+
+  found(): void {
+    this.#era = this.#first;
+    this.#count([]);
+  }
+
+  write(writer: ByteWriter): void {
+    writeEra(writer, this.#era);
+    writer.list(this.#consents, (consent) => writeConsent(writer, consent));
+  }
+
+  /** The table of hosts is read first: it says how many consents carry a motion. */
+  read(reader: ByteReader): void {
+    this.#era = readEra(reader);
+    this.#count(reader.list(() => readConsent(reader)));
+  }
+}
+
+function isSameMotion(a: Motion, b: Motion): boolean {
+  const bytesOf = (motion: Motion): Uint8Array => writeMotion(new ByteWriter(), motion).finish();
+  return isEqual(bytesOf(a), bytesOf(b));
+}

@@ -1,0 +1,85 @@
+/** Eras, motions and testimonies as bytes, in the manner of `codec.ts`. */
+import type { VoterCard } from '../../ports/signatures.ts';
+import type { ByteReader, ByteWriter } from './bytes.ts';
+import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
+
+/** The place of an engine is its byte. */
+const ENGINES: readonly EngineName[] = ['raft', 'pbft'];
+
+export function writeEra(writer: ByteWriter, era: Era): void {
+  writeEngine(writer.number(era.number).number(era.sinceMs).text(era.why), era);
+}
+
+export function readEra(reader: ByteReader): Era {
+  return {
+    number: reader.number(),
+    sinceMs: reader.number(),
+    why: reader.name(),
+    ...readEngine(reader),
+  };
+}
+
+export function writeConsent(writer: ByteWriter, { host, atMs, why, motion }: Consent): ByteWriter {
+  return writeMotion(writer.name(host).number(atMs).text(why), motion);
+}
+
+export function readConsent(reader: ByteReader): Consent {
+  return {
+    host: reader.name(),
+    atMs: reader.number(),
+    why: reader.name(),
+    motion: readMotion(reader),
+  };
+}
+
+export function writeMotion(writer: ByteWriter, motion: Motion): ByteWriter {
+  return writeEngine(writer, motion)
+    .optional(motion.adds, (host) => writer.name(host))
+    .optional(motion.removes, ({ host, isFenced }) => writer.name(host).byte(isFenced ? 1 : 0));
+}
+
+function readMotion(reader: ByteReader): Motion {
+  return {
+    ...readEngine(reader),
+    adds: reader.optional(() => reader.name()),
+    removes: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
+  };
+}
+
+/** Without its type, which the caller writes. */
+export function writeTestimony(
+  writer: ByteWriter,
+  { vm, epoch, host, inFavourOf }: Testimony,
+): ByteWriter {
+  return writer.name(vm).number(epoch).name(host).name(inFavourOf);
+}
+
+export function readTestimony(reader: ByteReader, type: Testimony['type']): Testimony {
+  return {
+    type,
+    vm: reader.name(),
+    epoch: reader.number(),
+    host: reader.name(),
+    inFavourOf: reader.name(),
+  };
+}
+
+type KeyedEngine = Pick<Era, 'engine' | 'cards'>;
+
+function writeEngine(writer: ByteWriter, { engine, cards }: KeyedEngine): ByteWriter {
+  return writer.byte(ENGINES.indexOf(engine)).list(cards, (card) => {
+    const { group, nodeId, publicKey, certificatePem, signature } = card;
+    for (const text of [group, nodeId, publicKey, certificatePem, signature]) writer.document(text);
+  });
+}
+
+function readEngine(reader: ByteReader): KeyedEngine {
+  const readCard = (): VoterCard => ({
+    group: reader.document(),
+    nodeId: reader.document(),
+    publicKey: reader.document(),
+    certificatePem: reader.document(),
+    signature: reader.document(),
+  });
+  return { engine: ENGINES[reader.byte()] ?? reader.damaged('raft'), cards: reader.list(readCard) };
+}

@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Reputation, reasonToDistrust } from '../../../src/protocols/consensus/reputation.ts';
+
+const MINUTE_US = 60_000_000;
+
+test('suspicion adds up, leads to quarantine, fades, and never changes the engine', () => {
+  const reputation = new Reputation(2);
+  const at = (nowUs: number) =>
+    reputation.list(nowUs).map(({ suspicion, isQuarantined }) => [suspicion, isQuarantined]);
+  for (const nowUs of [0, 1, 2]) reputation.suspect('d', 'slow', nowUs);
+  assert.deepEqual(at(2), [[1, false]], 'one cause counts once');
+  reputation.suspect('d', 'slow', 2_000_000);
+  assert.deepEqual(at(2_000_000), [[2, true]]);
+  assert.equal(reasonToDistrust('a', 'all', reputation.list(2_000_000)), null);
+  assert.deepEqual(at(10 * MINUTE_US), [[1, false]]);
+  assert.deepEqual(at(60 * MINUTE_US), []);
+});
+
+test('a conviction stays, and means quarantine only where the configuration has one', () => {
+  for (const quarantineAt of [0, 5]) {
+    const reputation = new Reputation(quarantineAt);
+    reputation.convict('d', 'two commits');
+    const reputes = reputation.list(10_000 * MINUTE_US);
+    assert.equal(reputes[0]?.isQuarantined, quarantineAt > 0);
+    assert.equal(reasonToDistrust('a', 'all', reputes), 'a has proof of two commits by d');
+  }
+});

@@ -1,0 +1,100 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { dwcp } from '#wire';
+import { simulatedCard, simulatedSigner } from '../../../sim/pbft/parts.ts';
+import { sha256 } from '../../../sim/pbft/signing.ts';
+import {
+  certificateToWire,
+  type EraCertificate,
+  type HandOver,
+  type Regime,
+  signHandOver,
+} from '../../../src/protocols/consensus/hand-over.ts';
+import {
+  type Heritage,
+  Succession,
+  type SuccessionEffect,
+} from '../../../src/protocols/consensus/succession.ts';
+
+const VOTERS = [...'abcd'];
+const FIRST: Regime = { era: 1, engine: 'pbft', voters: VOTERS, founders: VOTERS };
+/** Three chunks. */
+const STATE = new Uint8Array(300_000).map((_, at) => at % 251);
+const NEXT: HandOver = {
+  ...FIRST,
+  era: 2,
+  signers: VOTERS,
+  digest: sha256(STATE),
+  stateBytes: STATE.length,
+};
+
+const signerOf = (host: string) => simulatedSigner(simulatedCard(host, host.charCodeAt(0)));
+
+function certificate(hosts: string, change: Partial<HandOver> = {}): EraCertificate {
+  const word = signHandOver({ ...NEXT, ...change }, signerOf('a'));
+  return { ...word, signatures: [...hosts].map((host) => signerOf(host).sign(word.statement)) };
+}
+
+function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE): Succession {
+  const regime = chain.at(-1)?.handOver ?? FIRST;
+  return new Succession({
+    self: 'a',
+    regime,
+    heritage: { chain, state },
+    signer: signerOf('a'),
+    digest: sha256,
+  });
+}
+
+function tell(core: Succession, peer: string, said: dwcp.IEraMessage): readonly SuccessionEffect[] {
+  const message = dwcp.EraMessage.decode(dwcp.EraMessage.encode(said).finish());
+  return core.step({ type: 'message', peer, message, nowUs: 0 });
+}
+
+/** What a host of the first era enters after a talk with `other`. */
+function follow(other: Succession): Heritage | null {
+  let [speaker, hearer] = [other, host()];
+  let effects = other.step({ type: 'linkUp', peer: 'b', nowUs: 0 });
+  while (effects[0]?.type === 'send') {
+    effects = tell(hearer, 'b', effects[0].message);
+    [speaker, hearer] = [hearer, speaker];
+  }
+  return effects[0]?.type === 'enter' ? effects[0].heritage : null;
+}
+
+test('a host enters the next era with a quorum of voters that signed the same state', () => {
+  const core = host();
+  core.step({ type: 'ended', handOver: NEXT, state: STATE, nowUs: 0 });
+  const enters = (peer: string, word: EraCertificate): boolean =>
+    tell(core, peer, { era: 1, word: certificateToWire(word) }).some(
+      ({ type }) => type === 'enter',
+    );
+  assert.equal(enters('b', certificate('b')), false);
+  assert.equal(enters('c', certificate('b')), false, "another host's signature");
+  assert.equal(enters('e', certificate('e')), false, 'no voter');
+  assert.equal(enters('d', certificate('d', { digest: '0' })), false, 'another state');
+  assert.equal(enters('c', certificate('c')), true);
+});
+
+test('a host that was away follows a chain through voters that it never knew', () => {
+  const voters = [...'cdef'];
+  const chain = [certificate('bcd', { voters }), certificate('def', { era: 3, signers: voters })];
+  assert.equal(sha256(follow(host(chain))?.state ?? new Uint8Array()), NEXT.digest);
+  assert.equal(follow(host(chain.slice(1))), null);
+});
+
+test('a host that was away believes no certificate and no state that a minority made', () => {
+  const worthless = {
+    'too few': certificate('cd'),
+    'one voter three times': certificate('ddd', { signers: [...'dddd'] }),
+    strangers: certificate('dxyz', { signers: [...'dxyz'] }),
+    'another group': certificate('bcd', { founders: [...'abcx'] }),
+    'another statement': {
+      ...certificate('bcd'),
+      statement: certificate('', { engine: 'raft' }).statement,
+    },
+  };
+  for (const [what, each] of Object.entries(worthless))
+    assert.equal(follow(host([each])), null, what);
+  assert.equal(follow(host([certificate('bcd')], STATE.with(200_000, 255))), null);
+});
