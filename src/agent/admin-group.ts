@@ -1,6 +1,7 @@
 /** The group's hosts, and changes of them, between an agent and the command line. */
 import type { dwcp } from '#wire';
 import type { GroupChange, GroupMember } from '../api.ts';
+import type { GroupConsensus } from '../ports/group.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export function membersToWire(members: readonly GroupMember[]): {
@@ -27,11 +28,41 @@ export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly G
 }
 
 export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChange {
-  const { type, host, by, hostIsFenced } = request;
+  const { type, host, by, hostIsFenced, engine, why, vm } = request;
   if (type === 'add') return { type, host };
   if (type === 'remove') return { type, host, hostIsFenced };
   if (type === 'replace') return { type, host, by, hostIsFenced };
+  // The node refuses an engine that it does not know.
+  if (type === 'consensus') return { type, engine: engine as GroupConsensus['engine'], why };
+  if (type === 'withdraw') return { type };
+  if (type === 'vouch') return { type, vm, host };
   throw new DwcpError('ERR_DWCP_USAGE', `a group knows no change "${type}"`, {
-    hint: 'Use add, remove or replace.',
+    hint: 'Use add, remove, replace, consensus, withdraw or vouch.',
   });
+}
+
+export function consensusToWire(consensus: GroupConsensus): dwcp.IAdminConsensus {
+  const motions = consensus.motions.map((motion) => ({ ...motion, by: [...motion.by] }));
+  return { ...consensus, motions, reputes: [...consensus.reputes] };
+}
+
+export function consensusFromWire(wire: dwcp.IAdminConsensus): GroupConsensus {
+  return {
+    engine: wire.engine === 'pbft' ? 'pbft' : 'raft',
+    era: wire.era ?? 1,
+    sinceMs: wire.sinceMs || null,
+    why: wire.why ?? '',
+    motions: (wire.motions ?? []).map(({ what, by, needed }) => ({
+      what: what ?? '',
+      by: by ?? [],
+      needed: needed ?? 0,
+    })),
+    reputes: (wire.reputes ?? []).map((repute) => ({
+      host: repute.host ?? '',
+      suspicion: repute.suspicion ?? 0,
+      suspectedOf: repute.suspectedOf || null,
+      convictedOf: repute.convictedOf || null,
+      isQuarantined: repute.isQuarantined === true,
+    })),
+  };
 }

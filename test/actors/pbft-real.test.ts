@@ -37,7 +37,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   });
 
   async function start(name: string): Promise<void> {
-    const machine = new OwnershipMachine();
+    const machine = new OwnershipMachine({ engine: 'pbft', founders: NAMES });
     machines.set(name, machine);
     const at = (id: string) => ({ host: '127.0.0.1', port: ports.get(id) ?? 0 });
     const member = await startPbft({
@@ -94,7 +94,7 @@ describe('four hosts, one of which lies', () => {
       NAMES.map(async (name) =>
         startPbft({
           group: 'g',
-          application: new OwnWord(new OwnershipMachine()),
+          application: new OwnWord(new OwnershipMachine({ engine: 'pbft', founders: NAMES })),
           dataDir: join(directory, name),
           listen: at(name),
           identity: await issueNode(authority, name),

@@ -4,7 +4,7 @@
  */
 import type { GroupView } from '../../ports/ownership.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
 import type { Application } from '../../protocols/raft/sessions/machine.ts';
 import type { ReplicaStatus } from './messages.ts';
 
@@ -21,6 +21,24 @@ export interface AppliedHooks extends ReplicaHooks {
 
 export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
+/** What the log of an era is applied to. */
+export interface Beginning {
+  readonly founders: readonly string[];
+  /** Of the first era; default `raft`. */
+  readonly engine?: EngineName;
+  /** Of the era before; absent in the first. */
+  readonly lastState?: Uint8Array;
+}
+
+export function firstState(
+  beginning: Beginning,
+  onChange: OwnershipListener = () => {},
+): OwnershipMachine {
+  const machine = new OwnershipMachine({ ...beginning, onChange });
+  if (beginning.lastState !== undefined) machine.beginEra(beginning.lastState);
+  return machine;
+}
+
 interface Reading {
   readonly machine: OwnershipMachine;
   appliedIndex: number;
@@ -31,14 +49,16 @@ export class AppliedLog {
   readonly listeners: OwnershipListener[] = [];
   /** Called after the table of hosts changed. */
   readonly hostListeners: (() => void)[] = [];
+  /** Called after entries were applied, and when an era begins. */
+  readonly entryListeners: (() => void)[] = [];
   #hostsVersion = 0;
-  readonly #founders: readonly string[];
+  #beginning: Beginning;
   readonly #onNews: (status: ReplicaStatus | null) => void;
   #reading: Reading | null = null;
 
   /** `onNews` is called after every entry and every change of the status, of what is read at that time. */
-  constructor(founders: readonly string[], onNews: (status: ReplicaStatus | null) => void) {
-    this.#founders = founders;
+  constructor(beginning: Beginning, onNews: (status: ReplicaStatus | null) => void) {
+    this.#beginning = beginning;
     this.#onNews = onNews;
   }
 
@@ -47,7 +67,7 @@ export class AppliedLog {
   }
 
   get #now(): Reading {
-    this.#reading ??= this.#begin(this.#founders);
+    this.#reading ??= this.#begin(this.#beginning.founders);
     return this.#reading;
   }
 
@@ -73,12 +93,21 @@ export class AppliedLog {
     });
   }
 
+  /** The engine of the era before has stopped. */
+  beginEra(beginning: Beginning): void {
+    const before = this.machine;
+    this.#beginning = beginning;
+    this.#reading = this.#begin(beginning.founders);
+    this.#hostsVersion = -1;
+    this.#tellAll(before);
+    this.hooks().onApplied(0);
+  }
+
   group(): GroupView {
     const { status, appliedIndex: seenIndex, machine } = this.#now;
     const appliedIndex = Math.max(seenIndex, status?.appliedIndex ?? 0);
-    const seated = machine.hosts.list().filter(({ seat }) => seat === 'voter');
     return {
-      voters: status?.voters ?? seated.map(({ host }) => host),
+      voters: status?.voters ?? machine.hosts.voters(),
       leader: status?.leader ?? null,
       term: status?.term ?? 0,
       commitIndex: Math.max(appliedIndex, status?.commitIndex ?? 0),
@@ -88,13 +117,12 @@ export class AppliedLog {
   }
 
   #begin(founders: readonly string[]): Reading {
-    const machine: OwnershipMachine = new OwnershipMachine({
-      founders,
-      onChange: (vm, now) => {
-        if (this.#reading?.machine === machine) this.#tell(vm, now);
-      },
+    let reading: Reading | undefined;
+    const machine = firstState({ ...this.#beginning, founders }, (vm, now) => {
+      if (this.#reading === reading) this.#tell(vm, now);
     });
-    return { machine, appliedIndex: 0, status: null };
+    reading = { machine, appliedIndex: 0, status: null };
+    return reading;
   }
 
   #hooksOf(reading: Reading, onApplied: () => void): AppliedHooks {
@@ -109,6 +137,7 @@ export class AppliedLog {
         onApplied();
         if (this.#now !== reading) return;
         this.#onNews(reading.status);
+        for (const listener of this.entryListeners) listener();
         const { version } = reading.machine.hosts;
         if (version === this.#hostsVersion) return;
         this.#hostsVersion = version;

@@ -4,19 +4,30 @@
  *
  *   idle -> asked (the log has not answered) -> watching -> idle
  */
-import type { GroupChange, GroupMember, HostHealth } from '../../ports/group.ts';
+import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group.ts';
 import type { Ownership } from '../../ports/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/ownership/seating.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { StewardMessage } from '../era/steward.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
+import {
+  busy,
+  leaderless,
+  notConnected,
+  notTaken,
+  stillNeeded,
+  unknownHost,
+} from './change-errors.ts';
 
 export interface ChangesOptions {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
+  /** Brings about the changes that need a new era, or the word of several hosts. */
+  readonly steward: ActorRef<StewardMessage>;
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
   /** Makes a host peer of this one; answered with its name. */
@@ -46,7 +57,7 @@ interface Joining {
 }
 
 interface UnderWay {
-  readonly change: GroupChange | Joining;
+  readonly change: SeatChange | Joining;
   readonly done: Changed;
   readonly untilUs: number;
 }
@@ -123,10 +134,22 @@ class Changes {
   }
 
   #begin({ change, done }: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
-    const refusal = this.#underWay === null ? this.#refusal(change) : busy(this.#underWay.change);
+    const isOfSeats =
+      change.type === 'add' || change.type === 'remove' || change.type === 'replace';
+    if (!isOfSeats || this.#options.log.machine.charter.era.engine === 'pbft')
+      return this.#askSteward(change, done);
+    const refusal =
+      this.#underWay === null ? this.#refusal(change) : busyWith(this.#underWay.change);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     this.#underWay = { change, done, untilUs: context.nowUs() + WATCH_US };
     this.#propose(commandOf(change), context);
+  }
+
+  #askSteward(change: GroupChange, changed: Changed): void {
+    const done: Completion<void> = (outcome) =>
+      changed(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
+    if (this.#options.steward.tell({ type: 'change', change, done }) !== 'accepted')
+      done(failed(busy(change.type)));
   }
 
   #join({ address, done }: ChangesMessage & { type: 'join' }, context: ChangesContext): void {
@@ -134,7 +157,7 @@ class Changes {
     const voters = log.group().voters.join(', ');
     const refusal =
       this.#underWay !== null
-        ? busy(this.#underWay.change)
+        ? busyWith(this.#underWay.change)
         : log.machine.hosts.list().length > 0
           ? new DwcpError(
               'ERR_DWCP_CONFIG',
@@ -162,10 +185,7 @@ class Changes {
     if (outcome.value.ok) return this.#look(context);
     const { change } = underWay;
     const refusal =
-      (change.type === 'join' ? null : this.#refusal(change)) ??
-      new DwcpError('ERR_DWCP_CONFIG', `the group did not take it: ${outcome.value.code}`, {
-        hint: 'See who is in it with: dwcp group list',
-      });
+      (change.type === 'join' ? null : this.#refusal(change)) ?? notTaken(outcome.value.code);
     this.#end(failed(refusal), context);
   }
 
@@ -183,7 +203,7 @@ class Changes {
   }
 
   /** Nothing stays behind of a host that did not come to hold the log. */
-  #giveUp(change: GroupChange | Joining, context: ChangesContext): void {
+  #giveUp(change: SeatChange | Joining, context: ChangesContext): void {
     if (change.type === 'join') {
       const what = `the group did not take "${change.host}" in within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
       const hint = 'It goes on trying. See how it stands with: dwcp group list';
@@ -209,36 +229,31 @@ class Changes {
   }
 
   /** As far as this host knows; the log and the leader look again. */
-  #refusal(change: GroupChange): DwcpError | null {
+  #refusal(change: SeatChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();
-    if (leader === null) {
-      const what = `the group cannot be changed: ${problem ?? 'it has no leader'}`;
-      return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-        hint: 'Bring back enough of its hosts for a majority first.',
-      });
-    }
+    if (leader === null) return leaderless(problem);
     if (change.type !== 'add') {
       const old = members.find(({ host }) => host === change.host);
       if (old === undefined || (change.type === 'replace' && old.vote !== 'yes')) {
-        return unknown(
+        return unknownHost(
           change.host,
           change.type === 'replace' ? 'has no vote' : 'is not in the group',
         );
       }
-      if (old.vms.length > 0 && change.hostIsFenced !== true) return needed(old);
+      if (old.vms.length > 0 && change.hostIsFenced !== true) return stillNeeded(old);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);
       const newcomer = members.find((member) => member.host === host);
-      if (newcomer === undefined) return unknown(host, 'has not joined the group');
-      if (newcomer.connected === false) return unreachable(host);
+      if (newcomer === undefined) return unknownHost(host, 'has not joined the group');
+      if (newcomer.connected === false) return notConnected(host);
     }
     return refusalOfMajority(change, members);
   }
 }
 
-function refusalOfMajority(change: GroupChange, members: readonly GroupMember[]): DwcpError | null {
+function refusalOfMajority(change: SeatChange, members: readonly GroupMember[]): DwcpError | null {
   const newcomer = newcomerOf(change);
   const voters = members.filter(({ host, vote }) => {
     if (host === newcomer) return change.type !== 'remove';
@@ -257,7 +272,7 @@ function refusalOfMajority(change: GroupChange, members: readonly GroupMember[])
 }
 
 function isDone(
-  change: GroupChange | Joining,
+  change: SeatChange | Joining,
   voters: readonly string[],
   members: readonly GroupMember[],
 ): boolean {
@@ -271,37 +286,17 @@ function isDone(
   return votes(newcomerOf(change)) && (change.type === 'add' || !voters.includes(change.host));
 }
 
-function newcomerOf(change: GroupChange): string {
+function newcomerOf(change: SeatChange): string {
   return change.type === 'replace' ? change.by : change.host;
 }
 
-function commandOf(change: GroupChange): HostCommand {
+function commandOf(change: SeatChange): HostCommand {
   const isFenced = change.type !== 'add' && change.hostIsFenced === true;
   if (change.type === 'remove') return { type: 'dismiss', host: change.host, isFenced };
   const replaces = change.type === 'replace' ? { host: change.host, isFenced } : null;
   return { type: 'seat', host: newcomerOf(change), seat: 'learner', replaces };
 }
 
-function busy(change: GroupChange | Joining): DwcpError {
-  const what = `another change is under way: ${change.type} ${change.host}`;
-  return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for it to end.' });
-}
-
-function unknown(host: string, why: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" ${why}`, {
-    hint: 'See who is in it with: dwcp group list. A host joins when its agent starts with the voters as its peers.',
-  });
-}
-
-function unreachable(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${host}" is not connected to this host`, {
-    hint: `Check that the agent on ${host} runs and is a peer of the hosts that vote.`,
-  });
-}
-
-function needed({ host, vms }: GroupMember): DwcpError {
-  const what = `"${host}" still owns or awaits ${vms.map((vm) => `"${vm}"`).join(', ')}`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Move them to other hosts first. If the host is dead and cannot run them any more, add --host-is-fenced.',
-  });
+function busyWith({ type, host }: SeatChange | Joining): DwcpError {
+  return busy(`${type} ${host}`);
 }

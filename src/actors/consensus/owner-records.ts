@@ -22,6 +22,8 @@ export interface OwnerPlace {
 }
 
 export interface OwnerSeat {
+  /** The seat holds in this era only; absent: the first. */
+  readonly era?: number;
   readonly number: number;
   /** Whose the other numbers were when it got its own: the log that says so may still be on its way. */
   readonly hosts: readonly { readonly host: string; readonly number: number }[];

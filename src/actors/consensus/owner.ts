@@ -8,7 +8,7 @@ import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownershi
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import type { ReplicaMessage } from './messages.ts';
+import type { ReplicaCommand } from './messages.ts';
 import { dismissed, keepJoined, type OwnerLife, takeBackLife } from './owner-records.ts';
 
 export interface OwnerOptions {
@@ -17,7 +17,7 @@ export interface OwnerOptions {
   readonly life: OwnerLife;
   readonly isJoined: boolean;
   readonly storage: Storage;
-  readonly replica: ActorRef<ReplicaMessage>;
+  readonly replica: ActorRef<ReplicaCommand>;
   /** This host must not go on: its data directory is a copy of one that lives elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
 }
@@ -35,6 +35,8 @@ export type OwnerMessage =
       readonly proposal: Proposal;
       readonly outcome: Outcome<Uint8Array>;
     }
+  /** The era had ended: the next one may have begun by now. */
+  | { readonly type: 'again'; readonly proposal: Proposal }
   /** Patience is over for one that still waits for `begin`. */
   | { readonly type: 'expired'; readonly proposal: Proposal }
   /** The log has a later life of this host than this one. */
@@ -51,6 +53,7 @@ interface Proposal {
 
 type Context = ActorContext<OwnerMessage>;
 
+const NEXT_ERA_US = 50_000;
 const MAILBOX_LIMIT = 4096;
 /** Proposals of this host that nobody answered yet. */
 const PROPOSALS_MAX = 1024;
@@ -96,6 +99,9 @@ class Owner {
         return this.#propose(message, context);
       case 'answered':
         return this.#answered(message.proposal, message.outcome, context);
+      case 'again':
+        this.#sent -= 1;
+        return this.#send(message.proposal, context);
       case 'expired':
         return this.#expired(message.proposal, context);
       case 'superseded':
@@ -153,9 +159,21 @@ class Owner {
       return this.#send(proposal, context);
     }
     const answer = outcome.ok ? answerOf(outcome.value) : outcome;
+    if (answer.ok && !answer.value.ok && answer.value.code === 'eraOver') {
+      return this.#awaitNextEra(proposal, context);
+    }
     if (proposal === this.#join) return this.#joined(answer, context);
     if (proposal === this.#begin) return this.#begun(answer, context);
     context.effect(() => proposal.done(answer));
+  }
+
+  #awaitNextEra(proposal: Proposal, context: Context): void {
+    const againUs = context.nowUs() + NEXT_ERA_US;
+    if (againUs > (proposal.deadlineUs ?? againUs)) {
+      return context.effect(() => proposal.done(failed(betweenEras())));
+    }
+    this.#sent += 1;
+    context.setTimer(`again-${proposal.id}`, againUs, { type: 'again', proposal });
   }
 
   /** Remembered first: a host that is dismissed later may not come back by itself. */
@@ -217,6 +235,12 @@ function answerOf(bytes: Uint8Array): Outcome<OwnershipAnswer> {
   const answer = decodeAnswer(bytes);
   assert(answer !== null, 'the machine answers what can be read');
   return succeeded(answer);
+}
+
+function betweenEras(): DwcpError {
+  return new DwcpError('ERR_DWCP_NO_QUORUM', 'the group waits for its voters to sign a hand-over', {
+    hint: 'More than two thirds of them must run and be connected. See who is missing with: dwcp group list',
+  });
 }
 
 function cloned({ host, dataDir, life }: OwnerOptions): DwcpError {

@@ -1,6 +1,7 @@
 /** The ownership log of one host: its machine, the replica that feeds it, and the owner before both. */
 import type { GroupView, Ownership } from '../../ports/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -9,8 +10,13 @@ import type {
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { Spawner } from '../link/telemetry.ts';
-import { AppliedLog, type OwnershipListener, type ReplicaHooks } from './applied-log.ts';
-import type { ReplicaMessage } from './messages.ts';
+import {
+  AppliedLog,
+  type Beginning,
+  type OwnershipListener,
+  type ReplicaHooks,
+} from './applied-log.ts';
+import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import { dismissed, keepDismissed, type OwnerLife } from './owner-records.ts';
 
@@ -22,22 +28,24 @@ export interface SpawnOwnerOptions {
   readonly life: OwnerLife;
   /** False: the log does not know this host yet, and hears of it before its life begins. */
   readonly isJoined?: boolean;
-  /** By which the log of its replica knows this host; absent from one that has none, and follows a voter. */
-  readonly number?: number | null;
+  /** Absent: the first era, under Raft. */
+  readonly beginning?: Beginning;
+  /** An old log tells of a namesake, too: this host before it left and came back with an empty data directory. */
+  readonly isOfNamesake?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
-  readonly spawnReplica: (hooks: ReplicaHooks, log: AppliedLog) => ActorRef<ReplicaMessage>;
+  readonly spawnReplica: (hooks: ReplicaHooks, log: AppliedLog) => ActorRef<ReplicaCommand>;
   /** This host must not go on: see the owner, and its log can not be written any more. */
   readonly onHalt: (error: DwcpError) => void;
 }
 
 export interface SpawnedOwner {
   readonly ownership: Ownership;
-  readonly replica: ActorRef<ReplicaMessage>;
+  readonly replica: ActorRef<ReplicaCommand>;
   readonly log: AppliedLog;
 }
 
 export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): SpawnedOwner {
-  const { host, voters, dataDir, life, storage, number = null } = options;
+  const { host, voters, dataDir, life, storage, beginning = { founders: voters } } = options;
   let { isJoined = true } = options;
   let owner: ActorRef<OwnerMessage> | null = null;
   let isHalted = false;
@@ -45,13 +53,12 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (!isHalted) options.onHalt(error);
     isHalted = true;
   };
-  const log: AppliedLog = new AppliedLog(voters, (status) => {
+  const log: AppliedLog = new AppliedLog(beginning, (status) => {
     if (status?.phase === 'halted') return onHalt(diskFailed(dataDir, status.problem));
     const { machine } = log;
+    if (options.isOfNamesake?.(machine) === true) return;
     isJoined ||= machine.hosts.has(host);
-    // An old log tells of a namesake, too: this host before it left and came back with an empty data directory.
-    const isOurs = number === null ? isJoined : machine.hosts.numberOf(host) === number;
-    if (!isOurs || isHalted) return;
+    if (!isJoined || isHalted) return;
     const known = machine.lifeOf(host);
     // Asked again after the next entry, should the owner be too busy to hear it.
     if (known !== null && known.life > life.life) owner?.tell({ type: 'superseded' });

@@ -1,6 +1,7 @@
 /** Evidence as a document: kept by the host that found it, checked by anybody with the authority's certificate. */
 import { z } from 'zod';
-import { checkCard, type VoterCard } from '../../identity/voter-card.ts';
+import { checkCard } from '../../identity/voter-card.ts';
+import type { VoterCard } from '../../ports/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { judge } from '../../protocols/pbft/evidence.ts';
@@ -8,11 +9,10 @@ import { decodeStatement } from '../../protocols/pbft/statement.ts';
 import type { Body, Domain, Signed } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';
 import { sha256Hex } from '../../system/sha256.ts';
-import { type Completion, DwcpError } from '../../util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { genesisDigest } from './founding.ts';
 import { publicKeysOf } from './keyring.ts';
 import type { Evidence, Genesis } from './options.ts';
-import { EPOCH } from './replica.ts';
 
 const FORMAT = 'dwcp-evidence-1';
 export const EVIDENCE_FOLDER = 'evidence/';
@@ -44,6 +44,7 @@ const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
   offence: z.string(),
   genesis: z.strictObject({
     group: z.string(),
+    era: z.number().int().positive().default(1),
     founders: z.array(cardSchema).min(4).max(64),
     checkpointEvery: z.number().int().positive(),
     window: z.number().int().positive(),
@@ -77,6 +78,21 @@ export function keepEvidence(storage: Storage, evidence: Evidence, done: Complet
   storage.put(key, new TextEncoder().encode(text), done);
 }
 
+/** Whom the kept evidence convicts. The keys of the records tell, since this host judged before it kept them. */
+export function readConvictions(
+  storage: Storage,
+  done: Completion<readonly Pick<Evidence, 'accused' | 'offence'>[]>,
+): void {
+  storage.list(EVIDENCE_FOLDER, (listed) => {
+    if (!listed.ok) return done(listed);
+    const convictions = listed.value.map(({ key }) => ({
+      accused: key.slice(EVIDENCE_FOLDER.length, key.lastIndexOf('.')),
+      offence: key.slice(key.lastIndexOf('.') + 1).replaceAll('-', ' '),
+    }));
+    done(succeeded(convictions));
+  });
+}
+
 export interface Verdict {
   readonly verified: true;
   readonly group: string;
@@ -88,10 +104,7 @@ export interface Verdict {
 export function checkEvidence(text: string, authorityPem: string): Verdict {
   const { genesis, accused, offence, proof } = parseEvidence(text);
   const { group, founders } = genesis;
-  for (const card of founders) {
-    checkCard(card, authorityPem);
-    if (card.group !== group) throw worthless(`the key of ${card.nodeId} is for another group`);
-  }
+  for (const card of founders) checkCard(card, authorityPem);
   const names = founders.map(({ nodeId }) => nodeId);
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
     throw worthless('its founders are not in their order');
@@ -124,7 +137,7 @@ export function parseEvidence(text: string): EvidenceDocument {
 }
 
 function domainOf(genesis: Genesis): Domain {
-  return { group: genesisDigest(sha256Hex, genesis), epoch: EPOCH };
+  return { group: genesisDigest(sha256Hex, genesis), epoch: genesis.era };
 }
 
 function signedOf({ statement, signature }: EvidenceDocument['proof'][number]): Signed {

@@ -3,7 +3,8 @@
  * so that whoever shows two keys is found out before anything rests on one of them.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../identity/voter-card.ts';
+import type { VoterCard } from '../../ports/signatures.ts';
+import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
 import type { Genesis } from './options.ts';
 
 export interface FoundingOptions {
@@ -16,16 +17,20 @@ export interface FoundingOptions {
 export class Founding {
   readonly #options: FoundingOptions;
   readonly #cards = new Map<string, VoterCard>();
+  readonly #self: string;
+  /** The group knows this host by a key that it has no longer. */
+  isKeyLost = false;
 
   constructor(options: FoundingOptions, own: VoterCard) {
     this.#options = options;
+    this.#self = own.nodeId;
     this.#cards.set(own.nodeId, own);
   }
 
   /** All cards, by name, once there is one of everybody. */
   get founders(): readonly VoterCard[] | null {
     const cards = this.#options.members.flatMap((member) => this.#cards.get(member) ?? []);
-    return cards.length === this.#options.members.length ? cards : null;
+    return !this.isKeyLost && cards.length === this.#options.members.length ? cards : null;
   }
 
   get missing(): readonly string[] {
@@ -45,6 +50,7 @@ export class Founding {
       if (known?.publicKey === card.publicKey) continue;
       const problem = problemOf(card);
       if (problem !== null) return problem;
+      this.isKeyLost ||= card.nodeId === this.#self;
       if (known !== undefined) return `${card.nodeId} showed two keys: the group cannot begin`;
       this.#cards.set(card.nodeId, card);
     }
@@ -59,15 +65,7 @@ export function encodeCards(group: string, cards: readonly VoterCard[]): Uint8Ar
 /** Null when the message is another one. */
 export function decodeCards(bytes: Uint8Array): readonly VoterCard[] | null {
   try {
-    const { group, cards } = dwcp.PbftMessage.decode(bytes);
-    if (!cards) return null;
-    return (cards.cards ?? []).map(({ nodeId, publicKey, certificatePem, signature }) => ({
-      group: group ?? '',
-      nodeId: nodeId ?? '',
-      publicKey: publicKey ?? '',
-      certificatePem: certificatePem ?? '',
-      signature: signature ?? '',
-    }));
+    return dwcp.PbftMessage.decode(bytes).cards?.cards?.map(cardFromWire) ?? null;
   } catch {
     return null;
   }

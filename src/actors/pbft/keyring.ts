@@ -1,16 +1,20 @@
 /** The voting keys of one host: made when it first joins a group, kept in its data directory, never replaced. */
-import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
-import { checkCard, issueCard, type VoterCard } from '../../identity/voter-card.ts';
+import { checkCard, issueCard } from '../../identity/voter-card.ts';
+import type { VoterCard } from '../../ports/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { ed25519, rawPublicKey } from '../../system/ed25519.ts';
+import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
 const KEY = 'voter/key';
+const CARD = 'voter/card';
 const FOUNDERS = 'voter/founders';
 const LIFE = 'voter/life';
+/** Honest hosts pass cards on, many in one frame. */
+const CARD_BYTES_MAX = 4096;
 
 export interface OpenedKeyring {
   readonly keyring: Keyring;
@@ -19,12 +23,10 @@ export interface OpenedKeyring {
   readonly life: number;
 }
 
-/** `members` by name. Refuses a group that is not the one that the directory was founded with. */
 export async function openKeyring(
   storage: Storage,
   identity: NodeIdentity,
   group: string,
-  members: readonly string[],
 ): Promise<OpenedKeyring> {
   const records = await promised<readonly { key: string; value: Uint8Array }[]>((done) =>
     storage.list('voter/', done),
@@ -33,7 +35,7 @@ export async function openKeyring(
   const put = (key: string, text: string): Promise<void> =>
     promised<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
   const life = Number(texts.get(LIFE) ?? 0) + 1;
-  const founders = foundersIn(texts.get(FOUNDERS), group, members);
+  const founders = JSON.parse(texts.get(FOUNDERS) ?? 'null') as readonly VoterCard[] | null;
   const stored = texts.get(KEY);
   const privateKey =
     stored === undefined ? generateKeyPairSync('ed25519').privateKey : createPrivateKey(stored);
@@ -41,33 +43,50 @@ export async function openKeyring(
     await put(KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
   await put(LIFE, `${life}`);
-  const keyring = keyringOf({ storage, identity, group, founders, privateKey });
+  // Motions are equal only where their cards are, and no two signatures of a certificate's key are the same.
+  const kept = JSON.parse(texts.get(CARD) ?? 'null') as VoterCard | null;
+  const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
+  const isCurrent =
+    kept?.certificatePem === identity.certificatePem && kept.publicKey === publicKey;
+  const own = isCurrent ? kept : issueCard(identity, group, publicKey);
+  if (!isCurrent) await put(CARD, JSON.stringify(own));
+  const keyring = keyringOf({ storage, identity, own, founders, privateKey });
   return { keyring, privateKey, life };
 }
 
 interface KeyringParts {
   readonly storage: Storage;
   readonly identity: NodeIdentity;
-  readonly group: string;
+  readonly own: VoterCard;
   readonly founders: readonly VoterCard[] | null;
   readonly privateKey: KeyObject;
 }
 
-function keyringOf({ storage, identity, group, founders, privateKey }: KeyringParts): Keyring {
-  const own = issueCard(identity, group, Buffer.from(rawPublicKey(privateKey)).toString('hex'));
+function keyringOf({ storage, identity, own, founders, privateKey }: KeyringParts): Keyring {
+  const problemOf = (card: VoterCard): string | null => {
+    if (new TextEncoder().encode(JSON.stringify(card)).length > CARD_BYTES_MAX)
+      return 'a voting key is too large';
+    try {
+      checkCard(card, identity.authorityPem);
+      return null;
+    } catch (error) {
+      if (error instanceof DwcpError) return error.message;
+      throw error;
+    }
+  };
+  let known = founders;
   return {
     own,
-    founders,
-    problemOf: (card) => {
-      try {
-        checkCard(card, identity.authorityPem);
-        return null;
-      } catch (error) {
-        if (error instanceof DwcpError) return error.message;
-        throw error;
-      }
+    get founders() {
+      return known;
     },
+    problemOf,
+    sign: (statement) => ({ card: own, signature: sign(null, statement, privateKey) }),
+    isSigned: (statement, { card, signature }) =>
+      problemOf(card) === null &&
+      isSignedBy(publicKeysOf([card]), { member: 1, statement, signature }),
     found: (cards, done) => {
+      known = cards;
       storage.put(FOUNDERS, new TextEncoder().encode(JSON.stringify(cards)), done);
     },
     signatures: (cards) => ed25519({ privateKey, publicKeys: publicKeysOf(cards) }),
@@ -78,15 +97,15 @@ export function publicKeysOf(cards: readonly VoterCard[]): readonly Uint8Array[]
   return cards.map(({ publicKey }) => new Uint8Array(Buffer.from(publicKey, 'hex')));
 }
 
-function foundersIn(
-  text: string | undefined,
+/** Throws `ERR_DWCP_CONFIG` unless the data directory is new, or was founded in this group. `members` by name. */
+export function refuseOtherGroup(
+  { founders: cards }: Keyring,
   group: string,
   members: readonly string[],
-): readonly VoterCard[] | null {
-  if (text === undefined) return null;
-  const cards = JSON.parse(text) as readonly VoterCard[];
+): void {
+  if (cards === null) return;
   const names = cards.map(({ nodeId }) => nodeId);
-  if (names.join() === members.join() && cards.every((card) => card.group === group)) return cards;
+  if (names.join() === members.join() && cards.every((card) => card.group === group)) return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
     `this data directory was founded in group "${cards[0]?.group}" of ${names.join(', ')}, not in "${group}" of ${members.join(', ')}`,

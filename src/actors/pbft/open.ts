@@ -1,19 +1,12 @@
-/** What a member of a group without trust needs of its data directory: its keys, its log, a place for evidence. */
+/** The real parts of a member of a group without trust: keys and logs in its data directory. */
 import type { KeyObject } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import type { Disk } from '../../ports/disk.ts';
-import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { openPbftLog } from '../../storage/pbft-log/open.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
-import { keepEvidence } from './evidence.ts';
+import { openPbftLogOfEra } from '../../storage/pbft-log/open.ts';
+import { complete } from '../../util/promised.ts';
 import { openKeyring } from './keyring.ts';
-import type { PbftReplicaOptions } from './options.ts';
-import { refuseLogOf } from './other-engine.ts';
-
-/** One lie is survived by four. */
-const MEMBERS_MIN = 4;
+import type { OpenedKeys, PbftParts } from './options.ts';
 
 export interface PbftPlace {
   readonly disk: Disk;
@@ -21,38 +14,23 @@ export interface PbftPlace {
   readonly identity: NodeIdentity;
 }
 
-/** With the member's own key, which is all that a liar has: what leaves in place of what the member says. */
-export type Tamper = (
-  privateKey: KeyObject,
-) => (peer: string, body: Uint8Array) => readonly Uint8Array[];
+/** Makes a liar out of the member's own key, which is all that a liar has. */
+export type Tamper = (privateKey: KeyObject) => OpenedKeys['tampered'];
 
-export interface OpenedPbft
-  extends Pick<PbftReplicaOptions, 'log' | 'keyring' | 'life' | 'onEvidence'> {
-  readonly onEvidence: NonNullable<PbftReplicaOptions['onEvidence']>;
-  readonly tampered: ReturnType<Tamper>;
-}
-
-/** `members` by name. */
-export async function openPbft(
-  { disk, storage, identity }: PbftPlace,
-  group: string,
-  members: readonly string[],
-  tamper: Tamper | null = null,
-): Promise<OpenedPbft> {
-  if (members.length < MEMBERS_MIN) {
-    const what = `${members.length} hosts cannot agree without trust in each other`;
-    throw new DwcpError('ERR_DWCP_CONFIG', what, {
-      hint: `Name at least ${MEMBERS_MIN} voters, of which one may lie; or use consensus "raft".`,
-    });
-  }
-  await promised<void>((done) => refuseLogOf(disk, 'raft', done));
-  const { keyring, life, privateKey } = await openKeyring(storage, identity, group, members);
-  const log = await promised<OpenedPbftLog>((done) => openPbftLog(disk, done));
+/** Nothing is read or written until a part is asked for: a group under Raft makes no keys. */
+export function pbftParts({ disk, storage, identity }: PbftPlace, tamper?: Tamper): PbftParts {
+  let keys: Promise<OpenedKeys> | null = null;
+  const open = async (group: string): Promise<OpenedKeys> => {
+    const { privateKey, ...opened } = await openKeyring(storage, identity, group);
+    return { ...opened, tampered: tamper?.(privateKey) ?? ((_, body) => [body]) };
+  };
   return {
-    log,
-    keyring,
-    life,
-    onEvidence: (evidence) => keepEvidence(storage, evidence, () => {}),
-    tampered: tamper?.(privateKey) ?? ((_, body) => [body]),
+    openKeys: (group, done) => {
+      const opening = keys ?? open(group);
+      keys = opening;
+      complete(() => opening, done);
+    },
+    openLog: (era, done) => openPbftLogOfEra(disk, era, done),
+    dateMs: Date.now,
   };
 }

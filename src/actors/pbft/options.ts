@@ -1,7 +1,8 @@
-import type { VoterCard } from '../../identity/voter-card.ts';
 import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
-import type { Signatures } from '../../ports/signatures.ts';
+import type { Signatures, VoterCard } from '../../ports/signatures.ts';
 import type { AuthoredApplication } from '../../protocols/consensus/authored.ts';
+import type { Signer } from '../../protocols/consensus/hand-over.ts';
+import type { Era } from '../../protocols/ownership/types.ts';
 import type { PbftLimits, PbftTiming, Signed } from '../../protocols/pbft/types.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
@@ -10,8 +11,10 @@ export interface PbftReplicaOptions {
   /** Tells groups apart: `[A-Za-z0-9._-]{1,64}`. */
   readonly group: string;
   readonly self: string;
-  /** Every host of the group, this one too; the same set everywhere. */
+  /** The hosts that vote; the same set everywhere. */
   readonly members: readonly string[];
+  /** From the second era on the log says whose key is whose. `cards` beyond those of `members` are hosts without a vote. */
+  readonly era?: Pick<Era, 'number' | 'cards'>;
   /** Above that of every earlier start on this data directory. */
   readonly life: number;
   readonly log: OpenedPbftLog;
@@ -27,11 +30,26 @@ export interface PbftReplicaOptions {
   readonly onStatus?: (status: ReplicaStatus) => void;
   readonly onApplied?: (appliedIndex: number) => void;
   readonly onEvidence?: (evidence: Evidence) => void;
+  readonly onSuspicion?: (host: string, reason: string) => void;
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
+/** What PBFT, and the change to it, needs of a host. */
+export interface PbftParts {
+  /** The same keys at every call. The first call on a data directory makes them, under the name `group`. */
+  readonly openKeys: (group: string, done: Completion<OpenedKeys>) => void;
+  readonly openLog: (era: number, done: Completion<OpenedPbftLog>) => void;
+  /** Unix time, for people: when an era began. */
+  readonly dateMs: () => number;
+}
+
+export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'life'> {
+  /** What leaves for `peer` in place of `body`: `body` itself, unless a liar is demonstrated. */
+  readonly tampered: (peer: string, body: Uint8Array) => readonly Uint8Array[];
+}
+
 /** The keys of the group: this host's own, and what it knows of the others'. */
-export interface Keyring {
+export interface Keyring extends Signer {
   /** This host's own card. */
   readonly own: VoterCard;
   /** The founders, by name, once they are known; a group has the same ones for good. */
@@ -42,10 +60,11 @@ export interface Keyring {
   signatures(cards: readonly VoterCard[]): Signatures;
 }
 
-/** What a group was founded with: its name, everybody's keys, and what members hold each other to. */
+/** What an era began with: the group's name, everybody's keys, and what members hold each other to. */
 export interface Genesis {
   readonly group: string;
-  /** By name. */
+  readonly era: number;
+  /** The voters of the era, by name. */
   readonly founders: readonly VoterCard[];
   readonly checkpointEvery: number;
   readonly window: number;

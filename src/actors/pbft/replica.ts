@@ -5,15 +5,14 @@
  *   founding (not everybody's key is known) -> running -> halted (the disk failed)
  */
 
-import type { VoterCard } from '../../identity/voter-card.ts';
-import type { Signatures } from '../../ports/signatures.ts';
-import { founderNumbers } from '../../protocols/ownership/hosts.ts';
+import type { Signatures, VoterCard } from '../../ports/signatures.ts';
 import { checkedLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Pbft } from '../../protocols/pbft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ReplicaCommand, ReplicaStatus } from '../consensus/messages.ts';
+import { noQuorum } from '../consensus/status.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { Spawner } from '../link/telemetry.ts';
 import { decodeCards, encodeCards, Founding, genesisDigest } from './founding.ts';
@@ -27,8 +26,8 @@ type Context = ActorContext<PbftReplicaMessage>;
 type Told<T extends PbftReplicaMessage['type']> = Extract<PbftReplicaMessage, { readonly type: T }>;
 
 const MAILBOX_LIMIT = 16_384;
-/** Of the founders: members and keys do not change yet. */
-export const EPOCH = 1;
+/** A liar's word may fill a control frame, and would burst the frame in which this host passes it on. */
+const BODY_BYTES_MAX = 2 ** 20 - 1024;
 const INTRODUCE_US = 500_000;
 const PATIENCE_US = 50_000;
 
@@ -63,7 +62,10 @@ interface Running {
 class PbftReplica {
   readonly #options: PbftReplicaOptions;
   readonly #ids: ReadonlyMap<string, number>;
+  readonly #voters: readonly string[];
+  /** The voters, then the hosts without a vote. */
   readonly #hosts: readonly string[];
+  readonly #linked = new Set<string>();
   readonly #founding: Founding;
   readonly #proposals = new PbftProposals();
   readonly #refused = new Set<string>();
@@ -72,14 +74,18 @@ class PbftReplica {
   #haltedBy: string | null = null;
 
   constructor(options: PbftReplicaOptions, context: Context) {
-    const { group, members, keyring } = options;
+    const { group, members, keyring, era } = options;
     assert(/^[A-Za-z0-9._-]{1,64}$/.test(group), `a group's name, got ${group}`);
     this.#options = options;
-    this.#ids = founderNumbers(members);
-    this.#hosts = [...this.#ids.keys()];
+    this.#voters = [...members].sort();
+    const votes = ({ nodeId }: VoterCard): boolean => members.includes(nodeId);
+    const listeners = era?.cards.filter((card) => !votes(card)) ?? [];
+    this.#hosts = [...this.#voters, ...listeners.map(({ nodeId }) => nodeId)];
+    this.#ids = new Map(this.#hosts.map((host, at) => [host, at + 1]));
     const problemOf = (card: VoterCard): string | null => keyring.problemOf(card);
     this.#founding = new Founding({ group, members: this.#hosts, problemOf }, keyring.own);
-    if (keyring.founders !== null) this.#run(keyring.founders, context);
+    const founders = era?.cards.filter(votes) ?? keyring.founders;
+    if (founders !== null) this.#run(founders, listeners, context);
     else this.#introduce(context);
   }
 
@@ -96,7 +102,8 @@ class PbftReplica {
       case 'linkUp':
         return this.#linkUp(message.peer, context);
       case 'linkDown':
-        return;
+        this.#linked.delete(message.peer);
+        return this.#tellStatus();
       case 'envelope':
         return this.#onEnvelope(message, context);
       case 'timer':
@@ -116,6 +123,7 @@ class PbftReplica {
   // ---- founding -----------------------------------------------------------------------------------
 
   #introduce(context: Context): void {
+    this.#tellStatus();
     const cards = this.#founding.encode();
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, cards);
@@ -152,17 +160,19 @@ class PbftReplica {
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, this.#founding.encode());
     }
-    this.#run(founders, context);
+    this.#run(founders, [], context);
   }
 
-  #run(founders: readonly VoterCard[], context: Context): void {
+  #run(founders: readonly VoterCard[], listeners: readonly VoterCard[], context: Context): void {
     const { group, self, life, log, keyring, digest, application, timing, limits } = this.#options;
     const { checkpointEvery, window } = checkedLimits(limits);
-    const genesis = { group, founders, checkpointEvery, window };
-    const domain = { group: genesisDigest(digest, genesis), epoch: EPOCH };
+    const era = this.#options.era?.number ?? 1;
+    const genesis = { group, era, founders, checkpointEvery, window };
+    const domain = { group: genesisDigest(digest, genesis), epoch: era };
     const pbft = createPbft({
       self: this.#ids.get(self) ?? 0,
-      members: this.#hosts.length,
+      members: founders.length,
+      listeners: listeners.length,
       domain,
       life,
       digest,
@@ -175,7 +185,7 @@ class PbftReplica {
       ...(timing === undefined ? {} : { timing }),
       ...(limits === undefined ? {} : { limits }),
     });
-    this.#running = { pbft, genesis, signatures: keyring.signatures(founders) };
+    this.#running = { pbft, genesis, signatures: keyring.signatures([...founders, ...listeners]) };
     this.#step({ type: 'start' }, context);
     for (const { requestId, command } of this.#proposals.waiting()) {
       this.#step({ type: 'propose', requestId, command }, context);
@@ -229,6 +239,8 @@ class PbftReplica {
   #linkUp(peer: string, context: Context): void {
     const member = this.#ids.get(peer);
     if (member === undefined) return;
+    this.#linked.add(peer);
+    this.#tellStatus();
     if (this.#running !== null) return this.#step({ type: 'linkUp', member }, context);
     this.#options.send(peer, this.#founding.encode());
   }
@@ -237,11 +249,14 @@ class PbftReplica {
     const from = this.#ids.get(peer);
     const bytes = envelope.body ?? new Uint8Array();
     if (from === undefined) return this.#refuse(peer, 'it is no member of the group');
+    // A full mailbox may have lost the news of the link.
+    if (!this.#linked.has(peer)) this.#linkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
     if (message !== null) return this.#step({ type: 'message', from, message }, context);
     const cards = decodeCards(bytes);
-    if (cards === null) return this.#refuse(peer, 'it is no message of the group');
-    this.#takeCards(peer, cards, context);
+    if (cards !== null) return this.#takeCards(peer, cards, context);
+    this.#options.onSuspicion?.(peer, 'unreadable messages');
+    this.#refuse(peer, 'it is no message of the group');
   }
 
   /** Once per peer: whoever sends such things sends many. */
@@ -257,12 +272,13 @@ class PbftReplica {
   #step(input: Input, context: Context): void {
     const { pbft } = this.#running ?? {};
     if (pbft === undefined || this.#haltedBy !== null) return;
-    const before = pbft.status().executed;
+    const before = pbft.status();
     for (const effect of pbft.step({ ...input, nowUs: context.nowUs() })) {
       this.#begin(effect, context);
     }
-    const { executed } = pbft.status();
-    if (executed !== before) this.#options.onApplied?.(executed);
+    const { executed, workingView } = pbft.status();
+    if (workingView !== before.workingView) this.#tellStatus();
+    if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 
   #begin(effect: Effect, context: Context): void {
@@ -288,8 +304,10 @@ class PbftReplica {
         const done = answerTo<void>(context, () => ({ type: 'persisted', token }));
         return log.log.write(records, replaces, done);
       }
-      case 'send':
-        return send(this.#hostOf(effect.to), encodeMessage(group, effect.message));
+      case 'send': {
+        const body = encodeMessage(group, effect.message);
+        return body.length > BODY_BYTES_MAX ? undefined : send(this.#hostOf(effect.to), body);
+      }
       case 'setTimer':
         return context.setTimer(effect.id, effect.atUs, { type: 'timer', id: effect.id });
       case 'cancelTimer':
@@ -303,6 +321,8 @@ class PbftReplica {
         report?.({ group, view, reason }, 'the view changed');
         return this.#tellStatus();
       }
+      case 'suspected':
+        return this.#options.onSuspicion?.(this.#hostOf(effect.member), effect.reason);
       case 'convicted':
         return this.#convicted(effect.conviction);
       case 'halted':
@@ -332,10 +352,14 @@ class PbftReplica {
     return pbftStatus({
       group,
       self,
-      hosts: this.#hosts,
+      voters: this.#voters,
       waiting: this.#proposals,
       status: this.#running?.pbft.status() ?? null,
-      missing: this.#founding.missing,
+      missing:
+        this.#running === null
+          ? this.#founding.missing
+          : this.#voters.filter((host) => host !== self && !this.#linked.has(host)),
+      isOutside: this.#founding.isKeyLost,
       haltedBy: this.#haltedBy,
     });
   }
@@ -367,12 +391,5 @@ function answerTo<T>(context: Context, toInput: (value: T) => Input): Completion
 function noHandOver(): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', 'nobody leads a group without trust for long', {
     hint: 'Its primary changes by itself when it is silent or slow.',
-  });
-}
-
-function noQuorum({ group, problem, missing }: ReplicaStatus): DwcpError {
-  const why = problem ?? 'its members did not get it done in time';
-  return new DwcpError('ERR_DWCP_NO_QUORUM', `the group "${group}" gave no answer: ${why}`, {
-    hint: `Bring back ${missing.join(' or ') || 'its hosts'}. What was proposed may still be applied later.`,
   });
 }

@@ -5,6 +5,7 @@
 import { mkdir } from 'node:fs/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
+import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { lockDataDirectory } from '../../storage/data-directory-lock.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
@@ -22,9 +23,12 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from '../link/spawn.ts';
 import { nobody, PeerLinks, Router } from '../router.ts';
-import { openPbft, type Tamper } from './open.ts';
-import type { PbftReplicaOptions } from './options.ts';
+import { keepEvidence } from './evidence.ts';
+import { refuseOtherGroup } from './keyring.ts';
+import { pbftParts, type Tamper } from './open.ts';
+import type { OpenedKeys, PbftReplicaOptions } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
+import { tooFewVoters } from './status.ts';
 
 type Passed = 'group' | 'application' | 'timing' | 'limits' | 'onStatus' | 'onApplied' | 'report';
 
@@ -66,17 +70,23 @@ export async function startPbft(options: StartPbftOptions): Promise<StartedPbft>
   };
   try {
     const members = [identity.nodeId, ...peers.map(({ id }) => id)].sort();
-    const place = { disk, storage: new DiskStorage(disk), identity };
-    const { onEvidence, tampered, ...opened } = await openPbft(place, group, members, tamper);
+    const refusal = tooFewVoters(members);
+    if (refusal !== null) throw refusal;
+    const storage = new DiskStorage(disk);
+    const { openKeys, openLog } = pbftParts({ disk, storage, identity }, tamper);
+    const log = await promised<OpenedPbftLog>((done) => openLog(1, done));
+    const { tampered, ...keys } = await promised<OpenedKeys>((done) => openKeys(group, done));
+    refuseOtherGroup(keys.keyring, group, members);
     const links = new PeerLinks();
     const replica = spawnPbftReplica(host, {
       ...options,
-      ...opened,
+      ...keys,
+      log,
       self: identity.nodeId,
       members,
       digest: sha256Hex,
       onEvidence: (evidence) => {
-        onEvidence(evidence);
+        keepEvidence(storage, evidence, () => {});
         options.onEvidence?.(evidence);
       },
       send: (peer, said) => {

@@ -1,40 +1,67 @@
 /** What a member tells about itself, in the words that all engines share: its view is the term. */
+import { MEMBERS_MIN, primaryOf, quorumOf } from '../../protocols/pbft/quorum.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
+import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
 export interface PbftStatusParts {
   readonly group: string;
   readonly self: string;
-  readonly hosts: readonly string[];
-  /** Null while the group is being founded; `missing` are the hosts whose keys are not known then. */
+  readonly voters: readonly string[];
+  /** Null while this host takes no part. */
   readonly status: PbftStatus | null;
+  /** Voters without a link to this host; during the founding, voters whose keys are not known. */
   readonly missing: readonly string[];
   readonly waiting: { readonly count: number; readonly bytes: number };
+  /** The group does not know the key that this host has. */
+  readonly isOutside: boolean;
   readonly haltedBy: string | null;
 }
 
 export function pbftStatus(parts: PbftStatusParts): ReplicaStatus {
-  const { group, self, hosts, status, haltedBy, waiting } = parts;
-  const primary = status?.active === true ? (hosts[status.primary - 1] ?? null) : null;
+  const { group, self, voters, status, missing, haltedBy, waiting } = parts;
+  const problem = haltedBy ?? problemOf(parts);
+  const term = status?.workingView ?? status?.view ?? 0;
+  const leader = problem === null ? (voters[primaryOf(term, voters.length) - 1] ?? null) : null;
   const applied = status?.executed ?? 0;
   return {
     group,
     self,
-    voters: hosts,
-    leader: haltedBy === null ? primary : null,
+    voters,
+    leader,
     phase: haltedBy !== null ? 'halted' : status === null ? 'loading' : 'running',
-    role: primary === self ? 'leader' : 'follower',
-    term: status?.view ?? 0,
-    missing: status === null ? parts.missing : [],
+    role: leader === self ? 'leader' : 'follower',
+    term,
+    missing,
     commitIndex: applied,
     appliedIndex: applied,
     waitingProposals: waiting.count,
     waitingBytes: waiting.bytes,
-    problem: haltedBy ?? problemOf(parts),
+    problem,
   };
 }
 
-function problemOf({ status, missing }: PbftStatusParts): string | null {
-  if (status === null) return `the group is being founded: ${missing.join(', ')} not heard`;
-  return status.active ? null : `the group looks for a new primary (view ${status.view})`;
+function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts): string | null {
+  if (isOutside)
+    return `the group does not know the key of this host: run "dwcp group add ${self}" on its voters`;
+  const silent = `${missing.join(', ')} not heard`;
+  if (status === null) return `the group is being founded: ${silent}`;
+  const quorum = quorumOf(voters.length);
+  if (voters.length - missing.length < quorum)
+    return `no quorum: ${silent}, and ${quorum} of ${voters.length} hosts must agree`;
+  return status.workingView === null
+    ? `the group looks for a new primary (view ${status.view})`
+    : null;
+}
+
+/** Null where these voters survive a liar. */
+export function tooFewVoters({ length }: readonly string[]): DwcpError | null {
+  if (length >= MEMBERS_MIN) return null;
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `${length} voters cannot agree without trust in each other`,
+    {
+      hint: `Consensus "pbft" needs ${MEMBERS_MIN} voters or more, of which one may lie. "dwcp group add" gives a host a vote.`,
+    },
+  );
 }

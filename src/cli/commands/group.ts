@@ -1,7 +1,8 @@
 /** `dwcp group`: which hosts decide who runs what, and how they are changed while VMs run. */
-import type { Command } from 'commander';
+import { Argument, type Command } from 'commander';
 import type { GroupChange, GroupMember } from '../../api.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { describeConsensus } from '../consensus-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 interface RemovalOptions extends ConnectionOptions {
@@ -15,6 +16,8 @@ export function addGroupCommands(program: Command): void {
   group.addHelpText('after', '\nExample:\n  dwcp group list --config agent.yaml');
   addListCommand(group);
   addChangeCommands(group);
+  addConsensusCommands(group);
+  addVouchCommand(group);
 }
 
 function addListCommand(group: Command): void {
@@ -57,6 +60,72 @@ function addChangeCommands(group: Command): void {
   ).option('--host-is-fenced', FENCED);
   addConnectionOptions(replace).action((host: string, by: string, options: RemovalOptions) =>
     change(options, { type: 'replace', host, by, hostIsFenced: options.hostIsFenced === true }),
+  );
+}
+
+function addConsensusCommands(group: Command): void {
+  const consensus = addCommand(
+    group,
+    'consensus',
+    'show how the group agrees, or change it while VMs run',
+    'dwcp group consensus pbft --why "a partner joins" --config agent.yaml',
+  )
+    .addArgument(
+      new Argument('[engine]', 'raft believes every host, pbft none').choices(['raft', 'pbft']),
+    )
+    .option('--why <text>', 'the reason, for the status of all hosts');
+  addConnectionOptions(consensus).action(
+    (engine: 'raft' | 'pbft' | undefined, options: ConnectionOptions & { readonly why?: string }) =>
+      showConsensusAfter(
+        options,
+        engine === undefined ? null : { type: 'consensus', engine, why: options.why ?? '' },
+      ),
+  );
+  const withdraw = addCommand(
+    group,
+    'withdraw',
+    "under pbft: take back this host's consent to a change that still waits",
+    'dwcp group withdraw --config agent.yaml',
+  );
+  addConnectionOptions(withdraw).action((options: ConnectionOptions) =>
+    showConsensusAfter(options, { type: 'withdraw' }),
+  );
+}
+
+function addVouchCommand(group: Command): void {
+  const vouch = addCommand(
+    group,
+    'vouch <vm>',
+    'under pbft: let another host claim a VM whose owner is dead',
+    'dwcp group vouch vm1 --for host-b --host-is-fenced --config agent.yaml',
+  )
+    .requiredOption('--for <host>', 'the host that is to claim the VM')
+    .requiredOption('--host-is-fenced', 'your word that the owner cannot run the VM any more');
+  addConnectionOptions(vouch).action(
+    async (vm: string, options: ConnectionOptions & { readonly for: string }) => {
+      const host = options.for;
+      await withAgent(options, (client) => client.changeGroup({ type: 'vouch', vm, host }));
+      printResult(
+        options,
+        { vm, for: host },
+        `noted; on ${host} run: dwcp vm claim ${vm} --host-is-fenced`,
+      );
+    },
+  );
+}
+
+async function showConsensusAfter(
+  options: ConnectionOptions,
+  wanted: GroupChange | null,
+): Promise<void> {
+  const { group } = await withAgent(options, async (client) => {
+    if (wanted !== null) await client.changeGroup(wanted);
+    return client.status();
+  });
+  printResult(
+    options,
+    group.consensus ?? { engine: 'raft' },
+    describeConsensus(group.consensus).join('\n') || 'consensus raft',
   );
 }
 

@@ -3,6 +3,7 @@ import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../ports/pbft-log.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { openEraDisk } from '../era-disk.ts';
 import { createDurably } from '../raft-log/durable-file.ts';
 import { type Step, steps } from '../raft-log/steps.ts';
 import { decodeWrites, encodeWrite } from './frames.ts';
@@ -10,6 +11,10 @@ import { decodeRecord, encodeRecord } from './record-codec.ts';
 
 const FOLDER = 'pbft/';
 const FILE = /^pbft\/(\d{12})\.log$/;
+
+export function openPbftLogOfEra(disk: Disk, era: number, done: Completion<OpenedPbftLog>): void {
+  openEraDisk(disk, era, 'pbft', (own) => (own.ok ? openPbftLog(own.value, done) : done(own)));
+}
 
 export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
   disk.list(FOLDER, (listed) => {
@@ -52,7 +57,7 @@ function opened(
 
 function forgotten(name: string, offset: number): DwcpError {
   return new DwcpError('ERR_DWCP_CORRUPT', `${name}, offset ${offset}: what was kept is damaged`, {
-    hint: 'This host no longer knows what it promised to the group, and must not vote under its key any more. Check the disk; then let it join as a new member with an empty data directory.',
+    hint: 'This host no longer knows what it promised to the group, and must not vote under its key any more. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters.',
   });
 }
 

@@ -1,0 +1,78 @@
+/**
+ * An engine orders the commands of one era: Raft or PBFT. Whatever stands above this interface, from the owner to the
+ * migrations, knows neither of them.
+ */
+import type { dwcp } from '#wire';
+import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/raft-log.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import type { Restored } from '../../protocols/raft/types.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
+import type { Evidence, PbftParts } from '../pbft/options.ts';
+import type { AppliedLog } from './applied-log.ts';
+import type { ReplicaCommand } from './messages.ts';
+import type { OwnerSeat } from './owner-records.ts';
+
+/** Opens what the host keeps of the era. Nothing is said to any peer before `spawn`. */
+export type Engine = (parts: EngineParts, place: EraPlace, done: Completion<OpenedEngine>) => void;
+
+export interface OpenedEngine {
+  /** Whether `machine` means an earlier host, with another data directory, where it names this one. */
+  readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
+  /** Null where this host has no part in the era. */
+  readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
+}
+
+export type OpenRaftLog = (
+  era: number,
+  identity: RaftLogIdentity,
+  /** What an empty log starts from. */
+  founding: Restored,
+  done: Completion<OpenedRaftLog>,
+) => void;
+
+export interface EngineParts {
+  readonly host: string;
+  readonly storage: Storage;
+  readonly random: Random;
+  readonly digest: SnapshotDigest;
+  /** The replica closes the log. */
+  readonly openRaftLog: OpenRaftLog;
+  readonly pbft: PbftParts;
+}
+
+/** Where a host stands when an era begins. */
+export interface EraPlace {
+  /** Empty while the host has not heard of its group. */
+  readonly founders: readonly string[];
+  /** The first state of the era. */
+  readonly first: OwnershipMachine;
+  /** The number of an earlier host of this name, if `first` tells of one. */
+  readonly namesake: number | null;
+  /** A seat that Raft gave to this host during the era. */
+  readonly seat: OwnerSeat | null;
+}
+
+export interface EngineWiring {
+  /** Whatever is spawned here stops with the era. */
+  readonly actors: Pick<ActorHost, 'spawn' | 'stop'>;
+  readonly log: AppliedLog;
+  readonly electionMs: number;
+  /** Reaches the peer's engine of the same era only. */
+  readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
+  readonly report: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+  readonly onSuspicion: (host: string, reason: string) => void;
+  readonly onEvidence: (evidence: Evidence) => void;
+  readonly onHalt: (error: DwcpError) => void;
+}
+
+/** Of the digest that names a group. */
+const GROUP_DIGITS = 16;
+
+/** A group is named by its founders: two lists that differ are two groups, whose members do not hear each other. */
+export function groupOf(founders: readonly string[], digest: SnapshotDigest): string {
+  const name = digest(new TextEncoder().encode(founders.join('\n')));
+  return `owners-${name.slice(0, GROUP_DIGITS)}`;
+}

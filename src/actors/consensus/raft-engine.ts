@@ -1,0 +1,166 @@
+/**
+ * Raft as the engine of an era. A host that votes when the era begins has a replica. Any other host follows a voter, and
+ * gets its replica when an operator gives it a seat.
+ */
+import type { OpenedRaftLog } from '../../ports/raft-log.ts';
+import { founder, joiner } from '../../protocols/raft/fresh.ts';
+import type { Configuration, Restored } from '../../protocols/raft/types.ts';
+import { succeeded } from '../../util/errors.ts';
+import type { ActorRef } from '../host/system.ts';
+import type { AppliedHooks } from './applied-log.ts';
+import {
+  type Engine,
+  type EngineParts,
+  type EngineWiring,
+  type EraPlace,
+  groupOf,
+  type OpenedEngine,
+} from './engine.ts';
+import { followerActor } from './follower.ts';
+import { Member } from './member.ts';
+import type { ReplicaMessage } from './messages.ts';
+import { timingFor } from './options.ts';
+import { keepFounders, keepSeat, type OwnerSeat } from './owner-records.ts';
+import { spawnReplica } from './replica.ts';
+
+type RaftOptions = EngineParts & EraPlace & EngineWiring;
+
+export const raftEngine: Engine = (parts, place, done) => {
+  const { founders, first, namesake, seat } = place;
+  const voters = first.hosts.list().filter((host) => host.seat === 'voter');
+  const own = seat ?? voters.find(({ host, number }) => host === parts.host && number !== namesake);
+  if (own === undefined) return done(succeeded(following(parts, place, null)));
+  const identity = { group: groupOf(founders, parts.digest), replica: own.number };
+  const founding = seat === null ? founder(voters.map(({ number }) => number)) : joiner();
+  parts.openRaftLog(first.charter.era.number, identity, founding, (opened) => {
+    if (!opened.ok) return done(opened);
+    const log = opened.value;
+    if (seat !== null && !hasVote(log.restored, seat.number))
+      return done(succeeded(following(parts, place, log)));
+    const voting: OpenedEngine = {
+      isOfNamesake: ({ hosts }) => hosts.numberOf(parts.host) !== own.number,
+      spawn: (wiring) =>
+        spawnOwnReplica({ ...parts, ...place, ...wiring }, founders, seat, log, wiring.log.hooks()),
+    };
+    done(succeeded(voting));
+  });
+};
+
+function following(parts: EngineParts, place: EraPlace, log: OpenedRaftLog | null): OpenedEngine {
+  return {
+    isOfNamesake: ({ hosts }) =>
+      place.namesake !== null && hosts.numberOf(parts.host) === place.namesake,
+    spawn: (wiring) => new Following({ ...parts, ...place, ...wiring }, log).member,
+  };
+}
+
+/** In the newest configuration of its own log. */
+function hasVote({ snapshot, entries }: Restored, number: number): boolean {
+  const newest = entries.findLast((entry) => entry.kind === 'configuration');
+  const { voters, votersOutgoing }: Configuration =
+    newest?.kind === 'configuration' ? newest.configuration : snapshot.configuration;
+  return voters.has(number) || votersOutgoing.has(number);
+}
+
+function spawnOwnReplica(
+  options: RaftOptions,
+  founders: readonly string[],
+  seat: OwnerSeat | null,
+  log: OpenedRaftLog,
+  hooks: AppliedHooks,
+): ActorRef<ReplicaMessage> {
+  const { digest, random, electionMs, send, report } = options;
+  return spawnReplica(options.actors, {
+    group: groupOf(founders, digest),
+    self: options.host,
+    members: founders,
+    log,
+    digest,
+    random,
+    timing: timingFor(electionMs),
+    send,
+    report,
+    ...hooks,
+    seating: hooks.application,
+    ...(seat === null ? {} : { number: seat.number, numbers: seat.hosts }),
+  });
+}
+
+/** A host without a vote, until it has one. */
+class Following {
+  readonly member: Member;
+  readonly #options: RaftOptions;
+  #founders: readonly string[];
+  /** Opened at the start, or asked for: there is one replica in a life. */
+  #hasReplica = false;
+
+  constructor(options: RaftOptions, log: OpenedRaftLog | null) {
+    this.#options = options;
+    const { founders, seat } = options;
+    this.#founders = founders;
+    const { digest, random, send, report } = options;
+    const hooks = options.log.hooks();
+    const follower = followerActor({
+      self: options.host,
+      digest,
+      random,
+      send,
+      report,
+      application: hooks.application,
+      group: founders.length === 0 ? null : groupOf(founders, digest),
+      onFounders: (named) => this.#heardOf(named),
+      onStatus: hooks.onStatus,
+      onApplied: (index) => {
+        hooks.onApplied(index);
+        this.#lookForSeat();
+      },
+    });
+    this.member = new Member(options.actors.spawn(follower));
+    if (log !== null && seat !== null) this.#learn(seat, log);
+  }
+
+  #heardOf(founders: readonly string[]): void {
+    if (this.#founders.length > 0) return;
+    this.#founders = founders;
+    this.#options.log.machine.hosts.foundedBy(founders);
+    keepFounders(this.#options.storage, founders, (kept) => {
+      if (!kept.ok) this.#options.onHalt(kept.error);
+    });
+  }
+
+  #lookForSeat(): void {
+    const { hosts } = this.#options.log.machine;
+    const own = hosts.get(this.#options.host);
+    if (this.#hasReplica || own === null || own.seat === 'none') return;
+    if (own.number === this.#options.namesake) return;
+    this.#hasReplica = true;
+    const { storage, digest, openRaftLog, onHalt } = this.#options;
+    const { number } = own;
+    const era = this.#options.first.charter.era.number;
+    const seat = {
+      era,
+      number,
+      hosts: hosts.list().map(({ host, number: its }) => ({ host, number: its })),
+    };
+    keepSeat(storage, seat, (kept) => {
+      if (!kept.ok) return onHalt(kept.error);
+      const identity = { group: groupOf(this.#founders, digest), replica: number };
+      openRaftLog(era, identity, joiner(), (log) => {
+        if (log.ok) this.#learn(seat, log.value);
+        else onHalt(log.error);
+      });
+    });
+  }
+
+  #learn(seat: OwnerSeat, log: OpenedRaftLog): void {
+    this.#hasReplica = true;
+    const { host } = this.#options;
+    const hooks = this.#options.log.successor(
+      this.#founders,
+      ({ hosts }) => hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === seat.number,
+      () => this.#options.actors.stop(this.member.votes()),
+    );
+    const replica = spawnOwnReplica(this.#options, this.#founders, seat, log, hooks);
+    this.member.learns(replica);
+  }
+}

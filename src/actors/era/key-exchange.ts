@@ -1,0 +1,153 @@
+/**
+ * The key exchange collects the cards that a motion carries, and shows this host's card to others. It is the dry run of a
+ * change: a host that answers runs, is connected, and has a version that knows eras.
+ */
+import { dwcp } from '#wire';
+import type { VoterCard } from '../../ports/signatures.ts';
+import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { Keyring, OpenedKeys } from '../pbft/options.ts';
+import type { PeerNews } from '../router.ts';
+
+export const KEYS_PATH = 'keys';
+
+type KeyExchangeOptions = Pick<EngineParts, 'pbft' | 'digest'> &
+  Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
+
+/** One at a time. Under PBFT only `newcomer` is asked: the era has the other cards, of dead hosts too. */
+interface Collect {
+  readonly type: 'collect';
+  readonly hosts: readonly string[];
+  readonly newcomer: string | null;
+  readonly done: Completion<readonly VoterCard[]>;
+}
+
+export type KeyExchangeMessage =
+  | PeerNews
+  | Collect
+  | { readonly type: 'timer' }
+  | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> };
+
+type Context = ActorContext<KeyExchangeMessage>;
+
+const AGAIN_US = 500_000;
+const PATIENCE_US = 5_000_000;
+/** The body that asks for a card; any other body is a card. */
+const QUESTION = new Uint8Array();
+
+export function keyExchangeActor(
+  options: KeyExchangeOptions,
+): SpawnOptions<KeyExchange, KeyExchangeMessage> {
+  return {
+    name: 'key-exchange',
+    mailboxLimit: 4096,
+    initialState: () => new KeyExchange(options),
+    behavior: (exchange, message, context) => {
+      exchange.receive(message, context);
+      return exchange;
+    },
+  };
+}
+
+class KeyExchange {
+  readonly #options: KeyExchangeOptions;
+  #keyring: Keyring | 'closed' | 'opening' = 'closed';
+  readonly #askers = new Set<string>();
+  #asked:
+    | (Collect & {
+        readonly heard: Map<string, VoterCard>;
+        readonly untilUs: number;
+        againUs: number;
+      })
+    | null = null;
+
+  constructor(options: KeyExchangeOptions) {
+    this.#options = options;
+  }
+
+  receive(message: KeyExchangeMessage, context: Context): void {
+    if (message.type === 'linkUp' || message.type === 'linkDown') return;
+    if (message.type === 'envelope') this.#hear(message.peer, message.envelope.body ?? QUESTION);
+    if (message.type === 'collect') {
+      const nowUs = context.nowUs();
+      this.#asked = { ...message, heard: new Map(), untilUs: nowUs + PATIENCE_US, againUs: nowUs };
+    }
+    if (message.type === 'keys') {
+      if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
+      this.#keyring = message.outcome.value.keyring;
+    }
+    if (this.#keyring === 'closed') return this.#open(context);
+    if (this.#keyring === 'opening') return;
+    for (const peer of this.#askers)
+      this.#send(peer, dwcp.PbftCard.encode(this.#keyring.own).finish());
+    this.#askers.clear();
+    this.#collect(this.#keyring, context);
+  }
+
+  #open(context: Context): void {
+    const { pbft, log, digest } = this.#options;
+    this.#keyring = 'opening';
+    const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
+    pbft.openKeys(groupOf(log.machine.hosts.founders, digest), done);
+  }
+
+  #hear(peer: string, body: Uint8Array): void {
+    if (body.length === 0) return void this.#askers.add(peer);
+    if (typeof this.#keyring === 'string' || !this.#asked?.hosts.includes(peer)) return;
+    const card = decodeCard(body);
+    if (card?.nodeId === peer && this.#keyring.problemOf(card) === null)
+      this.#asked.heard.set(peer, card);
+  }
+
+  #collect({ own, founders }: Keyring, context: Context): void {
+    const asked = this.#asked;
+    if (asked === null) return;
+    const { era } = this.#options.log.machine.charter;
+    const ofEra = era.number === 1 ? (founders ?? []) : era.cards;
+    const known = [
+      ...ofEra.filter(({ nodeId }) => nodeId !== asked.newcomer),
+      own,
+      ...asked.heard.values(),
+    ];
+    const cards = asked.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
+    const missing = asked.hosts.filter((_, at) => cards[at] === undefined);
+    const nowUs = context.nowUs();
+    if (missing.length === 0 || nowUs >= asked.untilUs) {
+      this.#asked = null;
+      return asked.done(
+        missing.length === 0
+          ? succeeded(cards.filter((card) => card !== undefined))
+          : failed(noKeys(missing)),
+      );
+    }
+    if (nowUs >= asked.againUs) {
+      for (const host of missing) this.#send(host, QUESTION);
+      asked.againUs = nowUs + AGAIN_US;
+    }
+    context.setTimer('again', asked.againUs, { type: 'timer' });
+  }
+
+  #send(peer: string, body: Uint8Array): void {
+    this.#options.send(peer, { from: KEYS_PATH, to: KEYS_PATH, body });
+  }
+}
+
+function decodeCard(body: Uint8Array): VoterCard | null {
+  try {
+    return cardFromWire(dwcp.PbftCard.decode(body));
+  } catch {
+    return null;
+  }
+}
+
+function noKeys(hosts: readonly string[]): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_PEER_UNREACHABLE',
+    `${hosts.join(', ')} showed no voting key, so nothing was changed`,
+    {
+      hint: 'Each of them must run this version of dwcp and be connected to this host: see "dwcp status".',
+    },
+  );
+}

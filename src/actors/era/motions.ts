@@ -1,0 +1,106 @@
+/** Motions for operators: what a change asks of the next era, what speaks against it, and how the motion is named. */
+import type { GroupChange } from '../../ports/group.ts';
+import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
+import { namesAfter } from '../../protocols/ownership/charter.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import type { Motion } from '../../protocols/ownership/types.ts';
+import { quorumOf } from '../../protocols/pbft/quorum.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { guestName, nodeId } from '../../util/input/name.ts';
+import { word } from '../../util/input/number.ts';
+import { stillNeeded, unknownHost } from '../consensus/change-errors.ts';
+import { tooFewVoters } from '../pbft/status.ts';
+
+/** A motion whose keys are not collected yet. */
+export type Draft = Omit<Motion, 'cards'>;
+
+export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;
+
+/** Throws `ERR_DWCP_USAGE` for a name that no log can hold. */
+export function acceptChange(change: GroupChange): GroupChange {
+  if ('host' in change) accept(nodeId, 'the host', change.host);
+  if ('by' in change) accept(nodeId, 'the new host', change.by);
+  if ('vm' in change) accept(guestName, 'the name of a guest', change.vm);
+  if (change.type !== 'consensus') return change;
+  return { ...change, engine: accept(word(['raft', 'pbft']), 'the consensus', change.engine) };
+}
+
+export function draftOf(change: EraChange): Draft {
+  if (change.type === 'consensus') return { engine: change.engine, adds: null, removes: null };
+  if (change.type === 'add') return { engine: 'pbft', adds: change.host, removes: null };
+  const removes = { host: change.host, isFenced: change.hostIsFenced === true };
+  return { engine: 'pbft', adds: change.type === 'replace' ? change.by : null, removes };
+}
+
+/** The words after `dwcp group` with which an operator consents. */
+export function wordsOf({ engine, adds, removes }: Draft): string {
+  if (removes === null) return adds === null ? `consensus ${engine}` : `add ${adds}`;
+  const words = adds === null ? `remove ${removes.host}` : `replace ${removes.host} ${adds}`;
+  return removes.isFenced ? `${words} --host-is-fenced` : words;
+}
+
+/** The hosts whose keys the motion carries. */
+export function keyedHosts(draft: Draft, { hosts }: OwnershipMachine): readonly string[] {
+  return draft.engine === 'raft'
+    ? []
+    : namesAfter(
+        hosts.list().map(({ host }) => host),
+        draft,
+      );
+}
+
+export function isInForce(
+  { engine, adds, removes }: Draft,
+  { charter, hosts }: OwnershipMachine,
+): boolean {
+  const isAdded = adds === null || hosts.voters().includes(adds);
+  return charter.era.engine === engine && isAdded && (removes === null || !hosts.has(removes.host));
+}
+
+/** As far as this host knows; the log looks again. An era that has ended cannot be taken up again, so much is refused. */
+export function refusalOf(
+  draft: Draft,
+  machine: OwnershipMachine,
+  isReached: (host: string) => boolean,
+): DwcpError | null {
+  const { hosts } = machine;
+  const { removes } = draft;
+  if (removes !== null) {
+    if (!hosts.has(removes.host)) return unknownHost(removes.host, 'is not in the group');
+    const vms = machine.inUse(removes.host).map(({ vm }) => vm);
+    if (vms.length > 0 && !removes.isFenced) return stillNeeded({ host: removes.host, vms });
+  }
+  const learner = hosts.list().find(({ seat }) => seat === 'learner');
+  if (learner !== undefined) {
+    return new DwcpError('ERR_DWCP_LIMIT', `"${learner.host}" is about to get a vote`, {
+      hint: 'Wait for that change to end.',
+    });
+  }
+  if (keyedHosts(draft, machine).length > PBFT_HOSTS_MAX) {
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `consensus "pbft" holds ${PBFT_HOSTS_MAX} hosts at most`,
+      { hint: 'Remove hosts first.' },
+    );
+  }
+  const voters = namesAfter(hosts.voters(), draft);
+  const silent = voters.filter((host) => !isReached(host));
+  if (voters.length - silent.length >= quorumOf(voters.length)) return tooFewVoters(voters);
+  const what = `the group would have no quorum: of ${voters.length} hosts that vote then, ${silent.join(', ')} cannot be reached`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: `Bring back ${silent.join(' or ')}.` });
+}
+
+/** Null unless the motion of `self` waits for other voters. */
+export function consentMissing(
+  self: string,
+  { charter, hosts }: OwnershipMachine,
+): DwcpError | null {
+  const backing = charter.backings.find((consents) => consents.some(({ host }) => host === self));
+  if (backing === undefined || charter.carried !== null) return null;
+  const others = hosts.voters().filter((voter) => !backing.some(({ host }) => host === voter));
+  const what = `the consent of ${self} is noted: ${backing.length} of the ${charter.consentsNeeded} that the change needs`;
+  return new DwcpError('ERR_DWCP_CONSENT', what, {
+    hint: `On ${charter.consentsNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${wordsOf(backing[0].motion)}`,
+  });
+}

@@ -1,0 +1,74 @@
+/** Opens what a host remembers of its group: its life, its era, and the log of that era's engine. */
+import type { Regime } from '../../protocols/consensus/hand-over.ts';
+import type { EngineName } from '../../protocols/ownership/types.ts';
+import { type Completion, failed, succeeded } from '../../util/errors.ts';
+import { type Beginning, firstState } from '../consensus/applied-log.ts';
+import type { Engine, EngineParts, OpenedEngine } from '../consensus/engine.ts';
+import {
+  beginLife,
+  type OwnerLife,
+  type OwnerPlace,
+  type OwnerSeat,
+} from '../consensus/owner-records.ts';
+import { raftEngine } from '../consensus/raft-engine.ts';
+import { pbftEngine } from '../pbft/engine.ts';
+import { tooFewVoters } from '../pbft/status.ts';
+import { type EraRecord, readEra } from './record.ts';
+
+const ENGINES: Readonly<Record<EngineName, Engine>> = { raft: raftEngine, pbft: pbftEngine };
+
+export interface OpenedEra {
+  readonly record: EraRecord;
+  readonly regime: Regime;
+  readonly beginning: Beginning;
+  readonly engine: OpenedEngine;
+}
+
+export interface OpenedGroup {
+  readonly life: OwnerLife & OwnerPlace;
+  readonly era: OpenedEra;
+}
+
+/** `voters` and `engine` are the configuration's, and count in the first era only. A host that is no voter joins. */
+export function openGroup(
+  parts: EngineParts,
+  voters: readonly string[],
+  engine: EngineName,
+  done: Completion<OpenedGroup>,
+): void {
+  readEra(parts.storage, (record) => {
+    if (!record.ok) return done(record);
+    const handOver = record.value.chain.at(-1)?.handOver;
+    const refusal = handOver === undefined && engine === 'pbft' ? tooFewVoters(voters) : null;
+    if (refusal !== null) return done(failed(refusal));
+    const isFounder = handOver === undefined && voters.includes(parts.host);
+    beginLife({ ...parts, voters: isFounder ? voters : null }, (life) => {
+      if (!life.ok) return done(life);
+      const { founders, seat } = life.value;
+      const regime = handOver ?? {
+        era: 1,
+        engine,
+        founders: founders ?? [],
+        voters: founders ?? voters,
+      };
+      openEra(parts, record.value, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
+        done(era.ok ? succeeded({ life: life.value, era: era.value }) : era);
+      });
+    });
+  });
+}
+
+export function openEra(
+  parts: EngineParts,
+  record: EraRecord,
+  regime: Regime,
+  seat: OwnerSeat | null,
+  done: Completion<OpenedEra>,
+): void {
+  const { founders, engine } = regime;
+  const beginning = regime.era === 1 ? { founders, engine } : { founders, lastState: record.state };
+  const place = { founders, first: firstState(beginning), namesake: record.namesake, seat };
+  ENGINES[engine](parts, place, (opened) => {
+    done(opened.ok ? succeeded({ record, regime, beginning, engine: opened.value }) : opened);
+  });
+}

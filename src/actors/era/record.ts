@@ -1,0 +1,42 @@
+/** What a host keeps of its era, from the second on. The record is durable before the era's engine says a word. */
+import { dwcp } from '#wire';
+import type { Storage } from '../../ports/storage.ts';
+import { chainFromWire, chainToWire } from '../../protocols/consensus/hand-over.ts';
+import type { Heritage } from '../../protocols/consensus/succession.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+
+export interface EraRecord extends Heritage {
+  /** The number of an earlier host of this name, if the state tells of one. */
+  readonly namesake: number | null;
+}
+
+const KEY = 'era/present';
+
+export function keepEra(
+  storage: Storage,
+  { chain, state, namesake }: EraRecord,
+  done: Completion<void>,
+): void {
+  storage.put(
+    KEY,
+    dwcp.EraRecord.encode({ chain: chainToWire(chain), state, namesake }).finish(),
+    done,
+  );
+}
+
+/** The chain is empty in the first era. */
+export function readEra(storage: Storage, done: Completion<EraRecord>): void {
+  storage.list(KEY, (listed) => {
+    if (!listed.ok) return done(listed);
+    const { chain, state, namesake } = dwcp.EraRecord.decode(
+      listed.value[0]?.value ?? new Uint8Array(),
+    );
+    done(
+      succeeded({
+        chain: chainFromWire(chain ?? {}),
+        state: Uint8Array.from(state),
+        namesake: namesake || null,
+      }),
+    );
+  });
+}

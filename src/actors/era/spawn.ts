@@ -1,0 +1,67 @@
+/** This host in its group: the owner before the engine of the present era, and the actors that change eras. */
+import type { Ownership } from '../../ports/ownership.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import type { EngineParts, EngineWiring } from '../consensus/engine.ts';
+import { spawnOwner } from '../consensus/spawn-owner.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
+import { keepEvidence } from '../pbft/evidence.ts';
+import type { PeerNews } from '../router.ts';
+import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
+import type { OpenedGroup } from './open.ts';
+import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
+import { ERA_PATH, successorActor } from './successor.ts';
+import { EngineSwitch } from './switch.ts';
+import { WaryOwnership } from './wary-ownership.ts';
+
+export interface SpawnGroupOptions
+  extends EngineParts,
+    OpenedGroup,
+    Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
+    Pick<StewardOptions, 'trust' | 'quarantineAt'> {
+  readonly dataDir: string;
+}
+
+export interface SpawnedGroup {
+  readonly ownership: Ownership;
+  readonly log: AppliedLog;
+  readonly steward: ActorRef<StewardMessage>;
+  /** For the router, by prefix. Each of these protocols sends again what is lost. */
+  readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
+}
+
+export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
+  const { host, life, era, storage, electionMs, send, report, onHalt } = options;
+  const engines: EngineSwitch = new EngineSwitch(era, {
+    actors,
+    electionMs,
+    send,
+    report,
+    onHalt,
+    onSuspicion: (suspect, reason) => steward.tell({ type: 'suspected', host: suspect, reason }),
+    onEvidence: (evidence) =>
+      keepEvidence(storage, evidence, () =>
+        steward.tell({ type: 'convicted', convictions: [evidence] }),
+      ),
+  });
+  const owner = spawnOwner(actors, {
+    ...options,
+    voters: era.regime.founders,
+    beginning: era.beginning,
+    isJoined: life.isJoined,
+    isOfNamesake: (machine) => engines.isOfNamesake(machine),
+    spawnReplica: (_, log) => engines.start(log),
+  });
+  const { log } = owner;
+  const ownership = new WaryOwnership(host, owner.ownership, log);
+  const successor = actors.spawn(successorActor({ ...options, log, engines }));
+  const keys = actors.spawn(keyExchangeActor({ ...options, log }));
+  const steward = actors.spawn(
+    stewardActor({ ...options, log, ownership, keys, links: engines.links }),
+  );
+  return {
+    ownership,
+    log,
+    steward,
+    routes: { replica: engines, [ERA_PATH]: successor, [KEYS_PATH]: keys },
+  };
+}

@@ -1,0 +1,248 @@
+/**
+ * The steward gives this host's consent to a new era: when an operator asks, or when the rule over trust and evidence
+ * wants PBFT. It also keeps the reputation of the other hosts.
+ *
+ *   idle -> collects keys -> proposes its consent -> (enough consents) watches the new era begin -> idle
+ */
+import type { GroupChange } from '../../ports/group.ts';
+import type { VoterCard } from '../../ports/signatures.ts';
+import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
+import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../util/errors.ts';
+import {
+  busy,
+  distrusting,
+  leaderless,
+  needless,
+  notTaken,
+  unfinished,
+} from '../consensus/change-errors.ts';
+import type { EngineParts, EngineWiring } from '../consensus/engine.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import { readConvictions } from '../pbft/evidence.ts';
+import type { Evidence } from '../pbft/options.ts';
+import type { KeyExchangeMessage } from './key-exchange.ts';
+import {
+  consentMissing,
+  type Draft,
+  draftOf,
+  type EraChange,
+  isInForce,
+  keyedHosts,
+  refusalOf,
+  wordsOf,
+} from './motions.ts';
+import type { WaryOwnership } from './wary-ownership.ts';
+
+export interface StewardOptions
+  extends Pick<EngineParts, 'host' | 'storage' | 'pbft'>,
+    Pick<EngineWiring, 'log' | 'report'> {
+  readonly trust: 'all' | 'none';
+  readonly quarantineAt: number;
+  readonly ownership: WaryOwnership;
+  readonly keys: ActorRef<KeyExchangeMessage>;
+  readonly links: ReadonlySet<string>;
+}
+
+type Convictions = readonly Pick<Evidence, 'accused' | 'offence'>[];
+
+/** On `full` or `dead` the sender answers `done` itself; a suspicion is lost. */
+export type StewardMessage =
+  | { readonly type: 'change'; readonly change: GroupChange; readonly done: Completion<void> }
+  | { readonly type: 'suspected'; readonly host: string; readonly reason: string }
+  | { readonly type: 'convicted'; readonly convictions: Convictions }
+  | { readonly type: 'collected'; readonly outcome: Outcome<readonly VoterCard[]> }
+  | { readonly type: 'answered'; readonly outcome: Outcome<void> }
+  | { readonly type: 'look' | 'review' };
+
+interface UnderWay {
+  readonly draft: Draft;
+  readonly why: string;
+  /** The era that is to end. */
+  readonly era: number;
+  readonly untilUs: number;
+  readonly done: Completion<void>;
+}
+
+type Context = ActorContext<StewardMessage>;
+
+/** Long enough for a silent primary to be replaced. */
+const PATIENCE_MS = 15_000;
+const WATCH_US = 25_000_000;
+const LOOK_EVERY_US = 20_000;
+const REVIEW_EVERY_US = 2_000_000;
+
+export function stewardActor(options: StewardOptions): SpawnOptions<Steward, StewardMessage> {
+  return {
+    name: 'steward',
+    mailboxLimit: 1024,
+    initialState: (context) => new Steward(options, context),
+    behavior: (steward, message, context) => {
+      steward.receive(message, context);
+      return steward;
+    },
+  };
+}
+
+class Steward {
+  readonly #options: StewardOptions;
+  readonly #reputation: Reputation;
+  #underWay: UnderWay | null = null;
+  /** What kept the rule from its change last: said once. */
+  #obstacle = '';
+
+  constructor(options: StewardOptions, context: Context) {
+    this.#options = options;
+    this.#reputation = new Reputation(options.quarantineAt);
+    const read = context.completion<Convictions>((outcome) => ({
+      type: 'convicted',
+      convictions: outcome.ok ? outcome.value : [],
+    }));
+    readConvictions(options.storage, read);
+  }
+
+  receive(message: StewardMessage, context: Context): void {
+    switch (message.type) {
+      case 'change':
+        return this.#change(message.change, message.done, context);
+      case 'collected':
+        return message.outcome.ok
+          ? this.#consent(message.outcome.value, context)
+          : this.#end(message.outcome);
+      case 'answered':
+        return message.outcome.ok ? this.#look(context) : this.#end(message.outcome);
+      case 'look':
+        return this.#look(context);
+      case 'suspected':
+        this.#reputation.suspect(message.host, message.reason, context.nowUs());
+        return this.#review(context);
+      case 'convicted':
+        for (const { accused, offence } of message.convictions)
+          this.#reputation.convict(accused, offence);
+        return this.#review(context);
+      case 'review':
+        return this.#review(context);
+    }
+  }
+
+  #change(change: GroupChange, done: Completion<void>, context: Context): void {
+    const { host, log } = this.#options;
+    const { era } = log.machine.charter;
+    if (change.type !== 'vouch' && change.type !== 'withdraw')
+      return this.#begin(change, done, context);
+    if (era.engine === 'raft') return done(failed(needless(change.type)));
+    if (change.type === 'withdraw')
+      return this.#propose({ type: 'withdraw', era: era.number, host }, done);
+    const { vm, host: inFavourOf } = change;
+    this.#propose(
+      { type: 'vouch', vm, epoch: log.machine.get(vm)?.epoch ?? 0, host, inFavourOf },
+      done,
+    );
+  }
+
+  #begin(change: EraChange, done: Completion<void>, context: Context): void {
+    const { host, log, keys } = this.#options;
+    const { machine } = log;
+    const draft = draftOf(change);
+    if (
+      change.type === 'consensus' &&
+      isInForce(draft, machine) &&
+      machine.charter.carried === null
+    )
+      return done(succeeded(undefined));
+    const refusal = this.#refusal(draft);
+    if (refusal !== null) return done(failed(refusal));
+    const why =
+      (change.type === 'consensus' && change.why) || `"dwcp group ${wordsOf(draft)}" on ${host}`;
+    this.#underWay = {
+      draft,
+      why,
+      done,
+      era: machine.charter.era.number,
+      untilUs: context.nowUs() + WATCH_US,
+    };
+    const collected = context.completion<readonly VoterCard[]>((outcome) => ({
+      type: 'collected',
+      outcome,
+    }));
+    const told = keys.tell({
+      type: 'collect',
+      hosts: keyedHosts(draft, machine),
+      newcomer: draft.adds,
+      done: collected,
+    });
+    if (told !== 'accepted') collected(failed(busy('an exchange of keys')));
+  }
+
+  #refusal(draft: Draft): DwcpError | null {
+    const { host, log, links, trust, ownership } = this.#options;
+    const distrust = reasonToDistrust(host, trust, ownership.reputes);
+    if (draft.engine === 'raft' && distrust !== null) return distrusting(distrust);
+    if (this.#underWay !== null) return busy(wordsOf(this.#underWay.draft));
+    const { leader, problem } = log.group();
+    if (leader === null) return leaderless(problem);
+    return refusalOf(draft, log.machine, (other) => other === host || links.has(other));
+  }
+
+  #consent(cards: readonly VoterCard[], context: Context): void {
+    if (this.#underWay === null) return;
+    const { draft, era, why } = this.#underWay;
+    const { host, pbft } = this.#options;
+    const answered = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
+    this.#propose(
+      { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, cards } },
+      answered,
+    );
+  }
+
+  #propose(command: OwnershipCommand, done: Completion<void>): void {
+    this.#options.ownership.propose(command, PATIENCE_MS, (outcome: Outcome<OwnershipAnswer>) => {
+      if (!outcome.ok) return done(outcome);
+      done(outcome.value.ok ? succeeded(undefined) : failed(notTaken(outcome.value.code)));
+    });
+  }
+
+  #look(context: Context): void {
+    if (this.#underWay === null) return;
+    const { draft, era, untilUs } = this.#underWay;
+    const { host, log } = this.#options;
+    const missing = consentMissing(host, log.machine);
+    if (missing !== null) return this.#end(failed(missing));
+    if (log.machine.charter.era.number > era && log.group().leader !== null) {
+      return this.#end(
+        isInForce(draft, log.machine) ? succeeded(undefined) : failed(notTaken('eraOver')),
+      );
+    }
+    if (context.nowUs() >= untilUs) return this.#end(failed(unfinished()));
+    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+  }
+
+  #end(outcome: Outcome<void>): void {
+    this.#underWay?.done(outcome);
+    this.#underWay = null;
+  }
+
+  /** The rule only ever leads to PBFT: the way back is the operators' decision. */
+  #review(context: Context): void {
+    const { host, trust, log, ownership, report } = this.#options;
+    const { hosts, charter } = log.machine;
+    const reputes = this.#reputation.list(context.nowUs());
+    ownership.reputes = reputes.filter((each) => each.host !== host && hosts.has(each.host));
+    if (reputes.length === 0 && trust === 'all') return;
+    context.setTimer('review', context.nowUs() + REVIEW_EVERY_US, { type: 'review' });
+    const why = reasonToDistrust(host, trust, ownership.reputes);
+    if (why === null || charter.era.engine === 'pbft' || this.#underWay !== null) return;
+    const tried: Completion<void> = (outcome) => {
+      if (outcome.ok || outcome.error.message === this.#obstacle) return;
+      this.#obstacle = outcome.error.message;
+      report({ why, code: outcome.error.code }, `the group is still under raft: ${this.#obstacle}`);
+    };
+    this.#begin({ type: 'consensus', engine: 'pbft', why }, tried, context);
+  }
+}

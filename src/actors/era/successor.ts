@@ -1,0 +1,190 @@
+/** The successor, the shell of `protocols/consensus/succession.ts`: takes this host from each era into the next. */
+import { dwcp } from '#wire';
+import type { Signer } from '../../protocols/consensus/hand-over.ts';
+import {
+  type Heritage,
+  Succession,
+  type SuccessionInput,
+} from '../../protocols/consensus/succession.ts';
+import { namesAfter } from '../../protocols/ownership/charter.ts';
+import { assert } from '../../util/assert.ts';
+import { type Outcome, succeeded } from '../../util/errors.ts';
+import { type AppliedLog, firstState } from '../consensus/applied-log.ts';
+import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { OpenedKeys } from '../pbft/options.ts';
+import type { PeerNews } from '../router.ts';
+import { type OpenedEra, type OpenedGroup, openEra } from './open.ts';
+import { keepEra } from './record.ts';
+import type { EngineSwitch } from './switch.ts';
+
+export const ERA_PATH = 'era';
+
+export interface SuccessorOptions
+  extends EngineParts,
+    Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
+  readonly life: OpenedGroup['life'];
+  readonly log: AppliedLog;
+  readonly engines: EngineSwitch;
+}
+
+type SuccessorMessage =
+  | PeerNews
+  | { readonly type: 'ended' | 'timer' }
+  | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> }
+  | { readonly type: 'opened'; readonly outcome: Outcome<OpenedEra> };
+
+type Context = ActorContext<SuccessorMessage>;
+
+export function successorActor(
+  options: SuccessorOptions,
+): SpawnOptions<Successor, SuccessorMessage> {
+  return {
+    name: 'successor',
+    mailboxLimit: 4096,
+    initialState: (context) => new Successor(options, context),
+    behavior: (successor, message, context) => {
+      successor.receive(message, context);
+      return successor;
+    },
+  };
+}
+
+class Successor {
+  readonly #options: SuccessorOptions;
+  /** Null until keys are needed, which a group that stays in its first era never does. */
+  #running: { readonly core: Succession; readonly signer: Signer } | null = null;
+  #isWoken = false;
+  /** Each peer's last message while the keys are opened. */
+  readonly #early = new Map<string, SuccessionInput>();
+
+  constructor(options: SuccessorOptions, context: Context) {
+    this.#options = options;
+    let endedEra = 0;
+    const look = (): void => {
+      const { era, carried } = options.log.machine.charter;
+      if (carried === null || era.number === endedEra) return;
+      endedEra = era.number;
+      // A completion is never refused.
+      context.completion<void>(() => ({ type: 'ended' }))(succeeded(undefined));
+    };
+    options.log.entryListeners.push(look);
+    context.effect(look);
+    if (options.engines.era.regime.era > 1) this.#wake(context);
+  }
+
+  receive(message: SuccessorMessage, context: Context): void {
+    switch (message.type) {
+      case 'ended':
+        this.#wake(context);
+        return this.#handOver(context);
+      case 'envelope':
+        return this.#hear(message.peer, message.envelope, context);
+      case 'keys':
+        if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
+        return this.#run(message.outcome.value.keyring, context);
+      case 'opened':
+        if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
+        return this.#entered(message.outcome.value, context);
+      case 'timer':
+        return this.#step({ type: 'timer' }, context);
+      default:
+        return this.#step(message, context);
+    }
+  }
+
+  #hear(peer: string, { body }: dwcp.IEnvelope, context: Context): void {
+    const message = decode(body ?? new Uint8Array());
+    if (message === null) return;
+    const input = { type: 'message', peer, message } as const;
+    if (this.#running !== null) return this.#step(input, context);
+    this.#early.set(peer, input);
+    this.#wake(context);
+  }
+
+  #wake(context: Context): void {
+    if (this.#isWoken) return;
+    this.#isWoken = true;
+    const { pbft, log, digest } = this.#options;
+    const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
+    pbft.openKeys(groupOf(log.machine.hosts.founders, digest), done);
+  }
+
+  #run(signer: Signer, context: Context): void {
+    const { host: self, engines, digest } = this.#options;
+    const { regime, record: heritage } = engines.era;
+    this.#running = { signer, core: new Succession({ self, regime, heritage, signer, digest }) };
+    for (const peer of engines.links) this.#step({ type: 'linkUp', peer }, context);
+    for (const input of this.#early.values()) this.#step(input, context);
+    this.#early.clear();
+    this.#handOver(context);
+  }
+
+  #handOver(context: Context): void {
+    const { log, digest } = this.#options;
+    const { charter, hosts } = log.machine;
+    if (charter.carried === null) return;
+    const state = log.machine.encode();
+    const handOver = {
+      founders: hosts.founders,
+      era: charter.era.number + 1,
+      engine: charter.carried.engine,
+      voters: namesAfter(hosts.voters(), charter.carried),
+      signers: hosts.voters(),
+      digest: digest(state),
+      stateBytes: state.length,
+    };
+    this.#step({ type: 'ended', handOver, state }, context);
+  }
+
+  #step(input: SuccessionInput, context: Context): void {
+    for (const effect of this.#running?.core.step({ ...input, nowUs: context.nowUs() }) ?? []) {
+      if (effect.type === 'enter') this.#enter(effect.heritage, context);
+      else if (effect.type === 'setTimer')
+        context.setTimer('again', effect.atUs, { type: 'timer' });
+      else {
+        const body = dwcp.EraMessage.encode(effect.message).finish();
+        this.#options.send(effect.peer, { from: ERA_PATH, to: ERA_PATH, body });
+      }
+    }
+  }
+
+  #enter(heritage: Heritage, context: Context): void {
+    const regime = heritage.chain.at(-1)?.handOver;
+    assert(regime !== undefined, 'an era is entered by a certificate');
+    const record = { ...heritage, namesake: this.#namesakeIn(regime.founders, heritage.state) };
+    const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
+    keepEra(this.#options.storage, record, (kept) => {
+      if (kept.ok) openEra(this.#options, record, regime, null, opened);
+      else opened(kept);
+    });
+  }
+
+  /** A host that never got into the group is not the host of its name that lived there. */
+  #namesakeIn(founders: readonly string[], lastState: Uint8Array): number | null {
+    const { host, life, log } = this.#options;
+    const first = firstState({ founders, lastState });
+    const hasBegun = [first, log.machine].some(
+      (machine) => machine.lifeOf(host)?.nonce === life.nonce,
+    );
+    const hasPast = first.lifeOf(host) !== null || first.hosts.wasDismissed(host);
+    return hasPast && !hasBegun && !life.isJoined ? first.hosts.numberOf(host) : null;
+  }
+
+  #entered(era: OpenedEra, context: Context): void {
+    const { engines, log, report } = this.#options;
+    assert(this.#running !== null, 'a core asked to enter');
+    engines.changeTo(era, log);
+    const { number, engine, why } = log.machine.charter.era;
+    report({ era: number, engine, voters: era.regime.voters, why }, 'an era of the group began');
+    this.#run(this.#running.signer, context);
+  }
+}
+
+function decode(bytes: Uint8Array): dwcp.EraMessage | null {
+  try {
+    return dwcp.EraMessage.decode(bytes);
+  } catch {
+    return null;
+  }
+}

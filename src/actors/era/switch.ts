@@ -1,0 +1,103 @@
+/**
+ * The switch stands where the owner and the router expect a replica, and passes everything to the engine of the present
+ * era. It is no actor, so a commit pays for no further hop.
+ */
+import { encodeAnswer } from '../../protocols/ownership/codec.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import type { EngineWiring } from '../consensus/engine.ts';
+import type { ReplicaCommand } from '../consensus/messages.ts';
+import type { ActorRef, TellResult } from '../host/system.ts';
+import type { OpenedEra } from './open.ts';
+
+/** The owner proposes such a command again. The command may have run, but every command is idempotent. */
+const ERA_OVER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
+
+export class EngineSwitch implements ActorRef<ReplicaCommand> {
+  readonly path = '/engine';
+  readonly incarnation = 0;
+  readonly links: Set<string> = new Set();
+  readonly #wiring: Omit<EngineWiring, 'log'>;
+  readonly #unanswered = new Set<Completion<Uint8Array>>();
+  readonly #stops: (() => void)[] = [];
+  #era: OpenedEra;
+  #running: { readonly log: AppliedLog; readonly engine: ActorRef<ReplicaCommand> } | null = null;
+
+  constructor(era: OpenedEra, wiring: Omit<EngineWiring, 'log'>) {
+    this.#era = era;
+    this.#wiring = wiring;
+  }
+
+  get era(): OpenedEra {
+    return this.#era;
+  }
+
+  isOfNamesake(machine: OwnershipMachine): boolean {
+    return this.#era.engine.isOfNamesake(machine);
+  }
+
+  start(log: AppliedLog): this {
+    const { era } = this.#era.regime;
+    const { send } = this.#wiring;
+    const engine = this.#era.engine.spawn({
+      ...this.#wiring,
+      log,
+      actors: this.#actorsOf(era),
+      // Paths of the first era name none, as hosts that know no eras write them.
+      send:
+        era === 1
+          ? send
+          : (peer, envelope) => send(peer, { ...envelope, to: `${envelope.to}/${era}` }),
+    });
+    this.#running = engine === null ? null : { log, engine };
+    for (const peer of this.links) engine?.tell({ type: 'linkUp', peer });
+    return this;
+  }
+
+  changeTo(era: OpenedEra, log: AppliedLog): void {
+    for (const done of this.#unanswered) done(ERA_OVER);
+    for (const stop of this.#stops.splice(0)) stop();
+    this.#era = era;
+    log.beginEra(era.beginning);
+    this.start(log);
+  }
+
+  tell(message: ReplicaCommand): TellResult {
+    if (message.type === 'propose') return this.#propose(message);
+    if (message.type === 'linkUp') this.links.add(message.peer);
+    if (message.type === 'linkDown') this.links.delete(message.peer);
+    if (message.type === 'envelope') {
+      const era = Number(message.envelope.to?.split('/')[2] ?? 1);
+      if (era !== this.#era.regime.era) return 'dead';
+    }
+    return this.#running?.engine.tell(message) ?? 'dead';
+  }
+
+  #propose(message: ReplicaCommand & { type: 'propose' }): TellResult {
+    if (this.#running === null || this.#running.log.machine.charter.carried !== null) {
+      message.done(ERA_OVER);
+      return 'accepted';
+    }
+    const done: Completion<Uint8Array> = (outcome) => {
+      if (this.#unanswered.delete(done)) message.done(outcome);
+    };
+    const told = this.#running.engine.tell({ ...message, done });
+    if (told === 'accepted') this.#unanswered.add(done);
+    return told;
+  }
+
+  #actorsOf(era: number): EngineWiring['actors'] {
+    const { actors } = this.#wiring;
+    return {
+      stop: (ref) => actors.stop(ref),
+      spawn: (options) => {
+        const ref = actors.spawn({ ...options, name: `${options.name}.${era}` });
+        // A learner's log may open after its era has ended.
+        if (era === this.#era.regime.era) this.#stops.push(() => actors.stop(ref));
+        else actors.stop(ref);
+        return ref;
+      },
+    };
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * The ownership port with what distrust adds to it, so that a migration is the same under both engines: the source's fence
+ * goes into the log, the destination's commit waits for that fence, and no VM is sent to a host in quarantine.
+ */
+import type { HostRepute } from '../../ports/group.ts';
+import type { GroupView, Ownership } from '../../ports/ownership.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
+import { wordsOf } from './motions.ts';
+
+/** Far more than the moves of a host at one time. */
+const FENCES_MAX = 1024;
+
+interface WaitingCommit {
+  readonly vm: string;
+  readonly migrationId: string;
+  readonly again: () => void;
+}
+
+export class WaryOwnership implements Ownership {
+  /** The steward keeps them current. */
+  reputes: readonly HostRepute[] = [];
+  readonly #self: string;
+  readonly #inner: Ownership;
+  readonly #log: AppliedLog;
+  /** Migrations whose fence is not proposed. Raft needs none, but the engine may change before the commit. */
+  #fences: readonly string[] = [];
+  /** At most one for each migration that this host receives. */
+  readonly #commits = new Set<WaitingCommit>();
+
+  constructor(self: string, inner: Ownership, log: AppliedLog) {
+    this.#self = self;
+    this.#inner = inner;
+    this.#log = log;
+    // A new era tells of every VM.
+    inner.onChange((_, now) => now !== null && this.#testify(now));
+    log.entryListeners.push(() => this.#releaseCommits());
+  }
+
+  propose(
+    command: OwnershipCommand,
+    patienceMs: number | null,
+    done: Completion<OwnershipAnswer>,
+  ): void {
+    const repute = this.reputes.find(
+      ({ host }) => command.type === 'prepare' && host === command.to,
+    );
+    if (repute?.isQuarantined === true) return done(failed(quarantined(repute)));
+    this.#inner.propose(command, patienceMs, (outcome) => {
+      const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
+      if (code === 'notVouched' && command.type === 'claim')
+        return done(failed(this.#notVouched(command.vm)));
+      if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
+      this.#commits.add({ ...command, again: () => this.propose(command, patienceMs, done) });
+      this.#releaseCommits();
+    });
+  }
+
+  fenced(migrationId: string): void {
+    this.#fences = [...this.#fences, migrationId].slice(-FENCES_MAX);
+    if (this.#isWary) for (const vm of this.list()) this.#testify(vm);
+  }
+
+  get(vm: string): VmOwnership | null {
+    return this.#inner.get(vm);
+  }
+
+  list(): readonly VmOwnership[] {
+    return this.#inner.list();
+  }
+
+  onChange(listener: OwnershipListener): void {
+    this.#inner.onChange(listener);
+  }
+
+  group(): GroupView {
+    const { era, backings, consentsNeeded: needed } = this.#log.machine.charter;
+    const { engine, number, sinceMs, why } = era;
+    const motions = backings.map((backing) => ({
+      what: wordsOf(backing[0].motion),
+      by: backing.map(({ host }) => host),
+      needed,
+    }));
+    const consensus = {
+      engine,
+      era: number,
+      sinceMs: sinceMs || null,
+      why,
+      motions,
+      reputes: this.reputes,
+    };
+    return { ...this.#inner.group(), consensus };
+  }
+
+  get #isWary(): boolean {
+    return this.#log.machine.charter.era.engine === 'pbft';
+  }
+
+  /** A fence that does not reach the log costs the move: the source aborts when no commit comes. */
+  #testify({ vm, epoch, owner, migration }: VmOwnership): void {
+    if (!this.#isWary || owner !== this.#self || migration === null) return;
+    const inFavourOf = migration.migrationId;
+    if (!this.#fences.includes(inFavourOf)) return;
+    this.#fences = this.#fences.filter((id) => id !== inFavourOf);
+    this.#inner.propose({ type: 'fence', vm, epoch, host: owner, inFavourOf }, null, () => {});
+  }
+
+  #releaseCommits(): void {
+    for (const commit of this.#commits) {
+      const { vm, migrationId, again } = commit;
+      const isOpen = this.#isWary && this.get(vm)?.migration?.migrationId === migrationId;
+      if (isOpen && !this.#log.machine.testimonies.isFenced(vm, migrationId)) continue;
+      this.#commits.delete(commit);
+      again();
+    }
+  }
+
+  #notVouched(vm: string): DwcpError {
+    const missing = this.#log.machine.testimonies.vouchesMissing(vm, this.#self);
+    return new DwcpError(
+      'ERR_DWCP_CONSENT',
+      `no single host is believed that the owner of "${vm}" is fenced`,
+      {
+        hint: `On ${missing} more of the voters run: dwcp group vouch ${vm} --for ${this.#self} --host-is-fenced. Then claim it again.`,
+      },
+    );
+  }
+}
+
+function quarantined({ host, convictedOf, suspectedOf }: HostRepute): DwcpError {
+  const why = convictedOf === null ? suspectedOf : `convicted of ${convictedOf}`;
+  return new DwcpError('ERR_DWCP_QUARANTINE', `"${host}" is in quarantine: ${why}`, {
+    hint: 'Choose another host, or change group.quarantineAt. "dwcp status" shows how a suspicion fades.',
+  });
+}

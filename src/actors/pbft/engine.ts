@@ -1,0 +1,90 @@
+/** PBFT as the engine of an era: the same ownership, among hosts that do not trust each other. */
+import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
+import { OwnWord } from '../../protocols/consensus/own-word.ts';
+import { succeeded } from '../../util/errors.ts';
+import {
+  type Engine,
+  type EngineParts,
+  type EraPlace,
+  groupOf,
+  type OpenedEngine,
+} from '../consensus/engine.ts';
+import type { OpenedKeys } from './options.ts';
+import { spawnPbftReplica } from './replica.ts';
+import { pbftStatus } from './status.ts';
+
+/** A primary may take so many times as long as a leader may be silent: it has much more to do. */
+const REQUEST_PER_ELECTION = 8;
+const PATH = 'replica/pbft';
+
+export const pbftEngine: Engine = (parts, place, done) => {
+  const { host, pbft, digest } = parts;
+  const { era } = place.first.charter;
+  pbft.openKeys(groupOf(place.founders, digest), (keys) => {
+    if (!keys.ok) return done(keys);
+    const { publicKey } = keys.value.keyring.own;
+    const isInside =
+      era.number === 1
+        ? place.founders.includes(host)
+        : era.cards.some((card) => card.nodeId === host && card.publicKey === publicKey);
+    if (!isInside) return done(succeeded(outside(parts, place)));
+    pbft.openLog(era.number, (log) => {
+      done(log.ok ? succeeded(inside(parts, place, keys.value, log.value)) : log);
+    });
+  });
+};
+
+function inside(
+  { host, digest }: EngineParts,
+  { founders, first }: EraPlace,
+  { tampered, ...keys }: OpenedKeys,
+  log: OpenedPbftLog,
+): OpenedEngine {
+  const { era } = first.charter;
+  return {
+    isOfNamesake: () => false,
+    spawn: ({ actors, log: applied, electionMs, send, report, onEvidence, onSuspicion }) =>
+      spawnPbftReplica(actors, {
+        ...applied.hooks(),
+        ...keys,
+        ...(era.number === 1 ? {} : { era }),
+        group: groupOf(founders, digest),
+        self: host,
+        members: first.hosts.voters(),
+        application: new OwnWord(applied.machine),
+        timing: { requestUs: electionMs * 1000 * REQUEST_PER_ELECTION },
+        log,
+        digest,
+        report,
+        onEvidence,
+        onSuspicion,
+        send: (peer, said) => {
+          for (const body of tampered(peer, said)) send(peer, { from: PATH, to: PATH, body });
+        },
+      }),
+  };
+}
+
+/** A new host, a host that lost its key, or a host that was removed. */
+function outside(
+  { host, digest }: EngineParts,
+  { founders, first, namesake }: EraPlace,
+): OpenedEngine {
+  const status = pbftStatus({
+    group: groupOf(founders, digest),
+    self: host,
+    voters: first.hosts.voters(),
+    status: null,
+    missing: [],
+    waiting: { count: 0, bytes: 0 },
+    isOutside: true,
+    haltedBy: null,
+  });
+  return {
+    isOfNamesake: ({ hosts }) => namesake !== null || !hosts.wasDismissed(host),
+    spawn: ({ log }) => {
+      log.hooks().onStatus(status);
+      return null;
+    },
+  };
+}

@@ -1,0 +1,36 @@
+/** How the group agrees, in lines for people. */
+import type { GroupConsensus, HostRepute } from '../ports/group.ts';
+
+/** No lines for an older agent, which does not say. */
+export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
+  if (consensus === undefined) return [];
+  const { engine, era, sinceMs, why, motions, reputes } = consensus;
+  const since = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
+  const lines = [
+    `consensus ${engine}, era ${era}${since}: ${why}`,
+    ...motions.map(({ what, by, needed }) => {
+      const next =
+        by.length < needed
+          ? `${needed - by.length} more must consent`
+          : 'the voters sign the hand-over';
+      return `  "${what}" has the consent of ${by.join(', ')}; ${next}`;
+    }),
+    ...reputes.map(describeRepute),
+  ];
+  // Other hosts wrote some of these words, and may not steer the terminal.
+  return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
+}
+
+function describeRepute({
+  host,
+  suspicion,
+  suspectedOf,
+  convictedOf,
+  isQuarantined,
+}: HostRepute): string {
+  const what =
+    convictedOf === null
+      ? `suspicion ${suspicion}, no proof (${suspectedOf})`
+      : `convicted of ${convictedOf} (dwcp evidence list)`;
+  return `  ${host}: ${what}${isQuarantined ? '; in quarantine' : ''}`;
+}

@@ -1,0 +1,58 @@
+/** The files of one era's log. The first era has `raft/` or `pbft/`; era 3 has `log/3.raft.NAME` for `raft/NAME`. */
+import type { Disk, DiskFile } from '../ports/disk.ts';
+import type { EngineName } from '../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { inTurn } from '../util/in-turn.ts';
+
+const FOLDER = 'log/';
+
+/** Removes the logs of earlier eras, except the first and the last, whose engine may still write. */
+export function openEraDisk(
+  disk: Disk,
+  era: number,
+  engine: EngineName,
+  done: Completion<Disk>,
+): void {
+  if (era === 1) return openFirst(disk, engine, done);
+  disk.list(FOLDER, (listed) => {
+    if (!listed.ok) return done(listed);
+    inTurn(
+      listed.value.filter(({ name }) => Number.parseInt(name.slice(FOLDER.length), 10) < era - 1),
+      ({ name }, removed: Completion<void>) => disk.remove(name, removed),
+      (removed) => done(removed.ok ? succeeded(within(disk, `${FOLDER}${era}.`)) : removed),
+    );
+  });
+}
+
+function within(disk: Disk, prefix: string): Disk {
+  const outer = (name: string): string => prefix + name.replace('/', '.');
+  const inner = ({ name, size }: DiskFile): DiskFile => ({
+    name: name.slice(prefix.length).replace('.', '/'),
+    size,
+  });
+  return {
+    readAt: (name, offset, length, done) => disk.readAt(outer(name), offset, length, done),
+    writeAt: (name, offset, bytes, done) => disk.writeAt(outer(name), offset, bytes, done),
+    truncate: (name, length, done) => disk.truncate(outer(name), length, done),
+    fdatasync: (name, done) => disk.fdatasync(outer(name), done),
+    rename: (from, to, done) => disk.rename(outer(from), outer(to), done),
+    remove: (name, done) => disk.remove(outer(name), done),
+    syncDir: (done) => disk.syncDir(done),
+    list: (start, done) =>
+      disk.list(outer(start), (listed) =>
+        done(listed.ok ? succeeded(listed.value.map(inner)) : listed),
+      ),
+  };
+}
+
+/** A host that founded its group with one engine would begin empty with the other, and know no VM. */
+function openFirst(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
+  const other = engine === 'raft' ? 'pbft' : 'raft';
+  disk.list(`${other}/`, (listed) => {
+    if (!listed.ok) return done(listed);
+    if (listed.value.length === 0) return done(succeeded(disk));
+    const what = `this data directory was founded in a group with consensus "${other}"`;
+    const hint = `Set group.consensus to ${other}. A running group changes with: dwcp group consensus ${engine}`;
+    done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));
+  });
+}

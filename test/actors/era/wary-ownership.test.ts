@@ -1,0 +1,75 @@
+/** Source and destination before one log, in which commands run when the test says so. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { simulatedCard } from '../../../sim/pbft/parts.ts';
+import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
+import { WaryOwnership } from '../../../src/actors/era/wary-ownership.ts';
+import type { Ownership } from '../../../src/ports/ownership.ts';
+import type { EngineName } from '../../../src/protocols/ownership/types.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+
+const founders = [...'abcd'];
+const MOVE = { vm: 'vm1', epoch: 1, migrationId: 'm1' } as const;
+
+function prepared(engine: EngineName) {
+  const log = new AppliedLog({ founders, engine }, () => {});
+  const queue: (() => void)[] = [];
+  const inner: Ownership = {
+    propose: (command, _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
+    get: (vm) => log.machine.get(vm),
+    list: () => log.machine.list(),
+    onChange: (listener) => log.listeners.push(listener),
+    group: () => log.group(),
+  };
+  log.machine.apply({ type: 'register', vm: 'vm1', host: 'a' });
+  log.machine.apply({ type: 'prepare', ...MOVE, from: 'a', to: 'b' });
+  const answers: unknown[] = [];
+  return {
+    log,
+    queue,
+    source: new WaryOwnership('a', inner, log),
+    commit: () =>
+      new WaryOwnership('b', inner, log).propose(
+        { type: 'commit', ...MOVE, host: 'b' },
+        null,
+        (outcome) => {
+          answers.push(outcome.ok && outcome.value.vm?.owner);
+        },
+      ),
+    /** The owners that the answers to the commit name. */
+    run: () => {
+      while (queue.length > 0) {
+        queue.shift()?.();
+        log.hooks().onApplied(0);
+      }
+      return answers;
+    },
+  };
+}
+
+test('a commit that overtakes the fence waits for it', () => {
+  const { source, commit, run } = prepared('pbft');
+  commit();
+  assert.deepEqual(run(), []);
+  source.fenced('m1');
+  assert.deepEqual(run(), ['b']);
+});
+
+test('a commit that waits hears of the abort', () => {
+  const { source, commit, run } = prepared('pbft');
+  commit();
+  source.propose({ type: 'abort', ...MOVE, host: 'a', reason: '' }, null, () => {});
+  assert.deepEqual(run(), ['a']);
+});
+
+test('a fence costs Raft no entry, and is logged when PBFT takes over before the commit', () => {
+  const { log, queue, source, commit, run } = prepared('raft');
+  source.fenced('m1');
+  assert.equal(queue.length, 0);
+  const cards = founders.map((host, at) => simulatedCard(host, at));
+  const motion = { engine: 'pbft', adds: null, removes: null, cards } as const;
+  log.machine.apply({ type: 'consent', era: 1, host: 'c', motion, atMs: 1, why: '' });
+  log.beginEra({ founders, lastState: log.machine.encode() });
+  commit();
+  assert.deepEqual(run(), ['b']);
+});
