@@ -61,10 +61,14 @@ export interface StartNodeOptions {
      */
     readonly electionMs?: number;
     /**
-     * How they agree, for good: `raft`, the default, believes every host; `pbft` needs four or more and none of them has
+     * How they agree at first: `raft`, the default, believes every host; `pbft` needs four or more and none of them has
      * to believe another.
      */
     readonly consensus?: 'raft' | 'pbft';
+    /** With `none` this host changes its group to `pbft` as soon as it can, and consents to no way back. Default `all`. */
+    readonly trust?: 'all' | 'none';
+    /** This host moves no VM to a host with so many fresh suspicions, or to a convicted host. Default 0: no quarantine. */
+    readonly quarantineAt?: number;
   };
   /** Of every link that nobody forced: `auto`, the default, follows what is measured, from `datacenter` on. */
   readonly linkMode?: LinkMode | 'auto';
@@ -197,6 +201,7 @@ export interface DwcpNode extends AsyncDisposable {
   /**
    * Changes who is in the group, or votes in it; resolves when the group votes so. Rejects with `ERR_DWCP_NO_QUORUM`
    * where that would cost its majority, with `ERR_DWCP_GUEST_STATE` where a VM needs the host that is to go.
+   * Under `pbft` the call is this host's consent, and rejects with `ERR_DWCP_CONSENT` while more voters have to give theirs.
    */
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]>;
   /** Of a node that was started with `group.join`: `address` is that of any host of the group, where it listens. */

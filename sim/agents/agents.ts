@@ -2,14 +2,16 @@
  * Whole agents on simulated hosts: the node, its links, streams and migrations as they ship, started by
  * `spawnNode`, on the simulator's scheduler, clocks, connections, disks and guests.
  */
+import type { OpenRaftLog } from '../../src/actors/consensus/engine.ts';
 import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
 import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
-import type { LinkModeRules } from '../../src/api.ts';
+import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import type { RaftLog } from '../../src/ports/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
+import { openEraDisk } from '../../src/storage/era-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
@@ -25,6 +27,7 @@ import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
 import { QemuGuestModel } from '../hypervisor/qemu-guest.ts';
 import { QemuHypervisorModel } from '../hypervisor/qemu-hypervisor.ts';
 import { QemuProcess } from '../hypervisor/qemu-process.ts';
+import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
 import { simBulk } from '../transport/bulk.ts';
@@ -48,6 +51,9 @@ export interface AgentOptions {
   readonly protocols: (host: SimHost) => readonly Protocol[];
   /** Who found the group; the other hosts join it. All of them when empty. */
   readonly voters: readonly string[];
+  /** What else the configuration of a host says of its group. */
+  readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
+  readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
   /** In nobody's configuration, and with nobody in theirs: they join by an address. */
   readonly strangers: readonly string[];
   /** What an agent writes to its log. */
@@ -74,6 +80,8 @@ const DEFAULT_OPTIONS: AgentOptions = {
   modeRules: MODE_RULES,
   protocols: () => PROTOCOLS,
   voters: [],
+  group: () => ({}),
+  onStarted: () => {},
   strangers: [],
   onLog: () => {},
 };
@@ -176,6 +184,7 @@ export class SimAgents {
     }
     const { tcp, ledger, landings, nonces: seals } = this;
     const { sockets } = guests;
+    const storage = telling(new DiskStorage(host.disk), () => this.hurt.add(host));
     spawnNode(
       host.actorHost(),
       {
@@ -190,20 +199,17 @@ export class SimAgents {
         dataDir: `/data/${host.name}`,
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
-        group: strangers.includes(host.name) ? { voters: [], join: true } : { voters },
+        group: strangers.includes(host.name)
+          ? { voters: [], join: true }
+          : { voters, ...this.#options.group(host) },
         log: (fields, message) => onLog(host, fields, message),
       },
       {
         random: randomOf(host),
-        storage: telling(new DiskStorage(host.disk), () => this.hurt.add(host)),
+        storage,
         digest: sha256,
-        openRaftLog: (identity, founding, opened) => {
-          openRaftLog(host.disk, identity, founding, sha256, (outcome) => {
-            if (!outcome.ok) return opened(outcome);
-            const { log, restored } = outcome.value;
-            opened(succeeded({ log: tellingLog(log, () => this.hurt.add(host)), restored }));
-          });
-        },
+        openRaftLog: tellingLogs(host, () => this.hurt.add(host)),
+        pbft: simPbftParts(host, storage, () => this.hurt.add(host)),
         // With a failed disk, which a supervisor starts again.
         onHalt: (error) => {
           this.halted.add(host.name);
@@ -228,6 +234,7 @@ export class SimAgents {
         if (!started.ok) return this.#startAgain(host);
         this.#nodes.set(host.name, started.value);
         this.#watch(started.value);
+        this.#options.onStarted(host, started.value);
         this.#watchModes(host, started.value);
       },
     );
@@ -380,6 +387,22 @@ function telling(storage: Storage, onError: () => void): Storage {
     put: (key, value, done) => storage.put(key, value, told(done)),
     remove: (key, done) => storage.remove(key, told(done)),
     list: (prefix, done) => storage.list(prefix, told(done)),
+  };
+}
+
+function tellingLogs({ disk }: SimHost, onError: () => void): OpenRaftLog {
+  return (era, identity, founding, done) => {
+    const opened: typeof done = (outcome) => {
+      if (!outcome.ok) onError();
+      done(
+        outcome.ok
+          ? succeeded({ ...outcome.value, log: tellingLog(outcome.value.log, onError) })
+          : outcome,
+      );
+    };
+    openEraDisk(disk, era, 'raft', (own) =>
+      own.ok ? openRaftLog(own.value, identity, founding, sha256, opened) : opened(own),
+    );
   };
 }
 

@@ -19,6 +19,7 @@ import { LINK_MODES, type LinkMode } from '../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../ports/memory.ts';
 import type { BulkRdmaCounters } from '../ports/rdma.ts';
 import type { PageClasses } from '../ports/transport.ts';
+import { consensusFromWire, consensusToWire } from './admin-group.ts';
 
 /** What `Status` answers. */
 export interface AgentStatus {
@@ -59,6 +60,7 @@ export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties 
       voters: [...group.voters],
       leader: group.leader ?? '',
       problem: group.problem ?? '',
+      consensus: group.consensus ? consensusToWire(group.consensus) : null,
     },
     owners: owners.map((owner) => ({ ...owner, movingTo: owner.movingTo ?? '' })),
   };
@@ -107,6 +109,7 @@ function groupFromWire(wire: dwcp.AdminGroup.$Properties): GroupView {
     commitIndex: wire.commitIndex ?? 0,
     appliedIndex: wire.appliedIndex ?? 0,
     problem: wire.problem || null,
+    ...(wire.consensus && { consensus: consensusFromWire(wire.consensus) }),
   };
 }
 

@@ -23,6 +23,8 @@ export interface AgentConfig {
     readonly join: boolean;
     readonly electionMs: number;
     readonly consensus?: 'raft' | 'pbft';
+    readonly trust?: 'all' | 'none';
+    readonly quarantineAt?: number;
   };
   readonly dataDir: string;
   /** What VMs may ask of their host. */
@@ -136,6 +138,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       join: z.boolean().default(false),
       electionMs: of(GROUP.electionMs).default(NODE_DEFAULTS.electionMs),
       consensus: of(GROUP.consensus).default('raft'),
+      trust: of(GROUP.trust).default('all'),
+      quarantineAt: of(GROUP.quarantineAt).default(0),
     })
     .prefault({}),
   dataDir: of(path),

@@ -112,6 +112,9 @@ export class MigrationShell<M> {
           isDurable,
           `"${effect.message.type}" must not overtake the record "${effect.after}"`,
         );
+        if (effect.message.type === 'fenced') {
+          context.effect(() => this.#parts.ownership.fenced?.(this.migrationId));
+        }
         const envelope = encodeMessage(this.migrationId, effect.message);
         return context.effect(() => this.sendEnvelope(envelope));
       }

@@ -57,9 +57,16 @@ const IDENTITY: Forms<IdentityFiles> = {
   crlFile: path,
 };
 
-export const GROUP: Forms<{ electionMs: number; consensus: 'raft' | 'pbft' }> = {
+export const GROUP: Forms<{
+  electionMs: number;
+  consensus: 'raft' | 'pbft';
+  trust: 'all' | 'none';
+  quarantineAt: number;
+}> = {
   electionMs: whole(ELECTION_MS),
   consensus: word(['raft', 'pbft']),
+  trust: word(['all', 'none']),
+  quarantineAt: whole({ min: 0, max: 1000 }),
 };
 
 const MIGRATION: Forms<MigrateOptions> = {

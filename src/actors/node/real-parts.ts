@@ -8,6 +8,7 @@ import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import { capacityBytes } from '../../hypervisors/room.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
 import type { RaftLog } from '../../ports/raft-log.ts';
+import { openEraDisk } from '../../storage/era-disk.ts';
 import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
@@ -20,8 +21,7 @@ import { rdmaAbsent } from '../../transports/rdma-ability.ts';
 import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { succeeded } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-import { openPbft } from '../pbft/open.ts';
-import { refuseLogOf } from '../pbft/other-engine.ts';
+import { pbftParts } from '../pbft/open.ts';
 import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
 
 export function realParts(options: StartNodeOptions): NodeParts {
@@ -51,8 +51,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
 function pbftIn(dataDir: string): NodePbft {
   const disk = new NodeDisk(dataDir);
   return {
-    open: (storage, identity, group, members) =>
-      openPbft({ disk, storage, identity }, group, members),
+    open: (storage, identity) => pbftParts({ disk, storage, identity }),
     close: () => promised<void>((done) => disk.close(done)),
   };
 }
@@ -61,10 +60,10 @@ function raftLogIn(dataDir: string): NodeRaftLog {
   const disk = new NodeDisk(dataDir);
   let log: RaftLog | null = null;
   return {
-    open: (identity, founding, done) => {
-      refuseLogOf(disk, 'pbft', (free) => {
-        if (!free.ok) return done(free);
-        openRaftLog(disk, identity, founding, sha256Hex, (opened) => {
+    open: (era, identity, founding, done) => {
+      openEraDisk(disk, era, 'raft', (own) => {
+        if (!own.ok) return done(own);
+        openRaftLog(own.value, identity, founding, sha256Hex, (opened) => {
           if (opened.ok) ({ log } = opened.value);
           done(opened);
         });

@@ -18,15 +18,10 @@ import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
-import { timingFor } from '../consensus/options.ts';
-import {
-  type OpenedGroup,
-  type OpenRaftLog,
-  openGroup,
-  type SpawnedGroup,
-  spawnGroup,
-} from '../consensus/spawn-group.ts';
+import type { OpenRaftLog } from '../consensus/engine.ts';
 import { votersOf } from '../consensus/voters.ts';
+import { type OpenedGroup, openGroup } from '../era/open.ts';
+import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
@@ -39,7 +34,7 @@ import {
 } from '../link/spawn.ts';
 import { PeerBook, readPeers } from '../membership/peers.ts';
 import { Residence } from '../membership/residence.ts';
-import { joinPbft, type OpenPbft, openPbftGroup, type PbftSeat } from '../pbft/join.ts';
+import type { PbftParts } from '../pbft/options.ts';
 import type { SpawnedPlacement } from '../placement/face.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { spawnPlacement } from '../placement/spawn.ts';
@@ -70,8 +65,7 @@ export interface SpawnNodeParts {
   readonly hypervisors: Hypervisors;
   /** Of this host in its group. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
-  /** In its place where the hosts do not trust each other; absent where they always do. */
-  readonly openPbft?: OpenPbft;
+  readonly pbft: PbftParts;
   readonly digest: SnapshotDigest;
   /** What this process used of the CPU, in microseconds: what `maxCpuPercent` limits. */
   readonly cpuUsedUs: () => number;
@@ -113,14 +107,12 @@ export function spawnNode(
         storage,
         linkTo: (peer) => linkTo(options, peer),
       });
-      const opened: Completion<OpenedGroup | PbftSeat> = (group) => {
+      const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
         const parted = { recovery: recovered.value, group: group.value, peers };
         spawnActors(host, options, parts, parted, done);
       };
-      const wanted = { ...parts, host: id };
-      if (options.group?.consensus === 'pbft') return openPbftGroup(wanted, voters, opened);
-      openGroup(wanted, voters.includes(id) ? voters : null, opened);
+      openGroup({ ...parts, host: id }, voters, options.group?.consensus ?? 'raft', opened);
     });
   });
 }
@@ -139,7 +131,7 @@ function findOut(
 
 interface Opened {
   readonly recovery: Recovery;
-  readonly group: OpenedGroup | PbftSeat;
+  readonly group: OpenedGroup;
   readonly peers: PeerBook;
 }
 
@@ -157,13 +149,12 @@ function spawnActors(
   }
   const links = new PeerLinks();
   const { life } = opened.group.life;
-  const { ownership, replica, log } = joinGroup(host, options, parts, opened.group, links);
+  const { ownership, routes, steward, log } = joinGroup(host, options, parts, opened.group, links);
   const actor = spawnActor(host, options, parts, view, opened.recovery, ownership);
   const adoption = new Adoption({ host: options.id, ownership, node: actor, view });
   const node = actor as ActorRef<LinkReport>;
-  const report = new Router(node, links)
-    .register('migration', node, 'wait')
-    .register('pbft' in opened.group ? 'pbft' : 'replica', replica, 'lose');
+  const report = new Router(node, links).register('migration', node, 'wait');
+  for (const [prefix, ref] of Object.entries(routes)) report.register(prefix, ref, 'lose');
   for (const { prefix, spawn } of options.protocols ?? PROTOCOLS) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: prefix, to: prefix, body });
@@ -196,7 +187,7 @@ function spawnActors(
   const isConnected = (peer: string): boolean => view.links.has(peer);
   const healthOf = (host: string): HostHealth => view.unwell.get(host) ?? 'alive';
   const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
-  const group = { self: options.id, log, ownership, isConnected, healthOf, call };
+  const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] => membersOf(group);
   const spawned = { view, actor, adoption, ownership, placement, changes, members, peers };
@@ -206,13 +197,16 @@ function spawnActors(
     residence.look();
     done(succeeded({ ...spawned, ports: ports.value }));
   };
-  const onCall = (peer: string, address: HostPort): void => peers.met(peer, address);
+  const onCall = (peer: string, address: HostPort): void => {
+    const { charter, hosts } = log.machine;
+    // Hosts that do not trust each other let no stranger in by a call.
+    if (charter.era.engine === 'raft' || hosts.get(peer) !== null) peers.met(peer, address);
+  };
   const transport = spawnLinks(host, {
     ...linksOptions(options, parts, peers),
     report,
     onListening,
-    // Hosts that do not trust each other are those in the configuration, and no others.
-    ...('pbft' in opened.group ? {} : { onCall }),
+    onCall,
   });
 }
 
@@ -220,18 +214,19 @@ function joinGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
   parts: SpawnNodeParts,
-  opened: OpenedGroup | PbftSeat,
+  opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {
   const { id, dataDir, group: wished, log: report } = options;
-  if ('pbft' in opened) return joinPbft(host, options, parts, opened, links);
   return spawnGroup(host, {
     ...parts,
     ...opened,
     host: id,
     dataDir,
     report,
-    timing: timingFor(wished?.electionMs ?? NODE_DEFAULTS.electionMs),
+    electionMs: wished?.electionMs ?? NODE_DEFAULTS.electionMs,
+    trust: wished?.trust ?? 'all',
+    quarantineAt: wished?.quarantineAt ?? 0,
     send: (peer, envelope) => links.send(peer, envelope),
   });
 }

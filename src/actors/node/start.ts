@@ -49,7 +49,8 @@ import { guestName as guestNameForm, operatorName } from '../../util/input/name.
 import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
 import { complete, promised } from '../../util/promised.ts';
 import type { ChangesMessage } from '../consensus/changes.ts';
-import type { OpenRaftLog } from '../consensus/spawn-group.ts';
+import type { OpenRaftLog } from '../consensus/engine.ts';
+import { acceptChange } from '../era/motions.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import type { ActorHost } from '../host/system.ts';
 import { rdmaPlan, transportOf } from '../link/rdma.ts';
@@ -57,8 +58,7 @@ import { sealingWish } from '../link/seal.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
 import { faultOf } from '../migration/progress.ts';
-import type { OpenPbft } from '../pbft/join.ts';
-import type { OpenedPbft } from '../pbft/open.ts';
+import type { PbftParts } from '../pbft/options.ts';
 import { PlacementFace } from '../placement/face.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
@@ -94,12 +94,7 @@ export interface NodeRaftLog {
 
 /** Of a group whose hosts do not trust each other; nothing is read or written before `open`. */
 export interface NodePbft {
-  open(
-    storage: Storage,
-    identity: NodeIdentity,
-    group: string,
-    members: readonly string[],
-  ): Promise<OpenedPbft>;
+  open(storage: Storage, identity: NodeIdentity): PbftParts;
   close(): Promise<void>;
 }
 
@@ -145,7 +140,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         cpuUsedUs: processCpuUs,
         openRaftLog: raftLog.open,
         capacity: parts.capacity,
-        openPbft: openingPbft(pbft, storage, credentials.identity),
+        pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
       spawnNode(host, { ...options, log, rdma }, ports, done);
@@ -162,11 +157,6 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     await close();
     throw error;
   }
-}
-
-function openingPbft(pbft: NodePbft, storage: Storage, identity: NodeIdentity): OpenPbft {
-  return (group, members, done) =>
-    complete(() => pbft.open(storage, identity, group, members), done);
 }
 
 const WARN_EVERY_MS = 86_400_000;
@@ -316,7 +306,7 @@ class RunningNode implements DwcpNode {
   }
 
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
-    return this.#askChanges((done) => ({ type: 'change', change, done }));
+    return this.#askChanges((done) => ({ type: 'change', change: acceptChange(change), done }));
   }
 
   joinGroup(address: HostPort): Promise<readonly GroupMember[]> {

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { describeConsensus } from '../consensus-display.ts';
 import { describeSlowRoads } from '../memory-roads.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -64,7 +65,8 @@ function describeWaiting(moves: number): readonly string[] {
 function describeGroup(group: GroupView): readonly string[] {
   const { voters, leader, term, commitIndex, appliedIndex, problem } = group;
   const line = `group ${voters.join(', ')}: leader ${leader ?? '-'}, term ${term}, commit ${commitIndex}, applied ${appliedIndex}`;
-  return problem === null ? [line] : [line, `  ${problem}`];
+  const lines = problem === null ? [line] : [line, `  ${problem}`];
+  return [...lines, ...describeConsensus(group.consensus)];
 }
 
 function describeFallback({ id, transportFallback, rdma }: PeerStatus): readonly string[] {

@@ -1,10 +1,13 @@
 /** `dwcp agent` as a liar runs it: its votes say one thing here and another there, and it claims VMs of others. */
 import { Command } from 'commander';
+import { groupOf } from '../../actors/consensus/engine.ts';
+import { votersOf } from '../../actors/consensus/voters.ts';
 import { realParts } from '../../actors/node/real-parts.ts';
 import { startNodeFrom } from '../../actors/node/start.ts';
-import { openPbft } from '../../actors/pbft/open.ts';
+import { pbftParts } from '../../actors/pbft/open.ts';
 import type { DwcpNode } from '../../api.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
+import { sha256Hex } from '../../system/sha256.ts';
 import { promised } from '../../util/promised.ts';
 import { addAgentCommand } from '../commands/agent.ts';
 import { type Library, loadLibrary } from '../library.ts';
@@ -23,10 +26,11 @@ async function lyingLibrary(): Promise<Library> {
       const node = await startNodeFrom(options, {
         ...realParts(options),
         makePbft: () => ({
-          open: (storage, identity, group, members) => {
+          open: (storage, identity) => {
+            const members = votersOf(options);
             const self = members.indexOf(options.id) + 1;
-            const tamper = equivocator(group, self, [DECEIVED]);
-            return openPbft({ disk, storage, identity }, group, members, tamper);
+            const tamper = equivocator(groupOf(members, sha256Hex), self, [DECEIVED]);
+            return pbftParts({ disk, storage, identity }, tamper);
           },
           close: () => promised<void>((done) => disk.close(done)),
         }),
