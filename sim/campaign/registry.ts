@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { DwcpError } from '../../src/util/errors.ts';
 import { byzantineScenario } from '../scenarios/byzantine.ts';
 import { clusterScenario } from '../scenarios/cluster.ts';
+import { erasScenario } from '../scenarios/eras.ts';
 import { fleetScenario } from '../scenarios/fleet.ts';
 import { migrationScenario } from '../scenarios/migration.ts';
 import { raftScenario } from '../scenarios/raft.ts';
@@ -23,6 +24,7 @@ export const scenarios: ReadonlyMap<string, AnyScenario> = new Map<string, AnySc
     migrationScenario(),
     rdmaScenario(),
     byzantineScenario(),
+    erasScenario(),
     fleetScenario(),
   ].map((scenario) => [scenario.name, scenario]),
 );

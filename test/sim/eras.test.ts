@@ -1,0 +1,159 @@
+/** A group of whole agents changes its engine, and under PBFT its hosts, while it runs. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { GroupChange } from '../../src/api.ts';
+import type { GroupConsensus } from '../../src/ports/group.ts';
+import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
+import { DiskStorage } from '../../src/storage/records.ts';
+import { Group, refusal } from './agent-group.ts';
+
+const FOUR = ['a', 'b', 'c', 'd'];
+const FIVE = [...FOUR, 'e'];
+const TO_PBFT = { type: 'consensus', engine: 'pbft' } as const;
+const TO_RAFT = { type: 'consensus', engine: 'raft' } as const;
+
+class Eras extends Group {
+  static founded(hosts: readonly string[], settings: object = {}): Eras {
+    const group = new Eras(hosts, FOUR, [], { group: () => settings });
+    group.reaches(1, FOUR);
+    return group;
+  }
+
+  consensus(name: string): GroupConsensus {
+    return this.node(name).ownership.group().consensus ?? assert.fail();
+  }
+
+  reaches(era: number, names: readonly string[]): void {
+    const works = (name: string): boolean =>
+      this.runs(name) &&
+      this.consensus(name).era === era &&
+      this.node(name).ownership.group().leader !== null &&
+      names.every((other) => other === name || this.node(name).view.links.has(other));
+    this.until(() => names.every(works), `${names} work in era ${era}`);
+  }
+
+  /** Only the last of `names` carries the change. */
+  consents(names: readonly string[], change: GroupChange): void {
+    const answers = names.map((name) => refusal(this.change(name, change)));
+    assert.deepEqual(answers, [...names.slice(1).map(() => 'ERR_DWCP_CONSENT'), 'done']);
+  }
+
+  says(name: string, command: OwnershipCommand): string {
+    let answer = '';
+    this.node(name).ownership.propose(command, null, (outcome) => {
+      answer = outcome.ok && !outcome.value.ok ? outcome.value.code : refusal(outcome);
+    });
+    this.until(() => answer !== '', 'an answer');
+    return answer;
+  }
+}
+
+test('one host takes a group to PBFT, a quorum takes it back, and hosts that were away follow', () => {
+  const group = Eras.founded(FIVE);
+  group.adopts('e', 'vm1');
+  group.consents(['b'], { ...TO_PBFT, why: 'a partner joins' });
+  group.reaches(2, FIVE);
+  const { engine, why, sinceMs } = group.consensus('e');
+  assert.deepEqual([engine, why], ['pbft', 'a partner joins']);
+  assert.ok(sinceMs !== null && sinceMs > 0);
+  // More batches than a window holds: the host without a vote must follow the checkpoints.
+  for (let vm = 2; vm <= 40; vm += 1) group.adopts('e', `vm${vm}`);
+  assert.equal(refusal(group.change('e', TO_RAFT)), 'ERR_DWCP_CONFIG');
+  for (const name of ['d', 'e']) group.host(name).crash();
+  group.consents(['a', 'b', 'c'], TO_RAFT);
+  for (const name of FIVE) group.agents.restart(group.host(name));
+  group.reaches(3, FIVE);
+  group.consents(['a'], { type: 'add', host: 'e' });
+  group.agents.restart(group.host('e'));
+  group.reaches(3, FIVE);
+  group.adopts('e', 'vm41');
+  assert.equal(group.node('e').ownership.list().length, 41);
+});
+
+test('nothing changes while a host shows no key, or too few hosts vote', () => {
+  const group = Eras.founded(FOUR);
+  group.host('d').crash();
+  group.adopts('a', 'vm1');
+  assert.equal(refusal(group.change('a', TO_PBFT)), 'ERR_DWCP_PEER_UNREACHABLE');
+  group.consents(['a'], { type: 'remove', host: 'd' });
+  assert.equal(refusal(group.change('a', TO_PBFT)), 'ERR_DWCP_CONFIG');
+  group.adopts('a', 'vm2');
+  assert.equal(group.consensus('a').era, 1);
+});
+
+test("a dead primary is suspected, its VM is claimed on a second host's word, and a new host takes its vote", () => {
+  const group = Eras.founded(FIVE, { consensus: 'pbft', quarantineAt: 1 });
+  group.adopts('a', 'vm1');
+  const primary = group.node('a').ownership.group().leader;
+  assert.equal(primary, 'a');
+  group.host('a').crash();
+  const claim = { type: 'claim', vm: 'vm1', epoch: 1, host: 'b', operator: 'ada' } as const;
+  assert.equal(group.says('b', claim), 'ERR_DWCP_CONSENT');
+  group.consents(['c'], { type: 'vouch', vm: 'vm1', host: 'b' });
+  assert.equal(group.says('b', claim), 'done');
+  assert.deepEqual(
+    group.consensus('b').reputes.map(({ host, convictedOf }) => [host, convictedOf]),
+    [['a', null]],
+  );
+  const back = {
+    type: 'prepare',
+    vm: 'vm1',
+    migrationId: 'm1',
+    epoch: 2,
+    from: 'b',
+    to: 'a',
+  } as const;
+  assert.equal(group.says('b', back), 'ERR_DWCP_QUARANTINE');
+
+  assert.match(group.node('e').ownership.group().problem ?? '', /dwcp group add e/);
+  assert.equal(refusal(group.change('b', { type: 'remove', host: 'a' })), 'ERR_DWCP_CONFIG');
+  group.consents(['b', 'c', 'd'], { type: 'replace', host: 'a', by: 'e' });
+  group.reaches(2, ['b', 'c', 'd', 'e']);
+  group.host('d').crash();
+  group.adopts('e', 'vm2');
+  group.agents.dismissed.add('a');
+  group.agents.restart(group.host('a'));
+  group.until(() => group.agents.halted.has('a'), 'a hears that it was removed');
+});
+
+test('a host that lost its data directory has no say until the voters take its new key', () => {
+  const group = Eras.founded(FOUR, { consensus: 'pbft' });
+  const d = group.host('d');
+  for (const era of [2, 3]) {
+    d.crash();
+    d.restart();
+    for (const name of Object.keys(d.disk.durableState())) d.disk.remove(name, () => {});
+    d.disk.syncDir(() => group.agents.boot(d));
+    const asks = (): boolean =>
+      group.runs('d') && /dwcp group add d/.test(group.node('d').ownership.group().problem ?? '');
+    group.until(asks, 'd says what it needs');
+    group.consents(['a', 'b', 'c'], { type: 'add', host: 'd' });
+    group.reaches(era, FOUR);
+    group.adopts('d', `vm${era}`);
+  }
+});
+
+test('a host that trusts nobody takes its group to PBFT, and consents to no way back', () => {
+  const group = new Eras(FOUR, FOUR, [], {
+    group: ({ name }) => (name === 'c' ? { trust: 'none' } : {}),
+  });
+  group.reaches(2, FOUR);
+  assert.equal(group.consensus('a').why, 'c has group.trust set to none');
+  assert.equal(refusal(group.change('c', TO_RAFT)), 'ERR_DWCP_CONFIG');
+  assert.equal(refusal(group.change('a', TO_RAFT)), 'ERR_DWCP_CONSENT');
+  assert.deepEqual(group.consensus('a').motions, [
+    { what: 'consensus raft', by: ['a'], needed: 3 },
+  ]);
+  group.consents(['a'], { type: 'withdraw' });
+  assert.deepEqual(group.consensus('a').motions, []);
+});
+
+test('kept evidence against a host of the group takes it to PBFT', () => {
+  const group = Eras.founded(FOUR);
+  const a = group.host('a');
+  new DiskStorage(a.disk).put('evidence/d.two-commits', new Uint8Array(), () =>
+    group.agents.restart(a),
+  );
+  group.reaches(2, FOUR);
+  assert.equal(group.consensus('b').why, 'a has proof of two commits by d');
+});
