@@ -22,8 +22,12 @@ group:
   # A host that hears nothing of its leader for so long, up to twice it, in milliseconds, stands itself: 50 to 60000. More
   # where hosts are kept waiting for longer, such as emulated ones; the same on each of them.
   electionMs: 150
-  # How voters agree, for good: raft where every host can be believed; pbft, with four voters or more, where one may lie.
+  # How voters agree at first: raft where every host can be believed; pbft, with four voters or more, where one may lie.
   consensus: raft
+  # With none this host changes its group to pbft as soon as it can, and consents to no way back.
+  trust: all
+  # No VM is moved to a convicted host, nor to one with so many fresh suspicions. 0: no quarantine.
+  quarantineAt: 0
 
 # Guests and migrations are recorded here; it must survive a restart and belong to one agent.
 dataDir: /var/lib/dwcp/host-a
