@@ -17,9 +17,19 @@ export function tellStanding(state: PbftState): void {
   state.setTimer('status', state.timing.statusUs);
   const request = state.own.outstanding?.said ?? null;
   if (request !== null) state.sendToOthers(request);
+  passOnRequests(state);
   retryTransfer(state);
   for (const digest of missingBatches(state)) {
     state.sendToOthers({ type: 'fetch', what: 'batch', digest });
+  }
+}
+
+/** A host that tells its request to the backups alone would cost an honest primary its view, and its name. */
+function passOnRequests(state: PbftState): void {
+  if (!state.active || state.isPrimary) return;
+  for (const [member, { signed, sinceUs }] of state.pending) {
+    if (member === state.self || state.nowUs - sinceUs < state.timing.statusUs) continue;
+    send(state, state.primary, { type: 'said', signed, batch: null, proposalSignature: null });
   }
 }
 

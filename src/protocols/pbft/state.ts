@@ -35,6 +35,7 @@ import { Witness } from './witness.ts';
 export interface PendingRequest {
   readonly request: Request;
   readonly signed: Signed;
+  readonly sinceUs: number;
   /** The view in which this member proposed it last. */
   proposedIn: number;
 }

@@ -48,5 +48,5 @@ function takeRequest(state: PbftState, member: MemberId, request: Request, said:
   const known = state.pending.get(member)?.request.number ?? 0;
   if (request.number <= known || state.machine.isServed(member, request)) return;
   state.pending.delete(member);
-  state.pending.set(member, { request, signed: said.signed, proposedIn: 0 });
+  state.pending.set(member, { request, signed: said.signed, sinceUs: state.nowUs, proposedIn: 0 });
 }

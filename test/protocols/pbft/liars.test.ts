@@ -70,3 +70,11 @@ test('a host without a vote makes no quorum, whatever it signs', () => {
     [[2, 'invalid new view']],
   );
 });
+
+test('a request that is hidden from the primary does not cost it the view', () => {
+  const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 1 });
+  group.isConnected = (from, to) => from.member !== 4 || to.member !== 1;
+  const id = group.propose(group.core(4), 'x');
+  assert.ok(group.run(5_000_000, () => group.core(4).answers.has(id)));
+  assert.equal(group.core(2).pbft.status().view, 1);
+});
