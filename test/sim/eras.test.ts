@@ -38,6 +38,14 @@ class Eras extends Group {
     assert.deepEqual(answers, [...names.slice(1).map(() => 'ERR_DWCP_CONSENT'), 'done']);
   }
 
+  startsEmpty(name: string): void {
+    const host = this.host(name);
+    if (host.up) host.crash();
+    host.restart();
+    for (const file of Object.keys(host.disk.durableState())) host.disk.remove(file, () => {});
+    host.disk.syncDir(() => this.agents.boot(host));
+  }
+
   says(name: string, command: OwnershipCommand): string {
     let answer = '';
     this.node(name).ownership.propose(command, null, (outcome) => {
@@ -118,12 +126,8 @@ test("a dead primary is suspected, its VM is claimed on a second host's word, an
 
 test('a host that lost its data directory has no say until the voters take its new key', () => {
   const group = Eras.founded(FOUR, { consensus: 'pbft' });
-  const d = group.host('d');
   for (const era of [2, 3]) {
-    d.crash();
-    d.restart();
-    for (const name of Object.keys(d.disk.durableState())) d.disk.remove(name, () => {});
-    d.disk.syncDir(() => group.agents.boot(d));
+    group.startsEmpty('d');
     const asks = (): boolean =>
       group.runs('d') && /dwcp group add d/.test(group.node('d').ownership.group().problem ?? '');
     group.until(asks, 'd says what it needs');
@@ -156,4 +160,29 @@ test('kept evidence against a host of the group takes it to PBFT', () => {
   );
   group.reaches(2, FOUR);
   assert.equal(group.consensus('b').why, 'a has proof of two commits by d');
+});
+
+test('a host joins by an address in a later era, although a removed host had its name', () => {
+  const group = new Eras(FIVE, FOUR, ['e']);
+  group.reaches(1, FOUR);
+  assert.equal(refusal(group.join('e', 'b')), 'done');
+  group.reaches(1, FIVE);
+  group.consents(['a'], TO_PBFT);
+  group.reaches(2, FIVE);
+  group.host('e').crash();
+  group.consents(['a', 'b', 'c'], { type: 'remove', host: 'e' });
+  group.reaches(3, FOUR);
+  group.consents(['a', 'b', 'c'], TO_RAFT);
+  group.reaches(4, FOUR);
+  const logs = Object.keys(group.host('a').disk.durableState()).flatMap(
+    (name) => /^log\/(\d+)/.exec(name)?.[1] ?? [],
+  );
+  assert.deepEqual([...new Set(logs)].sort(), ['3', '4']);
+  group.startsEmpty('e');
+  group.until(() => group.runs('e'), 'e runs');
+  assert.equal(refusal(group.join('e', 'b')), 'done');
+  group.adopts('e', 'vm1');
+  group.agents.restart(group.host('e'));
+  group.reaches(4, FIVE);
+  group.adopts('e', 'vm2');
 });
