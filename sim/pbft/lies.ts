@@ -20,6 +20,9 @@ export interface Told {
 
 const NULL_DIGEST = sha256(NULL_BATCH);
 const asIs = (message: Message): Told => ({ messages: [message], delayUs: 0 });
+const withMore = (...messages: Message[]): Told => ({ messages, delayUs: 0 });
+/** More than any quorum here. */
+const STUFFED = 7;
 const nothing: Told = { messages: [], delayUs: 0 };
 
 function changed(self: MemberId, message: Message, change: (body: Body) => Body | null): Told {
@@ -69,6 +72,34 @@ export const LIES: Readonly<Record<string, Lie>> = {
       const spam = said(self, { type: 'viewChange', view, stable: null, prepared: [] });
       return { messages: [message, spam], delayUs: 0 };
     },
+  },
+  /** Stands for a whole quorum by itself: in a certificate, and beside its own proposal. */
+  stuffing: {
+    hasTwin: false,
+    tell: (_random, self, to, message) => {
+      const body = ownWord(self, message)?.body;
+      if (body?.type === 'prePrepare')
+        return withMore(message, said(self, { ...body, type: 'prepare' }));
+      if (body?.type !== 'prepare' || to % 2 === 0) return asIs(message);
+      const vote = { ...body.vote, digest: NULL_DIGEST };
+      const { signature } = said(self, { type: 'commit', vote }).signed;
+      const signatures = Array.from({ length: STUFFED }, () => ({ member: self, signature }));
+      return withMore(message, {
+        type: 'committed',
+        certificate: { vote, signatures },
+        batch: NULL_BATCH,
+      });
+    },
+  },
+  /** Serves another state than its checkpoint names. */
+  poisoning: {
+    hasTwin: false,
+    tell: (_random, _self, _to, message) =>
+      asIs(
+        message.type === 'chunk'
+          ? { ...message, bytes: message.bytes.map((byte) => byte ^ 1) }
+          : message,
+      ),
   },
   /** One field of what it signs is another, whichever the schema has there. */
   mutating: {
