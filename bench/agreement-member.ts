@@ -1,6 +1,7 @@
 /** One member of a group as a process of its own, ordered by PBFT or by Raft: real links, its log on a disk. */
-import { startReplica } from '../src/actors/consensus/start.ts';
+
 import { startPbft } from '../src/actors/pbft/start.ts';
+import { startReplica } from '../src/actors/raft/start.ts';
 import type { NodeIdentity } from '../src/identity/authority.ts';
 import type { HostPort } from '../src/ports/transport.ts';
 import { quantile } from './statistics.ts';

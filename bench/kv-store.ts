@@ -1,5 +1,5 @@
 /** What the members of a bench replicate: keys and values, as etcd does, and a count of what was applied. */
-import type { Application } from '../src/protocols/raft/sessions/machine.ts';
+import type { Application } from '../src/protocols/consensus/application.ts';
 import { assert } from '../src/util/assert.ts';
 import { operationOf } from './kv-load.ts';
 import { decodePut, encodePut } from './kv-wire.ts';

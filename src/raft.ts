@@ -6,6 +6,13 @@
  */
 
 export type { RandomStream } from './ports/random.ts';
+export type { Application } from './protocols/consensus/application.ts';
+export {
+  decodeSessionCommand,
+  encodeSessionCommand,
+  type SessionCommand,
+} from './protocols/consensus/sessions/command.ts';
+export type { SessionLimits, SessionResult } from './protocols/consensus/sessions/table.ts';
 export { EMPTY_CONFIGURATION, isJoint, votersOnly } from './protocols/raft/configuration.ts';
 export { type ChangeResult, changeConfiguration } from './protocols/raft/configuration-change.ts';
 export { describe } from './protocols/raft/describe.ts';
@@ -13,17 +20,10 @@ export { founder, joiner } from './protocols/raft/fresh.ts';
 export { committedIndex, type VoteResult, voteResult } from './protocols/raft/quorum.ts';
 export { createRaft } from './protocols/raft/raft.ts';
 export {
-  decodeSessionCommand,
-  encodeSessionCommand,
-  type SessionCommand,
-} from './protocols/raft/sessions/command.ts';
-export {
-  type Application,
   type ProposalOutcome,
   SessionMachine,
   type Settled,
 } from './protocols/raft/sessions/machine.ts';
-export type { SessionLimits, SessionResult } from './protocols/raft/sessions/table.ts';
 export type {
   Command,
   Configuration,

@@ -5,14 +5,14 @@
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
-import type { ReplicaOptions } from '../../src/actors/consensus/options.ts';
 import { beginLife } from '../../src/actors/consensus/owner-records.ts';
-import { spawnReplica } from '../../src/actors/consensus/replica.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
+import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
+import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { RaftLog } from '../../src/ports/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
+import type { Application } from '../../src/protocols/consensus/application.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
-import type { Application } from '../../src/protocols/raft/sessions/machine.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import type { DwcpError } from '../../src/util/errors.ts';

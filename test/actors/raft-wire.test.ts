@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { dwcp } from '#wire';
-import { ReplicaGuard } from '../../src/actors/consensus/guard.ts';
+import { ReplicaGuard } from '../../src/actors/raft/guard.ts';
 import {
   encodeProposals,
   encodeRaftMessage,
   encodeRejections,
   raftGroupOf,
-} from '../../src/actors/consensus/raft-wire.ts';
-import { decodeRaft, type RaftPayload } from '../../src/actors/consensus/raft-wire-decode.ts';
+} from '../../src/actors/raft/wire.ts';
+import { decodeRaft, type RaftPayload } from '../../src/actors/raft/wire-decode.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type { Input, Message } from '../../src/protocols/raft/types.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ReplicaOutbox } from '../../src/actors/consensus/outbox.ts';
+import { ReplicaOutbox } from '../../src/actors/raft/outbox.ts';
 import type { AppendRequest, Message } from '../../src/protocols/raft/types.ts';
 
 function append(to: number, fields: Partial<AppendRequest> = {}): AppendRequest {

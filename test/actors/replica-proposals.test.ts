@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { PROPOSAL_LIMITS } from '../../src/actors/consensus/options.ts';
-import { ReplicaProposals, SESSION_LIMITS } from '../../src/actors/consensus/proposals.ts';
+import { PROPOSAL_LIMITS } from '../../src/actors/raft/options.ts';
+import { ReplicaProposals, SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import {
   decodeSessionCommand,
   encodeSessionCommand,
-} from '../../src/protocols/raft/sessions/command.ts';
+} from '../../src/protocols/consensus/sessions/command.ts';
 import { SessionMachine } from '../../src/protocols/raft/sessions/machine.ts';
 import type { Command } from '../../src/protocols/raft/types.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';

@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { type StartedReplica, startReplica } from '../../src/actors/consensus/start.ts';
+import { type StartedReplica, startReplica } from '../../src/actors/raft/start.ts';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Recorder } from './replica-world.ts';
 

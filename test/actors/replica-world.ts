@@ -7,12 +7,12 @@ import { MemoryRaftLog } from '../../sim/raft/memory-raft-log.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
-import type { ReplicaOptions } from '../../src/actors/consensus/options.ts';
-import { spawnReplica } from '../../src/actors/consensus/replica.ts';
 import type { ActorRef } from '../../src/actors/host/system.ts';
+import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
+import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { OpenedRaftLog } from '../../src/ports/raft-log.ts';
+import type { Application } from '../../src/protocols/consensus/application.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
-import type { Application } from '../../src/protocols/raft/sessions/machine.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 

@@ -3,9 +3,9 @@
  * goes on with what it follows until its new replica has come as far, and nobody here sees the state go back.
  */
 import type { GroupView } from '../../ports/ownership.ts';
+import type { Application } from '../../protocols/consensus/application.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
-import type { Application } from '../../protocols/raft/sessions/machine.ts';
 import type { ReplicaStatus } from './messages.ts';
 
 /** What a replica, or a follower, is to call in its own turns. */

@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/raft-log.ts';
 import type { Input, ReadGuarantee, Role, Snapshot, TimerId } from '../../protocols/raft/types.ts';
-import type { Completion, Outcome } from '../../util/errors.ts';
+import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 
 /**
  * On `full` the sender treats a proposal or a read as `ERR_DWCP_LIMIT` and an envelope as lost. What a
@@ -94,3 +94,15 @@ export type ReplicaInternal =
     }
   /** Whatever else the core asked to be done is done. */
   | { readonly type: 'input'; readonly input: Input };
+
+/** Patience is over: who is missing, or who did not get it done. */
+export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
+  const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} not heard`;
+  const why = problem ?? `its leader ${leader} did not get it done in time${silent}`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', `the group "${group}" gave no answer: ${why}`, {
+    hint:
+      missing.length === 0
+        ? 'What was proposed may still be applied later.'
+        : `Bring back ${missing.join(' or ')}. What was proposed may still be applied later.`,
+  });
+}

@@ -10,9 +10,9 @@ import {
   type OwnerPlace,
   type OwnerSeat,
 } from '../consensus/owner-records.ts';
-import { raftEngine } from '../consensus/raft-engine.ts';
 import { pbftEngine } from '../pbft/engine.ts';
 import { tooFewVoters } from '../pbft/status.ts';
+import { raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
 const ENGINES: Readonly<Record<EngineName, Engine>> = { raft: raftEngine, pbft: pbftEngine };

@@ -1,6 +1,6 @@
 import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
 import type { Signatures, VoterCard } from '../../ports/signatures.ts';
-import type { AuthoredApplication } from '../../protocols/consensus/authored.ts';
+import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { Era } from '../../protocols/ownership/types.ts';
 import type { PbftLimits, PbftTiming, Signed } from '../../protocols/pbft/types.ts';

@@ -6,7 +6,7 @@ import { assert } from '../../util/assert.ts';
 import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
-import type { AuthoredApplication } from './authored.ts';
+import type { AuthoredApplication } from './application.ts';
 
 export class OwnWord implements AuthoredApplication {
   readonly #machine: OwnershipMachine;

@@ -9,7 +9,6 @@
 import { dwcp } from '#wire';
 import { isEqual } from '../pbft/bytes.ts';
 import { quorumOf } from '../pbft/quorum.ts';
-import { joined } from '../raft/sessions/table.ts';
 import {
   certificateFromWire,
   certificateToWire,
@@ -22,6 +21,7 @@ import {
   type Signer,
   signHandOver,
 } from './hand-over.ts';
+import { joined } from './sessions/table.ts';
 
 /** What an era begins with: the last state of the era before, and the certificates that lead to it. */
 export interface Heritage {

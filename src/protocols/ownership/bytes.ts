@@ -1,7 +1,7 @@
 /** Numbers and texts as bytes, one way only: what is equal is equal byte for byte on every replica. */
 import { assert } from '../../util/assert.ts';
-import { getU64, putU64 } from '../raft/sessions/command.ts';
-import { joined } from '../raft/sessions/table.ts';
+import { getU64, putU64 } from '../consensus/sessions/command.ts';
+import { joined } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
 const utf8 = new TextEncoder();

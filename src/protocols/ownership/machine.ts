@@ -1,6 +1,6 @@
 /** The replicated table of owners: an {@link Application} of either engine, the same on every replica. */
 import { assert } from '../../util/assert.ts';
-import type { Application } from '../raft/sessions/machine.ts';
+import type { Application } from '../consensus/application.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';

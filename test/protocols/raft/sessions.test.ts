@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import type { Application } from '../../../src/protocols/consensus/application.ts';
 import {
   decodeSessionCommand,
   encodeSessionCommand,
   NONCE_BYTES,
   type SessionCommand,
-} from '../../../src/protocols/raft/sessions/command.ts';
-import { type Application, SessionMachine } from '../../../src/protocols/raft/sessions/machine.ts';
-import { SessionTable } from '../../../src/protocols/raft/sessions/table.ts';
+} from '../../../src/protocols/consensus/sessions/command.ts';
+import { SessionTable } from '../../../src/protocols/consensus/sessions/table.ts';
+import { SessionMachine } from '../../../src/protocols/raft/sessions/machine.ts';
 import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const LIMITS = { sessions: 3, answersPerSession: 4 };

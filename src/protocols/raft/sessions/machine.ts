@@ -4,18 +4,15 @@
  * orders bytes, this gives them their meaning.
  */
 import { assert } from '../../../util/assert.ts';
+import type { Application } from '../../consensus/application.ts';
+import { decodeSessionCommand, getU64, putU64 } from '../../consensus/sessions/command.ts';
+import {
+  joined,
+  type SessionLimits,
+  type SessionResult,
+  SessionTable,
+} from '../../consensus/sessions/table.ts';
 import type { Entry, LogIndex, Term } from '../types.ts';
-import { decodeSessionCommand, getU64, putU64 } from './command.ts';
-import { joined, type SessionLimits, type SessionResult, SessionTable } from './table.ts';
-
-/** What the embedder replicates. Deterministic: no clock, no chance, nothing of this host. */
-export interface Application {
-  /** Never throws; what is wrong with a command is an answer. */
-  execute(command: Uint8Array, index: LogIndex): Uint8Array;
-  /** The same bytes for the same state on every replica. */
-  encode(): Uint8Array;
-  restore(bytes: Uint8Array): void;
-}
 
 export type ProposalOutcome =
   | SessionResult

@@ -12,15 +12,14 @@ import type { Random } from '../../ports/random.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { Snapshot } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { forwarded } from './batch.ts';
 import { ReplicaMachine } from './machine.ts';
-import type { ReplicaMessage, ReplicaStatus } from './messages.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from './options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
-import { replicaPath } from './raft-wire.ts';
-import { decodeFollowed, type Followed, type FollowedHeader } from './raft-wire-decode.ts';
-import { noQuorum } from './status.ts';
+import { replicaPath } from './wire.ts';
+import { decodeFollowed, type Followed, type FollowedHeader } from './wire-decode.ts';
 
 export interface FollowerOptions {
   readonly self: string;

@@ -15,14 +15,14 @@ import {
   putRunCommand,
   SESSION_OVERHEAD_BYTES,
   sequenceIn,
-} from '../../protocols/raft/sessions/command.ts';
+} from '../../protocols/consensus/sessions/command.ts';
+import type { SessionLimits } from '../../protocols/consensus/sessions/table.ts';
 import type { ProposalOutcome } from '../../protocols/raft/sessions/machine.ts';
-import type { SessionLimits } from '../../protocols/raft/sessions/table.ts';
 import type { Command } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ProposalLimits } from './options.ts';
-import type { ForwardRejection } from './raft-wire.ts';
+import type { ForwardRejection } from './wire.ts';
 
 /** Part of the replicated state: the same on every replica of every group. */
 export const SESSION_LIMITS: SessionLimits = { sessions: 256, answersPerSession: 4096 };

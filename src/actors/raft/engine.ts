@@ -6,8 +6,7 @@ import type { OpenedRaftLog } from '../../ports/raft-log.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
 import type { Configuration, Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
-import type { ActorRef } from '../host/system.ts';
-import type { AppliedHooks } from './applied-log.ts';
+import type { AppliedHooks } from '../consensus/applied-log.ts';
 import {
   type Engine,
   type EngineParts,
@@ -15,12 +14,13 @@ import {
   type EraPlace,
   groupOf,
   type OpenedEngine,
-} from './engine.ts';
+} from '../consensus/engine.ts';
+import type { ReplicaMessage } from '../consensus/messages.ts';
+import { keepFounders, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
+import type { ActorRef } from '../host/system.ts';
 import { followerActor } from './follower.ts';
 import { Member } from './member.ts';
-import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
-import { keepFounders, keepSeat, type OwnerSeat } from './owner-records.ts';
 import { spawnReplica } from './replica.ts';
 
 type RaftOptions = EngineParts & EraPlace & EngineWiring;

@@ -2,11 +2,11 @@
 import type { dwcp } from '#wire';
 import type { OpenedRaftLog, SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
+import type { Application } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { DEFAULT_LIMITS, DEFAULT_TIMING } from '../../protocols/raft/limits.ts';
-import type { Application } from '../../protocols/raft/sessions/machine.ts';
 import type { RaftLimits, RaftTiming } from '../../protocols/raft/types.ts';
-import type { ReplicaStatus } from './messages.ts';
+import type { ReplicaStatus } from '../consensus/messages.ts';
 
 export interface ReplicaOptions {
   /** Tells groups apart on one link: `[A-Za-z0-9._-]{1,64}`. */

@@ -19,6 +19,7 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { Spawner } from '../link/telemetry.ts';
 import { forwarded, ReplicaBatch } from './batch.ts';
@@ -26,17 +27,16 @@ import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './feed.ts';
 import { ReplicaGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
-import type { ReplicaMessage, ReplicaStatus } from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } from './options.ts';
 import { ReplicaOutbox } from './outbox.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
-import { encodeProposals, encodeRaftMessage, encodeRejections } from './raft-wire.ts';
-import { decodeRaft } from './raft-wire-decode.ts';
 import { ReplicaReads } from './reads.ts';
 import { ReplicaSeats, SEATING_REQUEST } from './seats.ts';
-import { noQuorum, ReplicaView } from './status.ts';
+import { ReplicaView } from './status.ts';
 import { ReplicaTransfer } from './transfer.ts';
+import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
+import { decodeRaft } from './wire-decode.ts';
 
 type ReplicaContext = ActorContext<ReplicaMessage>;
 type Told<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { readonly type: T }>;

@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { Command, RejectionCode } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
-import { encodeProposals, isForwardRejection, type RejectedProposal } from './raft-wire.ts';
+import { encodeProposals, isForwardRejection, type RejectedProposal } from './wire.ts';
 
 /** Others' commands beyond this do not wait for more. */
 const FULL_BYTES = 4 << 20;

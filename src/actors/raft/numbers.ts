@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { HostTable } from '../../protocols/ownership/hosts.ts';
 import { founderNumbers } from '../../protocols/ownership/hosts.ts';
-import { replicaPath } from './raft-wire.ts';
+import { replicaPath } from './wire.ts';
 
 const TOLD_MAX = 1024;
 

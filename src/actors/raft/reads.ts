@@ -1,7 +1,7 @@
 /** Reads that wait for the core's word. One that it refused is asked again while patience lasts. */
 import type { Input, ReadGuarantee } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import type { ReadPoint } from './messages.ts';
+import type { ReadPoint } from '../consensus/messages.ts';
 
 interface WaitingRead {
   readonly guarantee: ReadGuarantee;

@@ -3,7 +3,8 @@
  * snapshot to cut. Taking one over waits for the disk, and everything behind it waits too.
  */
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
-import { type Application, SessionMachine } from '../../protocols/raft/sessions/machine.ts';
+import type { Application } from '../../protocols/consensus/application.ts';
+import { SessionMachine } from '../../protocols/raft/sessions/machine.ts';
 import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';

@@ -6,7 +6,7 @@ import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import type { Entry, Raft } from '../../protocols/raft/types.ts';
-import { entryToWire, replicaPath } from './raft-wire.ts';
+import { entryToWire, replicaPath } from './wire.ts';
 
 const KEPT_ENTRIES_MAX = 4096;
 const KEPT_BYTES_MAX = 4 << 20;

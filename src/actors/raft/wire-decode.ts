@@ -12,7 +12,7 @@ import type {
   Snapshot,
 } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './raft-wire.ts';
+import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
 
 export type RaftPayload =
   | { readonly type: 'message'; readonly message: Message }

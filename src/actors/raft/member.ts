@@ -2,8 +2,9 @@
  * Who speaks for this host in its group: a follower until the host has a vote, its replica from then on. While the
  * replica catches up with the log both are there, and each hears what is meant for it.
  */
+
+import type { ReplicaMessage } from '../consensus/messages.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
-import type { ReplicaMessage } from './messages.ts';
 
 export class Member implements ActorRef<ReplicaMessage> {
   readonly path = '/member';

@@ -1,7 +1,6 @@
 /** What a replica tells about itself, by hosts' names. */
 import type { RaftStatus } from '../../protocols/raft/types.ts';
-import { DwcpError } from '../../util/errors.ts';
-import type { ReplicaStatus } from './messages.ts';
+import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaNumbers } from './numbers.ts';
 import type { ReplicaOptions } from './options.ts';
 
@@ -83,16 +82,4 @@ function problemOf(
   const silent = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not heard`;
   if (2 * heard > voters) return `no leader is elected yet; ${silent}`;
   return `no majority: ${silent}, and ${heard} of ${voters} hosts are not enough`;
-}
-
-/** Patience is over: who is missing, or who did not get it done. */
-export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
-  const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} not heard`;
-  const why = problem ?? `its leader ${leader} did not get it done in time${silent}`;
-  return new DwcpError('ERR_DWCP_NO_QUORUM', `the group "${group}" gave no answer: ${why}`, {
-    hint:
-      missing.length === 0
-        ? 'What was proposed may still be applied later.'
-        : `Bring back ${missing.join(' or ')}. What was proposed may still be applied later.`,
-  });
 }
