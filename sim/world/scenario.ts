@@ -39,6 +39,11 @@ export interface Scenario<I = unknown, O = unknown> {
   readonly unrecoverable?: (run: Run<I, O>) => string | null;
   /** What the run ended with, for the trace hash. */
   readonly finalState?: (run: Run<I, O>) => unknown;
+  /**
+   * Fields of a running host, which `dwcp sim view` shows before and after each event. Must change nothing and draw no
+   * chance. Default: the states of the host's actors.
+   */
+  readonly stateOf?: (host: SimHost) => object | null | undefined;
   /** Labels of `sometimes` that a campaign must have hit. */
   readonly probes?: readonly string[];
   readonly timing?: Partial<Timing>;

@@ -8,6 +8,7 @@ import { type FaultKind, type FaultPlan, faultKinds } from './fault-plan.ts';
 import { Faults } from './faults.ts';
 import type { Run, Scenario, Timing } from './scenario.ts';
 import type { Violation } from './violation.ts';
+import type { Witness } from './witness.ts';
 import { World } from './world.ts';
 
 export interface SimulateOptions {
@@ -22,6 +23,7 @@ export interface SimulateOptions {
   readonly recordDecisions?: boolean;
   /** Sees each event before it runs, and the rolling hash up to it. */
   readonly onEvent?: (event: SimEvent, rolling: number) => void;
+  readonly witness?: Witness;
 }
 
 export interface SimulationResult {
@@ -120,6 +122,7 @@ export function simulate<I, O>(
     replay: options.decisions ?? null,
     recordDecisions: options.recordDecisions ?? false,
     onEvent: options.onEvent ?? null,
+    witness: options.witness ?? null,
   });
   const rules = scenario.clients ?? NO_CLIENTS;
   const clients = new Clients<I, O>(world, workload, rules as NonNullable<typeof scenario.clients>);

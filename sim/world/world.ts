@@ -9,6 +9,7 @@ import { type Address, SimHost } from './host.ts';
 import { Probes } from './probes.ts';
 import { TraceHash } from './trace-hash.ts';
 import type { Checker, Violation } from './violation.ts';
+import type { Witness } from './witness.ts';
 
 export interface WorldOptions {
   readonly seed: number;
@@ -21,6 +22,7 @@ export interface WorldOptions {
   readonly recordDecisions?: boolean;
   /** Sees each event before it runs. */
   readonly onEvent?: ((event: SimEvent, rolling: number) => void) | null;
+  readonly witness?: Witness | null;
 }
 
 const FREEZING_SEEDS = 4;
@@ -42,8 +44,9 @@ export class World {
   readonly checkers: Checker<World>[] = [];
   /** By kind, for faults of models that a scenario brings; false when it does not apply now. */
   readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean> = new Map();
-  /** In one of four seeds: it costs time, and shows who writes to a message that others hold too. */
+  /** Freezing shows who writes to a shared message. Freezing costs time, so one seed in four does so. */
   readonly freezesMessages: boolean;
+  readonly witness: Witness | null;
   readonly #queue = new EventQueue();
   readonly #names = new Map<string, SimHost>();
   readonly #onEvent: ((event: SimEvent, rolling: number) => void) | null;
@@ -53,6 +56,7 @@ export class World {
   constructor(options: WorldOptions) {
     const { seed, plan, replay, recordDecisions, hosts, clients } = options;
     this.freezesMessages = seed % FREEZING_SEEDS === 0;
+    this.witness = options.witness ?? null;
     this.decisions = new Decisions({
       seed,
       replay: replay ?? null,
@@ -83,7 +87,7 @@ export class World {
     return this.probes.buggify(label);
   }
 
-  /** The first one counts; the world stops at it. */
+  /** The world stops at its first violation. */
   violate(checker: string, message: string, details: unknown = null): void {
     this.violation ??= { checker, message, atUs: this.nowUs, details };
   }
@@ -129,6 +133,7 @@ export class World {
       cancelled: false,
     };
     this.#queue.push(event);
+    this.witness?.scheduled(event);
     return event;
   }
 
@@ -183,6 +188,7 @@ export class World {
       if (atOnce >= EVENTS_AT_ONE_INSTANT_MAX) this.#standsStill();
       this.nowUs = event.atUs;
       this.#happen(event);
+      this.witness?.ended(this);
       for (const { name, onEvent } of watchers) {
         const finding = onEvent?.(this) ?? null;
         if (finding !== null) this.violate(name, finding.message, finding.details ?? null);
@@ -200,6 +206,7 @@ export class World {
     this.hash.event(event.atUs, event.kind, event.actor);
     if (event.data !== null) this.hash.value(event.data);
     this.#onEvent?.(event, this.hash.rolling);
+    this.witness?.begins(event, this);
     try {
       const returned: unknown = event.run(event);
       // Looked at only where there is something: nearly every event returns nothing.
