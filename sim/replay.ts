@@ -50,7 +50,7 @@ export interface ReplayOutcome {
 export function runReplay<I, O>(
   scenario: Scenario<I, O>,
   replay: Replay,
-  options: Pick<SimulateOptions, 'onEvent'> = {},
+  options: Pick<SimulateOptions, 'onEvent' | 'witness'> = {},
 ): ReplayOutcome {
   const { seed, configuration, decisions, traceHash, violation } = replay;
   const result = simulate(scenario, { ...configuration, ...options, seed, decisions });

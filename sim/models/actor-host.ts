@@ -1,6 +1,7 @@
-import { ActorRuntime, type RuntimeOptions } from '../../src/actors/host/runtime.ts';
+import type { RuntimeOptions } from '../../src/actors/host/runtime.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
 import type { SimHost } from '../world/host.ts';
+import { WitnessedRuntime } from '../world/witnessed-runtime.ts';
 
 /** How far apart the turns of actors may be drawn: enough for any two to come in either order. */
 const TURN_SPREAD_US = 8;
@@ -18,7 +19,7 @@ export function createSimActorHost(
   const { world } = host;
   const incarnation = host.incarnation;
   const order = host.random('turns');
-  return new ActorRuntime({
+  return new WitnessedRuntime(host, {
     clock: host.clock,
     makeBell: (cell) => {
       let rung = false;

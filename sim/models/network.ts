@@ -99,6 +99,7 @@ export class SimNetwork {
     const { stream } = link;
     if (this.#isBlocked(link) || stream.chance(plan.lossPermyriad) || this.#lostByFault(link)) {
       this.lost += 1;
+      this.#world.witness?.lost(from, to, message);
       return;
     }
     const lane = laneOf(link, from, to, actor);
@@ -168,6 +169,7 @@ export class SimNetwork {
     const { latencyMinUs, latencyMaxUs, lossPermyriad, reorderPermyriad, reorderMaxUs } = this.plan;
     if (this.#isBlocked(link) || stream.chance(lossPermyriad) || this.#lostByFault(link)) {
       this.lost += 1;
+      this.#world.witness?.lost(from, to, { bytes });
       return null;
     }
     const rate = link.rates.length > 0 ? Math.min(...link.rates) : RATE_BYTES_PER_SEC;

@@ -182,6 +182,7 @@ export function clusterScenario(
     describe: 'the ownership log: replica and owner actors on the shipped log format, byte by byte',
     hosts: 3,
     boot: (host) => runOf(host.world).group.boot(host),
+    stateOf: (host) => runs.get(host.world)?.group.member(host)?.status,
     clients: {
       next: (random: LabelledStream, serial: number): Asked => ({
         draw: random.below(100),

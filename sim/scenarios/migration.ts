@@ -11,6 +11,7 @@ import { GuestWrites } from '../checkers/guest-writes.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
+import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { Fault, FaultKind } from '../world/fault-plan.ts';
@@ -419,6 +420,7 @@ export function migrationScenario(
       if (stuck !== null) world.violate('progress', `stuck: ${stuck}`);
       return stuck === null ? lostVms(view).join('; ') : null;
     },
+    stateOf: (host) => nodeState(runs.get(host.world)?.agents.node(host) ?? null),
     finalState: ({ world }) => runOf(world).agents.log.intervals,
     probes: [
       ...['a migration committed', 'a migration was cancelled', 'memory was compared'],

@@ -67,6 +67,11 @@ export function raftScenario(
     driftMaxPpm: DRIFT_MAX_PPM,
     focus: (world) => deploymentIn(world).cluster.leader(),
     checkers: change.checks === false ? [] : [checkers.linearizability(models.kv)],
+    stateOf: ({ world, index }) =>
+      deployments
+        .get(world)
+        ?.cluster.replicas.get(index + 1)
+        ?.raft.status(),
     finalState: ({ world }: Run<KvInput>) => deploymentIn(world).cluster.finalState(),
     probes: [
       ...['a leader was elected', 'a configuration was joint', 'leadership was handed over'],
