@@ -11,4 +11,6 @@ export { bugs } from './museum/bugs.ts';
 export { type BugReport, type MuseumSummary, runMuseum } from './museum/museum.ts';
 export { parseReplay, type Replay, recordReplay, runReplay } from './replay.ts';
 export { shrink } from './shrink.ts';
+export { recordTimeline, timelineHtml } from './viewer/timeline.ts';
 export { toPlain } from './world/plain.ts';
+export { configure } from './world/simulate.ts';

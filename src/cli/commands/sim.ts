@@ -1,32 +1,35 @@
 /** `dwcp sim`: the simulator lives in `sim/` and is loaded only when asked for, before any scenario is. */
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import type { SeedReport } from '../../../sim/campaign/seed-run.ts';
-import { bugOfReplay, plant } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
 import type { ReplayFit } from '../../../sim/world/decisions.ts';
 import type { SimulateOptions } from '../../../sim/world/simulate.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { currentCommit } from '../commit.ts';
+import { readText, writeText } from '../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
+import { openReplay } from '../sim/replay-file.ts';
 import { parseCount, parseSeeds, parseShard } from '../sim/seeds.ts';
-import { loadTools, type Tools } from '../sim/tools.ts';
+import { loadTools } from '../sim/tools.ts';
+import { addViewCommand } from '../sim/view.ts';
 import { addMuseumCommand } from './sim-museum.ts';
 import { addTwinsCommand } from './sim-twins.ts';
 
 export function addSimCommands(program: Command): void {
   const sim = program
     .command('sim')
-    .description('simulate clusters deterministically: run, replay, shrink, check')
+    .description('simulate clusters deterministically: run, replay, shrink, view, check')
     .addHelpText('after', '\nExample:\n  dwcp sim run register --seeds 1..200');
   addListCommand(sim);
   addRunCommand(sim);
   addReplayCommand(sim);
   addShrinkCommand(sim);
+  addViewCommand(sim);
   addMuseumCommand(sim);
   addTwinsCommand(sim);
   addCheckCommand(sim);
@@ -106,12 +109,9 @@ function addReplayCommand(sim: Command): void {
   addCommand(sim, 'replay <file>', 'repeat a failing run; exits 1 when it fails again', example)
     .option('--trace <file>', 'write every event as NDJSON')
     .action(async (file: string, options: JsonOption & { readonly trace?: string }) => {
-      const text = readText(file);
-      const { tools, done } = await toolsFor(text);
-      const { parseReplay, runReplay, loadScenario, reportOf, toPlain } = tools;
-      const replay = parseReplay(text, file);
-      warnOfOtherCommit(replay);
-      const scenario = await loadScenario(replay.scenario);
+      using opened = await openReplay(file);
+      const { tools, replay, scenario } = opened;
+      const { runReplay, reportOf, toPlain } = tools;
       const lines: string[] = [];
       const { result, sameTrace, reproduced } = runReplay(scenario, replay, {
         onEvent: ({ atUs, kind, actor, data }) => {
@@ -119,7 +119,7 @@ function addReplayCommand(sim: Command): void {
           lines.push(`${JSON.stringify({ atUs, kind, actor, data: toPlain(data) })}\n`);
         },
       });
-      if (options.trace !== undefined) writeFileSync(options.trace, lines.join(''));
+      if (options.trace !== undefined) writeText(options.trace, lines.join(''));
       const document = {
         ...reportOf(result),
         replay: file,
@@ -131,7 +131,6 @@ function addReplayCommand(sim: Command): void {
       const outcome = reproduced ? 'the same outcome' : 'another outcome';
       const summary = [describeSeed({ ...document, replay: null }), `${same}, ${outcome}`];
       printResult(options, document, [...summary, ...misfit(result.fit)].join('\n'));
-      done();
       if (!result.ok) process.exitCode = 1;
     });
 }
@@ -147,12 +146,9 @@ function addShrinkCommand(sim: Command): void {
     .option('--out <file>', 'where the smaller run goes')
     .option('--max-ms <n>', 'time to try (default: 60000)')
     .action(async (file: string, options: ShrinkOptions) => {
-      const text = readText(file);
-      const { tools, done } = await toolsFor(text);
-      const { parseReplay, recordReplay, loadScenario, shrink } = tools;
-      const replay = parseReplay(text, file);
-      warnOfOtherCommit(replay);
-      const scenario = await loadScenario(replay.scenario);
+      using opened = await openReplay(file);
+      const { tools, replay, scenario } = opened;
+      const { recordReplay, shrink } = tools;
       const maxMs = parseCount(options.maxMs, 60_000, '--max-ms');
       const shrunk = shrink(scenario, replay, {
         maxMs,
@@ -169,7 +165,7 @@ function addShrinkCommand(sim: Command): void {
       const origin = { scenario: name, commit: currentCommit(), ...planted };
       const small = recordReplay(scenario, { ...shrunk, seed: replay.seed }, origin);
       const out = options.out ?? `${file.replace(/\.json$/, '')}.small.json`;
-      writeFileSync(out, `${JSON.stringify(small)}\n`);
+      writeText(out, `${JSON.stringify(small)}\n`);
       const { runs, faultsBefore, faultsAfter, result, configuration } = shrunk;
       const { violation, events } = result;
       const counts = { runs, faultsBefore, faultsAfter, events };
@@ -182,7 +178,6 @@ function addShrinkCommand(sim: Command): void {
         `npx dwcp sim replay ${out}`,
       ].join('\n');
       printResult(options, { ...document, plan, workload, replay: out }, described);
-      done();
     });
 }
 
@@ -200,15 +195,6 @@ function addCheckCommand(sim: Command): void {
       printResult(options, verdict, `${verdict.verdict}${witness}`);
       if (!verdict.ok) process.exitCode = 1;
     });
-}
-
-/** A replay of the museum needs its bug planted again: then the simulator of the copy repeats it. */
-async function toolsFor(text: string): Promise<{ tools: Tools; done: () => void }> {
-  const bug = bugOfReplay(text);
-  if (bug === null) return { tools: await loadTools(), done: () => {} };
-  process.stderr.write(`planting ${bug} in a copy\n`);
-  const copy = plant(bug);
-  return { tools: await loadTools(copy.module('sim/tools.js')), done: copy.remove };
 }
 
 /** What other code than the recorded one draws anew. */
@@ -267,18 +253,4 @@ function writeReplay(folder: string, replay: Replay): string {
   const file = join(folder, `dwcp-replay-${name}-${replay.seed}.json`);
   writeFileSync(file, `${JSON.stringify(replay)}\n`);
   return file;
-}
-
-function warnOfOtherCommit({ commit }: Replay): void {
-  const here = currentCommit();
-  if (commit === here) return;
-  process.stderr.write(`recorded at commit ${commit}, this is ${here}: replaying draws by label\n`);
-}
-
-function readText(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause });
-  }
 }

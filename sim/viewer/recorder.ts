@@ -1,0 +1,142 @@
+/** The recorder turns a run into rows: where each event happened, which event caused it, and what it changed. */
+import type { SimEvent } from '../world/event-queue.ts';
+import type { SimHost } from '../world/host.ts';
+import type { Scenario } from '../world/scenario.ts';
+import type { Witness } from '../world/witness.ts';
+import type { World } from '../world/world.ts';
+import { sketch } from './sketch.ts';
+
+/** One field of a host's state has a new value; null: the field is gone. */
+export type Change = readonly [lane: number, field: string, value: string | null];
+
+export interface Row {
+  readonly atUs: number;
+  readonly kind: string;
+  readonly actor: string;
+  /** Index of the host or client; null for events of the world, such as faults. */
+  readonly lane: number | null;
+  /** Lane of a message's sender; null for other events. */
+  readonly from: number | null;
+  /** Index of the row that scheduled this row; null when that row was not kept. */
+  readonly cause: number | null;
+  text: string;
+  isLost: boolean;
+  readonly changes: Change[];
+}
+
+type Fields = Map<string, string>;
+
+/** Kinds whose actor reads `sender>receiver` although nothing arrives. */
+const AT_SENDER: ReadonlySet<string> = new Set(['retransmit']);
+/** Answers to a dial, whose actor names the dialler first. */
+const BACKWARDS: ReadonlySet<string> = new Set(['syn-ack', 'refused']);
+
+export class Recorder implements Witness {
+  readonly rows: Row[] = [];
+  /** The state of all hosts before the first row. */
+  readonly initial: Change[] = [];
+  lanes: readonly string[] = [];
+  readonly #stateOf: Scenario['stateOf'];
+  readonly #skippedEvents: number;
+  readonly #causes = new WeakMap<SimEvent, number>();
+  readonly #shown = new Map<SimHost, Fields>();
+  /** States of actors by path, for scenarios without `stateOf`. */
+  readonly #actors = new Map<SimHost, Fields>();
+  #current: { readonly row: Row; readonly index: number; lostBefore: number } | null = null;
+
+  constructor(stateOf: Scenario['stateOf'], skippedEvents: number) {
+    this.#stateOf = stateOf;
+    this.#skippedEvents = skippedEvents;
+  }
+
+  scheduled(event: SimEvent): void {
+    if (this.#current !== null) this.#causes.set(event, this.#current.index);
+  }
+
+  begins(event: SimEvent, world: World): void {
+    if (world.events <= this.#skippedEvents) return;
+    if (this.rows.length === 0) {
+      this.lanes = world.nodes.map(({ name }) => name);
+      this.initial.push(...world.hosts.flatMap((host) => this.#changesOf(host)));
+    }
+    const { atUs, kind, actor, data } = event;
+    const cause = this.#causes.get(event) ?? null;
+    const text = data === null ? '' : sketch(data);
+    const row = {
+      atUs,
+      kind,
+      actor,
+      ...this.#wayOf(event),
+      cause,
+      text,
+      isLost: false,
+      changes: [],
+    };
+    this.#current = { row, index: this.rows.push(row) - 1, lostBefore: world.network.lost };
+  }
+
+  lost(from: SimHost, to: SimHost, message: unknown): void {
+    if (this.#current === null) return;
+    const { row, index } = this.#current;
+    this.#current.lostBefore += 1;
+    this.rows.push({
+      atUs: row.atUs,
+      kind: 'lost',
+      actor: `${from.name}>${to.name}`,
+      lane: to.index,
+      from: from.index,
+      cause: index,
+      text: sketch(message),
+      isLost: true,
+      changes: [],
+    });
+  }
+
+  handled(host: SimHost, path: string, message: unknown, state: unknown): void {
+    if (this.#current !== null) this.#current.row.text = sketch(message);
+    if (this.#stateOf !== undefined) return;
+    this.#actors.set(host, (this.#actors.get(host) ?? new Map()).set(path, sketch(state)));
+  }
+
+  ended(world: World): void {
+    for (const host of this.#actors.keys()) if (!host.up) this.#actors.delete(host);
+    if (this.#current === null) return;
+    const { row, lostBefore } = this.#current;
+    this.#current = null;
+    row.isLost = row.from !== null && world.network.lost > lostBefore;
+    // An event of a host changes that host alone. Faults and clients may reach into any host.
+    const own = world.hosts[row.lane ?? -1];
+    for (const host of own === undefined ? world.hosts : [own]) {
+      row.changes.push(...this.#changesOf(host));
+    }
+  }
+
+  #wayOf({ kind, actor, owner }: SimEvent): Pick<Row, 'lane' | 'from'> {
+    const [first = null, second = null] = actor.split('>').map((part) => {
+      const lane = this.lanes.indexOf(/^[\w-]*/.exec(part)?.[0] ?? '');
+      return lane < 0 ? null : lane;
+    });
+    if (second !== null && BACKWARDS.has(kind)) return { lane: first, from: second };
+    if (second !== null && !AT_SENDER.has(kind)) return { lane: second, from: first };
+    return { lane: (owner as SimHost | null)?.index ?? first, from: null };
+  }
+
+  #changesOf(host: SimHost): Change[] {
+    const before: Fields = this.#shown.get(host) ?? new Map();
+    const now = this.#fieldsOf(host);
+    this.#shown.set(host, now);
+    return [...new Set([...before.keys(), ...now.keys()])]
+      .filter((field) => before.get(field) !== now.get(field))
+      .map((field) => [host.index, field, now.get(field) ?? null]);
+  }
+
+  #fieldsOf(host: SimHost): Fields {
+    if (!host.up) return new Map([['machine', 'down']]);
+    const told = Object.entries(this.#stateOf?.(host) ?? {});
+    return new Map([
+      ['machine', host.paused ? 'paused' : 'up'],
+      ...(this.#actors.get(host) ?? []),
+      ...told.map(([field, value]) => [field, sketch(value)] as const),
+    ]);
+  }
+}

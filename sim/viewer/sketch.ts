@@ -1,0 +1,42 @@
+/** Sketches: values as short text. Messages hold pages, links and cycles, so a sketch stops after a budget. */
+
+const DEPTH_MAX = 6;
+const BYTES_SHOWN = 8;
+const CHARACTERS_MAX = 400;
+
+export function sketch(value: unknown): string {
+  let text = '';
+  const write = (item: unknown, depth: number): void => {
+    const leaf = leafOf(item);
+    if (leaf !== null || depth === DEPTH_MAX) {
+      text += leaf ?? '…';
+      return;
+    }
+    const isList = Array.isArray(item) || item instanceof Set;
+    let separator = '';
+    text += isList ? '[' : '{';
+    for (const [key, part] of entriesOf(item as object)) {
+      if (text.length > CHARACTERS_MAX) break;
+      if (part === undefined || typeof part === 'function') continue;
+      text += isList ? separator : `${separator}${String(key)}: `;
+      write(part, depth + 1);
+      separator = ', ';
+    }
+    text += isList ? ']' : '}';
+  };
+  write(value, 0);
+  return text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
+}
+
+/** Null for a value that has parts. */
+function leafOf(value: unknown): string | null {
+  if (typeof value !== 'object' || value === null || value instanceof Error) return String(value);
+  if (!ArrayBuffer.isView(value)) return null;
+  const head = Buffer.from(value.buffer, value.byteOffset, Math.min(BYTES_SHOWN, value.byteLength));
+  return `<${value.byteLength} bytes ${head.toString('hex')}>`;
+}
+
+function entriesOf(value: object): Iterable<readonly [unknown, unknown]> {
+  const isCollection = Array.isArray(value) || value instanceof Map || value instanceof Set;
+  return isCollection ? value.entries() : Object.entries(value);
+}

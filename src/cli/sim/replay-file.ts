@@ -1,0 +1,37 @@
+/** A replay file, opened with the simulator that can repeat the run. */
+import type { AnyScenario } from '../../../sim/campaign/registry.ts';
+import { bugOfReplay, plant } from '../../../sim/museum/workshop.ts';
+import type { Replay } from '../../../sim/replay.ts';
+import { currentCommit } from '../commit.ts';
+import { readText } from '../files.ts';
+import { loadTools, type Tools } from './tools.ts';
+
+export interface OpenReplay extends Disposable {
+  readonly tools: Tools;
+  readonly replay: Replay;
+  readonly scenario: AnyScenario;
+}
+
+/** A replay of the museum needs its bug planted again, in a copy that lasts until the replay is disposed. */
+export async function openReplay(file: string): Promise<OpenReplay> {
+  const text = readText(file);
+  const bug = bugOfReplay(text);
+  if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
+  const copy = bug === null ? null : plant(bug);
+  try {
+    const tools = await loadTools(copy?.module('sim/tools.js'));
+    const replay = tools.parseReplay(text, file);
+    warnOfOtherCommit(replay);
+    const scenario = await tools.loadScenario(replay.scenario);
+    return { tools, replay, scenario, [Symbol.dispose]: () => copy?.remove() };
+  } catch (error) {
+    copy?.remove();
+    throw error;
+  }
+}
+
+function warnOfOtherCommit({ commit }: Replay): void {
+  const here = currentCommit();
+  if (commit === here) return;
+  process.stderr.write(`recorded at commit ${commit}, this is ${here}: replaying draws by label\n`);
+}

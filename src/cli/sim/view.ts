@@ -1,0 +1,66 @@
+/** `dwcp sim view`: a run as one HTML file. */
+import { basename } from 'node:path';
+import type { Command } from 'commander';
+import { DwcpError } from '../../util/errors.ts';
+import { currentCommit } from '../commit.ts';
+import { writeText } from '../files.ts';
+import { addCommand, type JsonOption, printResult } from '../output.ts';
+import { type OpenReplay, openReplay } from './replay-file.ts';
+import { parseCount, parseSeeds } from './seeds.ts';
+import { loadTools } from './tools.ts';
+
+const EVENTS_DEFAULT = 100_000;
+/** The browser reads a timeline as one string, and strings end at 512 MiB. */
+const EVENTS_MAX = 500_000;
+
+interface ViewOptions extends JsonOption {
+  readonly out?: string;
+  readonly seed?: string;
+  readonly last?: string;
+}
+
+export function addViewCommand(sim: Command): void {
+  const example = 'dwcp sim view dwcp-replay-register-7.json';
+  addCommand(sim, 'view <file>', 'draw a run as one HTML file; writes FILE.html', example)
+    .option('--out <file>', 'where the page goes')
+    .option('--seed <n>', 'draw this seed of the scenario that stands in place of the file')
+    .option('--last <n>', `events to keep, counted from the end (default: ${EVENTS_DEFAULT})`)
+    .action(view);
+}
+
+async function view(file: string, options: ViewOptions): Promise<void> {
+  const { seed } = options;
+  const eventsMax = parseCount(options.last, EVENTS_DEFAULT, '--last');
+  if (eventsMax > EVENTS_MAX) {
+    throw new DwcpError('ERR_DWCP_USAGE', `--last takes at most ${EVENTS_MAX} events`, {
+      hint: '"dwcp sim shrink" makes a run shorter, "dwcp sim replay --trace" writes every event.',
+    });
+  }
+  process.stderr.write(`running ${file} to record its events\n`);
+  using run = await (seed === undefined ? openReplay(file) : openSeed(file, seed));
+  const [words, stem] =
+    seed === undefined
+      ? [`replay ${file}`, file.replace(/\.json$/, '')]
+      : [`run ${file} --seed ${seed}`, `dwcp-replay-${basename(file, '.js')}-${seed}`];
+  const command = `npx dwcp sim ${words}`;
+  const timeline = run.tools.recordTimeline(run.scenario, run.replay, { command, eventsMax });
+  const page = options.out ?? `${stem}.html`;
+  // The copy of a planted bug holds compiled code alone, without the viewer's files.
+  writeText(page, (await loadTools()).timelineHtml(timeline));
+  const { events, skippedEvents, sameTrace, violation } = timeline;
+  const verdict = violation === null ? 'every check held' : `${violation.checker} violated`;
+  const text = `${page}: ${events - skippedEvents} of ${events} events, ${verdict}`;
+  printResult(options, { page, events, skippedEvents, sameTrace, violation }, text);
+}
+
+async function openSeed(name: string, word: string): Promise<OpenReplay> {
+  const [seed, ...others] = parseSeeds(word);
+  if (seed === undefined || others.length > 0) {
+    throw new DwcpError('ERR_DWCP_USAGE', `a page shows one seed, not ${word}`);
+  }
+  const tools = await loadTools();
+  const scenario = await tools.loadScenario(name);
+  const run = { seed, configuration: tools.configure(scenario, { seed }) };
+  const replay = tools.recordReplay(scenario, run, { scenario: name, commit: currentCommit() });
+  return { tools, replay, scenario, [Symbol.dispose]: () => {} };
+}
