@@ -1,12 +1,12 @@
 /** `dwcp bench`: benchmarks live in `bench/` and are loaded only when asked for. */
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { Bench } from '../../../bench/document.ts';
+import type { ReportOptions } from '../../../bench/report/command.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { showShares } from '../bench-display.ts';
-import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
+import { addCommand, formatTable, printResult } from '../output.ts';
 
-interface BenchCommandOptions extends JsonOption {
-  readonly quick?: true;
+interface BenchCommandOptions extends ReportOptions {
   readonly set?: readonly string[];
 }
 
@@ -14,15 +14,26 @@ export function addBenchCommand(program: Command): void {
   addCommand(
     program,
     'bench <name>',
-    'run a benchmark, or list them all ("bench list")',
+    'run a benchmark, list them all ("bench list"), or run every group ("bench report")',
     'dwcp bench actors --quick --json',
   )
     .option('--quick', 'small sizes and few repetitions')
-    .option(
-      '--set <key=value...>',
-      'what a benchmark lets you choose, such as size=1GiB; it says what that is',
+    .option('--set <key=value...>', 'what a benchmark lets you choose, such as size=1GiB')
+    .option('--only <names>', 'report: these groups or benchmarks, with commas')
+    .option('--html <file>', 'report: write a page with plots')
+    .option('--compare <file>', 'report: mark what became worse since this --json document')
+    .addOption(
+      new Option(
+        '--from <file>',
+        'report: show this --json document, and measure nothing',
+      ).conflicts(['only', 'quick']),
     )
     .action(async (name: string, options: BenchCommandOptions) => {
+      refuseForeignOptions(name, options);
+      if (name === 'report') {
+        const { printReport } = await import('../../../bench/report/command.ts');
+        return printReport(options);
+      }
       const benches = await loadBenches();
       if (name === 'list') {
         const list = [...benches.values()].map((each) => ({
@@ -54,6 +65,15 @@ export function addBenchCommand(program: Command): void {
         .finally(display.stop);
       printResult(options, document, JSON.stringify(document, null, 2));
     });
+}
+
+function refuseForeignOptions(name: string, options: BenchCommandOptions): void {
+  const foreign = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
+  const given = foreign.find((option) => option in options);
+  if (given === undefined) return;
+  throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${given}`, {
+    hint: '--set belongs to a single benchmark. A report of one is: dwcp bench report --only NAME',
+  });
 }
 
 function settingsOf(words: readonly string[]): ReadonlyMap<string, string> {

@@ -1,0 +1,49 @@
+/** `dwcp bench report`. Files and names are checked first, since a run takes long. */
+import { showShares } from '../../src/cli/bench-display.ts';
+import { readText, writeText } from '../../src/cli/files.ts';
+import { type JsonOption, printResult } from '../../src/cli/output.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { compare } from './comparison.ts';
+import { parseReport, type Report } from './document.ts';
+import { entriesOf, GROUPS } from './groups.ts';
+import { reportHtml } from './html.ts';
+import { PUBLISHED } from './published.ts';
+import { runReport } from './run.ts';
+import { overviewText, reportText } from './text.ts';
+
+export interface ReportOptions extends JsonOption {
+  readonly quick?: true;
+  readonly only?: string;
+  readonly html?: string;
+  readonly compare?: string;
+  readonly from?: string;
+}
+
+/** Sets exit code 1 when a benchmark failed or a case became worse. A missed target is a result. */
+export async function printReport(options: ReportOptions): Promise<void> {
+  const { html, from } = options;
+  const read = (file: string): Report => parseReport(readText(file), file);
+  const old = options.compare === undefined ? null : read(options.compare);
+  const report = from === undefined ? await measure(options) : read(from);
+  const comparison = old && compare(old, report);
+  const text = (html === undefined ? reportText : overviewText)(report, comparison);
+  printResult(options, { ...report, comparison, notMeasuredHere: PUBLISHED }, text);
+  if (html !== undefined) writeText(html, reportHtml(report, comparison));
+  const hasFailed = report.sections.some(({ error }) => error !== null);
+  const isWorse = comparison?.changes.some(({ verdict }) => verdict === 'worse');
+  if (hasFailed || isWorse) process.exitCode = 1;
+}
+
+async function measure({ only, quick, html }: ReportOptions): Promise<Report> {
+  const { benches } = await import('../registry.ts');
+  const entries = entriesOf(only?.split(',') ?? []);
+  const unknown = entries.find(({ bench }) => !benches.has(bench));
+  if (unknown !== undefined) {
+    throw new DwcpError('ERR_DWCP_USAGE', `no group or benchmark "${unknown.bench}"`, {
+      hint: `The groups are: ${GROUPS.join(', ')}. "dwcp bench list" names the benchmarks.`,
+    });
+  }
+  if (html !== undefined) writeText(html, '', 'a');
+  const { line: onProgress, share: onShare, stop } = showShares();
+  return runReport(entries, { quick: quick === true, onProgress, onShare }).finally(stop);
+}

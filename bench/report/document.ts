@@ -1,0 +1,81 @@
+/** What `dwcp bench report --json` prints, and what `--compare` and `--from` read. */
+import { z } from 'zod';
+import { DwcpError } from '../../src/util/errors.ts';
+import type { BenchResult, MachineFacts } from '../document.ts';
+
+export interface Report {
+  readonly name: 'report';
+  readonly commit: string;
+  readonly machine: MachineFacts;
+  readonly quick: boolean;
+  readonly sections: readonly Section[];
+}
+
+/** One benchmark's part of a report. */
+export interface Section {
+  readonly group: string;
+  readonly bench: string;
+  readonly wallMs: number;
+  readonly results: readonly BenchResult[];
+  /** Why there are no results; null when the benchmark ran to its end. */
+  readonly error: string | null;
+}
+
+const text = z.string();
+/** JSON writes null for a figure that is not finite. */
+const figure = z.union([z.number(), z.null().transform(() => Number.NaN)]);
+const sampled = z.object({ samples: z.array(figure), median: figure });
+const result = z.object({
+  case: text,
+  unit: text,
+  higherIsBetter: z.boolean(),
+  ours: sampled.extend({ min: figure, max: figure }),
+  peers: z.array(sampled.extend({ name: text, ratio: sampled })),
+  targets: z.array(z.object({ what: text, target: figure, measured: figure, met: z.boolean() })),
+  floor: z.object({ name: text, value: figure }).nullable(),
+});
+const results = z.array(result);
+const section = z.object({
+  group: text,
+  bench: text,
+  wallMs: figure,
+  results,
+  error: text.nullable(),
+});
+const report = z.object({
+  name: z.literal('report'),
+  commit: text,
+  machine: z.object({ cpu: text, cores: figure, kernel: text }),
+  quick: z.boolean(),
+  sections: z.array(section),
+});
+const printed = z.union([
+  z.object({ results }),
+  z.object({ error: z.object({ code: text, message: text, hint: text.nullable() }) }),
+]);
+
+/** Throws `ERR_DWCP_USAGE` for any other text; `where` names the file. */
+export function parseReport(json: string, where: string): Report {
+  const parsed = report.safeParse(valueIn(json));
+  if (parsed.success) return parsed.data;
+  throw new DwcpError('ERR_DWCP_USAGE', `${where} is no report`, {
+    hint: 'Write one with: dwcp bench report --json > FILE',
+  });
+}
+
+/** Reads what `dwcp bench NAME --json` printed; null when that is neither results nor an error. */
+export function parseOutput(json: string): Pick<Section, 'results' | 'error'> | null {
+  const { data } = printed.safeParse(valueIn(json));
+  if (data === undefined) return null;
+  if ('results' in data) return { results: data.results, error: null };
+  const { code, message, hint } = data.error;
+  return { results: [], error: `${code}: ${message}${hint === null ? '' : `. ${hint}`}` };
+}
+
+function valueIn(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,39 @@
+/** The groups of the report. A benchmark joins the report by one line here. */
+
+export interface Entry {
+  readonly group: string;
+  /** The name that `dwcp bench NAME` takes. */
+  readonly bench: string;
+  /** `--set` words that keep `--quick` short. */
+  readonly quickSettings?: readonly string[];
+}
+
+const ENTRIES: readonly Entry[] = [
+  { group: 'transport', bench: 'transport' },
+  { group: 'transport', bench: 'encryption' },
+  { group: 'encoding', bench: 'encoding' },
+  { group: 'prediction', bench: 'forecast' },
+  { group: 'consensus', bench: 'raft' },
+  { group: 'consensus', bench: 'reads' },
+  { group: 'consensus', bench: 'failover' },
+  { group: 'byzantine', bench: 'pbft' },
+  { group: 'byzantine', bench: 'quorum' },
+  { group: 'placement', bench: 'placement' },
+  { group: 'migration', bench: 'migration' },
+  { group: 'migration', bench: 'wan-migration', quickSettings: ['arms=ours,multifd-zstd'] },
+  { group: 'migration', bench: 'resume' },
+  { group: 'modes', bench: 'mode-switch' },
+  { group: 'scale', bench: 'actors' },
+  { group: 'scale', bench: 'sim' },
+];
+
+export const GROUPS: readonly string[] = [...new Set(ENTRIES.map(({ group }) => group))];
+
+/** No names: every group. A name that is no group is a benchmark, which need not belong to a group. */
+export function entriesOf(names: readonly string[]): readonly Entry[] {
+  const named = (name: string): readonly Entry[] => {
+    const found = ENTRIES.filter(({ group, bench }) => name === group || name === bench);
+    return found.length > 0 ? found : [{ group: 'other', bench: name }];
+  };
+  return [...new Set((names.length === 0 ? GROUPS : names).flatMap(named))];
+}

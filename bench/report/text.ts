@@ -1,0 +1,41 @@
+/** The report for a terminal. The overview comes last, where the eye rests. */
+import { formatTable } from '../../src/cli/output.ts';
+import type { Comparison } from './comparison.ts';
+import type { Report, Section } from './document.ts';
+import { PUBLISHED } from './published.ts';
+import {
+  circumstances,
+  measured,
+  OVERVIEW,
+  overview,
+  publishedLine,
+  remarks,
+  short,
+} from './wording.ts';
+
+export function reportText(report: Report, comparison: Comparison | null): string {
+  const sections = report.sections.map((section) => sectionLines(section, comparison).join('\n'));
+  return [...sections, overviewText(report, comparison)].join('\n\n');
+}
+
+export function overviewText(report: Report, comparison: Comparison | null): string {
+  const header = OVERVIEW.map((title) => title.toUpperCase());
+  return [formatTable(header, overview(report)), ...circumstances(report, comparison)].join('\n');
+}
+
+function sectionLines(section: Section, comparison: Comparison | null): readonly string[] {
+  const { group, bench, results, error } = section;
+  const line = (word: string, text: string): string => `    ${word.padEnd(8)}${text}`;
+  const cases = results.flatMap((result) => [
+    `  ${result.case}: ${measured(result)}`,
+    ...result.peers.map(({ name, median, ratio }) =>
+      line('peer', `${name}: ${short(median)}, ours/theirs ${short(ratio.median)}`),
+    ),
+    ...(result.floor ? [line('floor', `${result.floor.name}: ${short(result.floor.value)}`)] : []),
+    ...remarks(bench, result, comparison).map(({ word, text }) => line(word, text)),
+  ]);
+  const published = PUBLISHED.filter((figure) => figure.bench === bench).map(
+    (figure) => `  ${publishedLine(figure)}\n${line('source', figure.source)}`,
+  );
+  return [`${group}: ${bench}`, ...(error === null ? cases : [`  FAILED ${error}`]), ...published];
+}

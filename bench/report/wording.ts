@@ -1,0 +1,89 @@
+/** The words of a report, the same on a terminal and on the page. */
+import type { BenchResult, Target } from '../document.ts';
+import type { Comparison } from './comparison.ts';
+import type { Report } from './document.ts';
+import type { PublishedFigure } from './published.ts';
+
+const PREFIXES = [
+  [1e9, 'G'],
+  [1e6, 'M'],
+  [1e3, 'k'],
+] as const;
+
+/** A line below a case. Its word repeats its colour. */
+export interface Remark {
+  readonly word: string;
+  readonly text: string;
+  readonly tone: 'good' | 'bad' | 'quiet';
+}
+
+/** Three digits: `5.31G`. */
+export function short(value: number): string {
+  const fitting = PREFIXES.find(([size]) => Math.abs(value) >= Math.max(size, 1e4));
+  const [size, prefix] = fitting ?? [1, ''];
+  return `${Number((value / size).toPrecision(3))}${prefix}`;
+}
+
+export function measured({ ours, unit }: BenchResult): string {
+  const { median, min, max, samples } = ours;
+  const spread = `${short(min)} to ${short(max)}, ${samples.length} runs`;
+  return `${short(median)} ${unit} (${samples.length === 1 ? '1 run' : spread})`;
+}
+
+export function remarks(
+  bench: string,
+  result: BenchResult,
+  comparison: Comparison | null,
+): readonly Remark[] {
+  const targets = result.targets.map(ofTarget);
+  const change = comparison?.changes.find(
+    (each) => each.bench === bench && each.case === result.case && each.unit === result.unit,
+  );
+  if (change === undefined || change.verdict === 'same') return targets;
+  const tone = ({ worse: 'bad', better: 'good', unclear: 'quiet' } as const)[change.verdict];
+  const word = tone === 'bad' ? 'WORSE' : change.verdict;
+  return [...targets, { word, tone, text: `${short(change.before)} ${change.unit} before` }];
+}
+
+function ofTarget({ what, target, measured, met }: Target): Remark {
+  const text = `${what}: ${short(measured)}, target ${short(target)}`;
+  return met ? { word: 'met', tone: 'good', text } : { word: 'MISSED', tone: 'bad', text };
+}
+
+export function publishedLine({ product, figure }: PublishedFigure): string {
+  return `${product}, not measured here: ${figure}`;
+}
+
+export const OVERVIEW: readonly string[] = [
+  'group',
+  'benchmark',
+  'cases',
+  'targets met',
+  'missed',
+  'seconds',
+];
+
+/** A row for each benchmark, in the columns of {@link OVERVIEW}. */
+export function overview({ sections }: Report): readonly (readonly string[])[] {
+  return sections.map(({ group, bench, results, error, wallMs }) => {
+    const targets = results.flatMap((result) => result.targets);
+    const met = targets.filter((target) => target.met).length;
+    const counts =
+      error === null ? [results.length, met, targets.length - met] : ['FAILED', '', ''];
+    return [group, bench, ...counts, Math.round(wallMs / 1000)].map(String);
+  });
+}
+
+export function circumstances(report: Report, comparison: Comparison | null): readonly string[] {
+  const { cpu, cores, kernel } = report.machine;
+  const lines = [`Commit ${report.commit} on ${cores} cores of ${cpu}, Linux ${kernel}.`];
+  if (report.quick)
+    lines.push('Quick sizes show that each benchmark runs. Targets are set for the full sizes.');
+  if (comparison === null) return lines;
+  const counts = ['worse', 'better', 'unclear', 'same'].map(
+    (word) => `${comparison.changes.filter(({ verdict }) => verdict === word).length} ${word}`,
+  );
+  lines.push(`Cases beside commit ${comparison.commit}: ${counts.join(', ')}.`);
+  if (!comparison.isAlike) lines.push('The older report had another machine or other sizes.');
+  return lines;
+}
