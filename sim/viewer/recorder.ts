@@ -27,9 +27,7 @@ export interface Row {
 type Fields = Map<string, string>;
 
 /** Kinds whose actor reads `sender>receiver` although nothing arrives. */
-const AT_SENDER: ReadonlySet<string> = new Set(['retransmit']);
-/** Answers to a dial, whose actor names the dialler first. */
-const BACKWARDS: ReadonlySet<string> = new Set(['syn-ack', 'refused']);
+const AT_SENDER: ReadonlySet<string> = new Set(['retransmit', 'syn-retry']);
 
 export class Recorder implements Witness {
   readonly rows: Row[] = [];
@@ -116,9 +114,10 @@ export class Recorder implements Witness {
       const lane = this.lanes.indexOf(/^[\w-]*/.exec(part)?.[0] ?? '');
       return lane < 0 ? null : lane;
     });
-    if (second !== null && BACKWARDS.has(kind)) return { lane: first, from: second };
-    if (second !== null && !AT_SENDER.has(kind)) return { lane: second, from: first };
-    return { lane: (owner as SimHost | null)?.index ?? first, from: null };
+    const ownLane = (owner as SimHost | null)?.index;
+    if (second === null || AT_SENDER.has(kind)) return { lane: ownLane ?? first, from: null };
+    // The answer to a dial names the dialler first, and belongs to the dialler.
+    return ownLane === first ? { lane: first, from: second } : { lane: second, from: first };
   }
 
   #changesOf(host: SimHost): Change[] {
