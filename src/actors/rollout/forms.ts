@@ -1,0 +1,104 @@
+/** Rules, orders and roll-outs as they come from files, operators and peers: each is checked here, once. */
+import { z } from 'zod';
+import { dwcp } from '#wire';
+import {
+  FLAGS,
+  type FlagRules,
+  ROLLOUT_ORDERS,
+  ROLLOUT_PHASES,
+  type RolloutOrder,
+} from '../../ports/rollout.ts';
+import { DEFAULT_TERMS } from '../../protocols/rollout/orders.ts';
+import { DECISIONS_MAX, isOpen, MOVES_MAX, type Rollout } from '../../protocols/rollout/rollout.ts';
+import { DwcpError, type ErrorCode } from '../../util/errors.ts';
+import { nodeId } from '../../util/input/name.ts';
+
+const SOAK_MS_MAX = 30 * 86_400_000;
+
+const flag = z.enum(FLAGS);
+const phase = z.enum(ROLLOUT_PHASES);
+const host = z.string().refine((name) => nodeId.read(name) !== null, `expected ${nodeId.allowed}`);
+const count = z
+  .int()
+  .min(0)
+  .max(2 ** 31);
+const text = z.string().max(500);
+
+const rule = z.strictObject({
+  enabled: z.boolean(),
+  deny: z.array(host),
+  allow: z.array(host),
+  percent: z.number().min(0).max(100),
+});
+const rules = z.partialRecord(flag, rule.partial());
+
+const terms = z.object({
+  steps: z
+    .array(z.int())
+    .refine(risesTo100, 'expected percentages that rise to 100')
+    .default([...DEFAULT_TERMS.steps]),
+  soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_TERMS.soakMs),
+  minMoves: z.int().min(5).max(MOVES_MAX).default(DEFAULT_TERMS.minMoves),
+  tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_TERMS.tolerancePercent),
+});
+const order = z.discriminatedUnion('type', [
+  z.strictObject({ type: z.literal('start'), flag, terms: terms.strict().prefault({}) }),
+  z.strictObject({ type: z.enum(ROLLOUT_ORDERS), flag }),
+]);
+
+const move = z.object({
+  id: z.string().max(64),
+  isOn: z.boolean(),
+  msPerGib: z.number().min(0).nullable(),
+});
+const rollout = z
+  .object({
+    flag,
+    run: count,
+    origin: host,
+    terms,
+    cuts: z.array(count),
+    orders: count,
+    step: count,
+    phase,
+    decisions: z
+      .array(z.object({ by: text, phase, percent: count, reason: text }))
+      .max(DECISIONS_MAX),
+    moves: z.array(move).max(2 * MOVES_MAX),
+  })
+  .refine((each) => each.cuts.length === each.terms.steps.length)
+  // An open roll-out has a next step.
+  .refine((each) => each.step + Number(isOpen(each)) < each.cuts.length);
+
+export function acceptRules(value: unknown): FlagRules {
+  const hint = `The flags are ${FLAGS.join(', ')}; each takes enabled, deny, allow and percent.`;
+  return accept(rules, value, 'ERR_DWCP_CONFIG', hint);
+}
+
+export function acceptOrder(value: unknown): RolloutOrder {
+  return accept(order, value, 'ERR_DWCP_USAGE', 'See: dwcp rollout start --help');
+}
+
+export function encodeRollout(value: Rollout): Uint8Array {
+  return dwcp.Rollout.encode(value as unknown as dwcp.Rollout).finish();
+}
+
+/** Null for damaged bytes, and for a flag that only a newer release knows. */
+export function decodeRollout(bytes: Uint8Array): Rollout | null {
+  try {
+    return rollout.parse(dwcp.Rollout.decode(bytes));
+  } catch {
+    return null;
+  }
+}
+
+function accept<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCode, hint: string): T {
+  const parsed = schema.safeParse(value);
+  if (parsed.success) return parsed.data;
+  const issues = parsed.error.issues.map(({ path, message }) => [...path, message].join(': '));
+  throw new DwcpError(code, issues.join('; '), { hint });
+}
+
+function risesTo100(steps: readonly number[]): boolean {
+  return steps.at(-1) === 100 && steps.every((step, at) => step > (steps[at - 1] ?? 0));
+}

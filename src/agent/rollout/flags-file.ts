@@ -1,0 +1,43 @@
+/** The flags file. Polling also sees a file that was replaced, or that lies behind a link which was. */
+import { readFileSync } from 'node:fs';
+import type { Logger } from 'pino';
+import { parse as parseYaml } from 'yaml';
+import type { Flags } from '../../ports/rollout.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+const READ_EVERY_MS = 1000;
+
+/**
+ * Throws `ERR_DWCP_CONFIG` when the file is wrong now. A later mistake is logged once and changes nothing; an empty file is
+ * such a mistake, since editors empty a file before they write. Returns what ends the polling.
+ */
+export function followFlagsFile(
+  file: string,
+  flags: Pick<Flags, 'setRules'>,
+  logger: Logger,
+): () => void {
+  let applied: string | null = null;
+  let complaint = '';
+  const read = (): DwcpError | null => {
+    try {
+      const text = readFileSync(file, 'utf8');
+      if (text !== applied) flags.setRules(text === '' ? null : (parseYaml(text) ?? {}));
+      applied = text;
+      return null;
+    } catch (cause) {
+      const { message, hint } = cause as DwcpError;
+      return new DwcpError('ERR_DWCP_CONFIG', `${file}: ${message.split('\n')[0]}`, {
+        hint: `${hint ?? 'See docs/rollout.md.'} A file without rules holds {}.`,
+      });
+    }
+  };
+  const refusal = read();
+  if (refusal !== null) throw refusal;
+  const timer = setInterval(() => {
+    const problem = read()?.message ?? '';
+    if (problem !== '' && problem !== complaint)
+      logger.error({ problem }, 'the flags file is wrong; the rules before stay in use');
+    complaint = problem;
+  }, READ_EVERY_MS).unref();
+  return () => clearInterval(timer);
+}

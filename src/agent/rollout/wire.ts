@@ -1,0 +1,21 @@
+/** Flags and orders in the admin service: the documents of `ports/rollout.ts`, as JSON. */
+import type { Flags, RolloutOrder } from '../../ports/rollout.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+/** An empty order only asks. The node checks what the order says. */
+export async function answerRollout(
+  flags: Flags,
+  orderJson: string,
+  operator: string,
+): Promise<{ flagsJson: string }> {
+  if (orderJson !== '') await flags.order(orderIn(orderJson), operator);
+  return { flagsJson: JSON.stringify(flags.list()) };
+}
+
+function orderIn(json: string): RolloutOrder {
+  try {
+    return JSON.parse(json) as RolloutOrder;
+  } catch (cause) {
+    throw new DwcpError('ERR_DWCP_USAGE', 'the order is not JSON', { cause });
+  }
+}

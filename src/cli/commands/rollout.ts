@@ -1,0 +1,93 @@
+/** `dwcp rollout`: turns a flag on host by host, and back when moves get worse. */
+import { Argument, type Command, InvalidArgumentError } from 'commander';
+import {
+  FLAGS,
+  type Flag,
+  type FlagStatus,
+  ROLLOUT_ORDERS,
+  type RolloutOrder,
+} from '../../ports/rollout.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { addCommand, formatTable, printResult } from '../output.ts';
+
+const HELP = {
+  pause: 'stay at this step',
+  resume: 'soak a paused step again, with the moves seen so far',
+  promote: 'take the next step without a verdict',
+  abort: 'turn the flag off for new moves; needs no majority',
+  clear: "forget an ended roll-out: each host's flags file counts again",
+} as const;
+const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };
+
+interface StartOptions extends ConnectionOptions {
+  readonly steps?: readonly number[];
+  readonly soak?: number;
+  readonly minMoves?: number;
+  readonly tolerance?: number;
+}
+
+export function addRolloutCommands(program: Command): void {
+  const rollout = program
+    .command('rollout')
+    .description('turn a feature on host by host, and back when moves get worse')
+    .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
+  const add = (name: string, help: string, argument = '<flag>'): Command => {
+    const example = `dwcp rollout ${name} encoding-v3 --config agent.yaml`;
+    const flag = new Argument(argument, 'the feature').choices(FLAGS);
+    return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
+  };
+  add('start', 'begin at the first step; all other hosts turn the flag off')
+    .option('--steps <list>', 'percentages of hosts (default: 10,50,100)', (list) =>
+      list.split(',').map(whole),
+    )
+    .option('--soak <time>', 'how long a step gathers moves (default: 1h)', milliseconds)
+    .option('--min-moves <n>', 'moves needed with the flag, and without (default: 20)', whole)
+    .option('--tolerance <percent>', 'how much longer moves may take (default: 10)', whole)
+    .action((flag: Flag, options: StartOptions) => {
+      const { steps, soak: soakMs, minMoves, tolerance: tolerancePercent } = options;
+      const given = Object.entries({ steps, soakMs, minMoves, tolerancePercent });
+      const terms = Object.fromEntries(given.filter(([, value]) => value !== undefined));
+      return ask(flag, options, { type: 'start', flag, terms });
+    });
+  add('status', 'the flags of this host, their roll-outs and the evidence', '[flag]').action(
+    (flag: Flag | undefined, options: ConnectionOptions) => ask(flag, options),
+  );
+  for (const type of ROLLOUT_ORDERS) {
+    add(type, HELP[type]).action((flag: Flag, options: ConnectionOptions) =>
+      ask(flag, options, { type, flag }),
+    );
+  }
+}
+
+async function ask(
+  flag: Flag | undefined,
+  options: ConnectionOptions,
+  order?: RolloutOrder,
+): Promise<void> {
+  const all = await withAgent(options, (client) => client.rollout(order));
+  const flags = all.filter((each) => flag === undefined || each.flag === flag);
+  printResult(options, flags, flags.map(describe).join('\n'));
+}
+
+function describe({ flag, value, reason, rollout }: FlagStatus): string {
+  const head = `${flag}: ${value ? 'on' : 'off'} here (${reason})`;
+  if (rollout === null) return `${head}, no roll-out`;
+  const { phase, percent, hosts, evidence, decisions } = rollout;
+  const rows = decisions.map((each) => [`${each.percent} %`, each.phase, each.by, each.reason]);
+  return [
+    `${head}, ${phase} at ${percent} %: ${hosts.join(', ') || 'no host'}`,
+    ...formatTable(['STEP', 'PHASE', 'BY', 'WHY'], rows).split('\n'),
+    ...(evidence === null ? [] : [`so far: ${evidence}`]),
+  ].join('\n  ');
+}
+
+function whole(text: string): number {
+  if (/^\s*\d+%?$/.test(text)) return Number.parseInt(text, 10);
+  throw new InvalidArgumentError('It takes whole numbers.');
+}
+
+function milliseconds(text: string): number {
+  const unitMs = UNIT_MS[/^\d+(?:\.\d+)?([smhd])$/.exec(text)?.[1] ?? ''];
+  if (unitMs !== undefined) return Math.round(Number.parseFloat(text) * unitMs);
+  throw new InvalidArgumentError('It takes a time such as 90s, 30m, 2h or 1d.');
+}

@@ -1,0 +1,18 @@
+/** The value of a flag on a host. */
+import type { Flag, FlagRule, FlagValue } from '../../ports/rollout.ts';
+import { BUCKETS, bucketOf } from './buckets.ts';
+import { includes, type Rollout } from './rollout.ts';
+
+export function evaluate(
+  flag: Flag,
+  host: string,
+  rule: FlagRule,
+  rollout: Rollout | null,
+): FlagValue {
+  if (rule.enabled === false) return { value: false, reason: 'DISABLED' };
+  if (rule.deny?.includes(host)) return { value: false, reason: 'TARGETING_MATCH' };
+  if (rule.allow?.includes(host)) return { value: true, reason: 'TARGETING_MATCH' };
+  if (rollout !== null) return { value: includes(rollout, host), reason: 'SPLIT' };
+  if (rule.percent === undefined) return { value: true, reason: 'DEFAULT' };
+  return { value: bucketOf(flag, host) < (rule.percent / 100) * BUCKETS, reason: 'SPLIT' };
+}

@@ -1,0 +1,75 @@
+/**
+ * The verdict on a step: moves with the flag beside moves without, in the same period. Times are compared by rank
+ * (Mann-Whitney), since a few moves take many times the usual.
+ */
+import type { RolloutTerms } from '../../ports/rollout.ts';
+import { median } from '../../util/median.ts';
+import type { SeenMove } from './rollout.ts';
+
+/** Standard deviations that chance exceeds once in 20 times. */
+const LIKELY = 1.645;
+/** Once in 4,000 times: strict enough to be asked after every move. */
+const CERTAIN = 3.5;
+/** By this share moves with the flag may fail more often. */
+const FAILURES_TOLERATED = 0.01;
+
+export interface Verdict {
+  readonly outcome: 'good' | 'bad' | 'unclear';
+  /** The step is so plainly bad that the rest of its soak would only do harm. */
+  readonly isUrgent: boolean;
+  readonly reason: string;
+}
+
+interface Arm {
+  readonly count: number;
+  readonly failed: number;
+  readonly times: readonly number[];
+}
+
+export function judge(moves: readonly SeenMove[], terms: RolloutTerms): Verdict {
+  const { minMoves, tolerancePercent } = terms;
+  const [on, off] = [armOf(moves, true), armOf(moves, false)];
+  const verdict = (outcome: Verdict['outcome'], finding: string, score = 0): Verdict => ({
+    outcome,
+    isUrgent: score > CERTAIN,
+    reason: `${finding} (on: ${describe(on)}; off: ${describe(off)})`,
+  });
+  if (Math.min(on.count, off.count) < minMoves) {
+    return verdict('unclear', `not enough seen, each side needs ${minMoves} moves`);
+  }
+  const excess = on.failed / on.count - off.failed / off.count - FAILURES_TOLERATED;
+  const failing = excess / failureDeviation(on, off);
+  const slower = rankScore(
+    on.times,
+    off.times.map((ms) => (ms * (100 + tolerancePercent)) / 100),
+  );
+  if (failing > Math.max(LIKELY, slower)) return verdict('bad', 'more moves fail', failing);
+  if (slower > LIKELY) return verdict('bad', `over ${tolerancePercent} % slower`, slower);
+  if (slower < -LIKELY && excess <= 0)
+    return verdict('good', `at most ${tolerancePercent} % slower`);
+  return verdict('unclear', 'too close to tell');
+}
+
+function armOf(moves: readonly SeenMove[], isOn: boolean): Arm {
+  const own = moves.filter((move) => move.isOn === isOn);
+  const times = own.flatMap(({ msPerGib }) => msPerGib ?? []);
+  return { count: own.length, failed: own.length - times.length, times };
+}
+
+function describe({ count, failed, times }: Arm): string {
+  const usual = times.length === 0 ? '' : `, median ${(median(times) / 1000).toFixed(2)} s/GiB`;
+  return `${count} moves, ${failed} failed${usual}`;
+}
+
+/** The standard deviation of the difference between two shares of failures that have the same cause. */
+function failureDeviation(on: Arm, off: Arm): number {
+  const share = (on.failed + off.failed) / (on.count + off.count);
+  return Math.sqrt(share * (1 - share) * (1 / on.count + 1 / off.count));
+}
+
+/** By how many standard deviations values of `a` exceed values of `b` more often than chance has it. */
+function rankScore(a: readonly number[], b: readonly number[]): number {
+  let lead = 0;
+  for (const x of a) for (const y of b) lead += Math.sign(x - y) / 2;
+  return lead === 0 ? 0 : lead / Math.sqrt((a.length * b.length * (a.length + b.length + 1)) / 12);
+}

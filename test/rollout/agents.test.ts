@@ -1,0 +1,152 @@
+/** Roll-outs among whole simulated agents, which move a guest round and round and are killed in between. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimAgents } from '../../sim/agents/agents.ts';
+import { calmPlan, type SimHost, World } from '../../sim/index.ts';
+import { PROTOCOLS } from '../../src/actors/protocols.ts';
+import { NodeFlags } from '../../src/actors/rollout/flags.ts';
+import type { FlagStatus, RolloutOrder } from '../../src/ports/rollout.ts';
+import type { Completion, Outcome } from '../../src/util/errors.ts';
+
+const flag = 'encoding-v3';
+const terms = { soakMs: 15_000, minMoves: 5, tolerancePercent: 200 };
+
+class Group {
+  readonly world = new World({ seed: 1, plan: calmPlan, hosts: ['a', 'b', 'c'], clients: [] });
+  readonly #flags = new Map<SimHost, NodeFlags>();
+  readonly #agents = new SimAgents(this.world, {
+    protocols: (host) => {
+      const flags = new NodeFlags(host.name);
+      this.#flags.set(host, flags);
+      return [...PROTOCOLS, flags.protocol];
+    },
+  });
+  #moves = 0;
+
+  constructor() {
+    for (const host of this.world.hosts) this.#agents.boot(host);
+    this.pass(2);
+    this.#agents.launch(this.world.hostAt(0), {
+      kind: 'memory',
+      vm: 'vm',
+      pageCount: 16,
+      epoch: 1,
+    });
+    this.pass(1);
+    this.order({ type: 'start', flag, terms });
+    this.pass(0.1);
+  }
+
+  pass(seconds: number): void {
+    this.world.run(this.world.nowUs + seconds * 1e6);
+    assert.equal(this.world.violation, null);
+  }
+
+  status(host = this.world.hostAt(0)): FlagStatus {
+    return this.#flags.get(host)?.status(flag) ?? assert.fail();
+  }
+
+  expect(phase: string, percent: number, hostsOn: number): void {
+    const all = this.world.hosts.map((host) => this.status(host));
+    for (const { rollout } of all) {
+      assert.deepEqual(
+        [rollout?.phase, rollout?.percent],
+        [phase, percent],
+        JSON.stringify(rollout),
+      );
+    }
+    assert.equal(all.filter(({ value }) => value).length, hostsOn);
+  }
+
+  order(order: RolloutOrder): void {
+    this.#ask((done) => this.#flags.get(this.world.hostAt(0))?.order(order, 'ann', done));
+  }
+
+  /** Five moves from each host; `bytesPerSecIfOn` is the planted slowdown. */
+  circle(bytesPerSecIfOn = 0): void {
+    for (let left = 15; left > 0; left -= 1) {
+      const from = this.world.hostAt(this.#moves);
+      this.#moves += 1;
+      const maxBandwidth = this.status(from).value ? bytesPerSecIfOn : 0;
+      const options = {
+        to: this.world.hostAt(this.#moves).name,
+        maxBandwidth,
+        maxDowntimeMs: 10_000,
+      };
+      const move = {
+        guestName: 'vm',
+        migrationId: `m${this.#moves}`,
+        transferId: this.#moves,
+        options,
+      };
+      this.#ask((done) => this.#agents.node(from)?.actor.tell({ type: 'migrate', ...move, done }));
+      this.pass(0.05);
+    }
+  }
+
+  restart(hosts: readonly SimHost[]): void {
+    for (const host of hosts) host.crash();
+    this.pass(1);
+    for (const host of hosts) {
+      host.restart();
+      this.#agents.boot(host);
+    }
+  }
+
+  killLeaderAndAwaitVerdict(): void {
+    const leads = (host: SimHost) =>
+      this.#agents.node(host)?.ownership.group().leader === host.name;
+    const before = this.status().rollout?.decisions.length ?? 0;
+    this.restart([this.world.hosts.find(leads) ?? assert.fail()]);
+    this.world.run(
+      this.world.nowUs + 20e6,
+      () => (this.status().rollout?.decisions.length ?? 0) > before,
+    );
+    this.pass(2);
+  }
+
+  #ask(ask: (done: Completion<unknown>) => void): void {
+    const answers: Outcome<unknown>[] = [];
+    ask((outcome) => answers.push(outcome));
+    this.world.run(this.world.nowUs + 30e6, () => answers.length > 0);
+    const [answer = assert.fail('no answer')] = answers;
+    if (!answer.ok) throw answer.error;
+  }
+}
+
+test('a roll-out goes 10, 50, 100 % although each step loses its leader', () => {
+  const group = new Group();
+  group.expect('soaking', 10, 1);
+  group.circle();
+  group.killLeaderAndAwaitVerdict();
+  group.expect('soaking', 50, 2);
+  group.circle();
+  group.killLeaderAndAwaitVerdict();
+  group.expect('completed', 100, 3);
+});
+
+test('a planted slowdown takes a roll-out back, and no restart forgets that', () => {
+  const group = new Group();
+  group.circle(100_000);
+  group.killLeaderAndAwaitVerdict();
+  group.expect('rolledBack', 0, 0);
+  group.restart(group.world.hosts);
+  group.pass(1);
+  group.expect('rolledBack', 0, 0);
+});
+
+test('without moves a roll-out pauses, and an abort needs no majority', () => {
+  const group = new Group();
+  group.pass(17);
+  group.expect('paused', 10, 1);
+  assert.throws(() => group.order({ type: 'start', flag }), /is paused/);
+  group.order({ type: 'promote', flag });
+  group.world.network.cut([0], false, 1);
+  group.order({ type: 'abort', flag });
+  assert.equal(group.status().value, false);
+  group.world.network.cut([0], false, -1);
+  group.pass(2);
+  group.expect('aborted', 0, 0);
+  group.order({ type: 'clear', flag });
+  assert.deepEqual(group.status(), { flag, value: true, reason: 'DEFAULT', rollout: null });
+});

@@ -1,0 +1,141 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { pino } from 'pino';
+import { NodeFlags } from '../../src/actors/rollout/flags.ts';
+import { acceptOrder, decodeRollout, encodeRollout } from '../../src/actors/rollout/forms.ts';
+import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
+import { type FlagRule, ROLLOUT_PHASES } from '../../src/ports/rollout.ts';
+import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
+import { evaluate } from '../../src/protocols/rollout/evaluation.ts';
+import { DEFAULT_TERMS, obey } from '../../src/protocols/rollout/orders.ts';
+import {
+  atStep,
+  decided,
+  merge,
+  type Rollout,
+  type SeenMove,
+  withMoves,
+} from '../../src/protocols/rollout/rollout.ts';
+import { judge } from '../../src/protocols/rollout/verdict.ts';
+import { OpenCalls } from '../../src/util/open-calls.ts';
+import { seededStream } from '../../src/util/seeded-stream.ts';
+
+const flag = 'encoding-v3';
+
+function started(): Rollout {
+  const outcome = obey(
+    undefined,
+    { order: { type: 'start', flag }, operator: 'ann', hosts: ['a', 'b'], leader: 'a' },
+    'a',
+  );
+  assert.ok(outcome.ok);
+  return outcome.value;
+}
+
+/** Times spread by a tenth to either side. */
+function movesOf(count: number, factor: number, failures = 0): readonly SeenMove[] {
+  const random = seededStream(1);
+  return Array.from({ length: count }).flatMap((_, at) => {
+    const ms = 900 + random.below(200);
+    return [
+      { id: `on${at}`, isOn: true, msPerGib: at < failures ? null : ms * factor },
+      { id: `off${at}`, isOn: false, msPerGib: ms },
+    ];
+  });
+}
+
+test('a higher percentage only adds hosts, and buckets stay what they were', () => {
+  const hosts = Array.from({ length: 2000 }, (_, at) => `host-${at}`);
+  const on = (percent: number) =>
+    hosts.filter((host) => evaluate(flag, host, { percent }, null).value);
+  const tenth = on(10);
+  assert.ok(on(5).every((host) => tenth.includes(host)));
+  assert.ok(Math.abs(tenth.length - 200) < 40);
+  assert.deepEqual([on(0).length, on(100).length], [0, 2000]);
+  assert.equal(bucketOf(flag, 'host-a'), 111);
+});
+
+test('the switch outranks the lists, the lists a roll-out, a roll-out the percentage', () => {
+  const value = (rule: FlagRule) =>
+    evaluate(flag, 'a', rule, { ...started(), phase: 'aborted' }).value;
+  assert.equal(value({ enabled: false, allow: ['a'] }), false);
+  assert.equal(value({ deny: ['a'], allow: ['a'] }), false);
+  assert.equal(value({ allow: ['a'] }), true);
+  assert.equal(value({ percent: 100 }), false);
+});
+
+test('a verdict needs more moves the closer the result is to the tolerance', () => {
+  for (const [count, factor, failures, outcome] of [
+    [19, 9, 0, 'unclear'],
+    [30, 1, 0, 'good'],
+    [30, 1.12, 0, 'unclear'],
+    [250, 1.12, 0, 'bad'],
+    [250, 1.1, 0, 'unclear'],
+    [30, 1, 1, 'unclear'],
+    [30, 0.5, 6, 'bad'],
+    [30, 1, 30, 'bad'],
+  ] as const) {
+    const verdict = judge(movesOf(count, factor, failures), DEFAULT_TERMS);
+    assert.equal(verdict.outcome, outcome, verdict.reason);
+  }
+});
+
+test('hosts end with the same roll-out in whatever order they hear each other', () => {
+  const bit = fc.nat(1);
+  const rollouts = fc
+    .tuple(
+      fc.record({ run: bit, orders: bit, step: bit, phase: fc.constantFrom(...ROLLOUT_PHASES) }),
+      fc.subarray([...movesOf(3, 1)]),
+    )
+    .map(([fields, moves]) => withMoves({ ...started(), ...fields }, moves));
+  const property = fc.property(rollouts, rollouts, rollouts, (a, b, c) => {
+    assert.deepEqual(merge(merge(a, b), c), merge(a, merge(c, merge(b, a))));
+  });
+  fc.assert(property, { seed: 1, numRuns: 1000 });
+});
+
+test("a roll-back outranks another leader's steps forward", () => {
+  const back = decided(started(), 'rolledBack', 'a', '');
+  assert.equal(merge({ ...atStep(started(), 2, 'b', ''), orders: 5 }, back), back);
+});
+
+test('a roll-out crosses the wire whole, and an impossible roll-out not at all', () => {
+  const rollout = withMoves(
+    { ...started(), terms: { ...DEFAULT_TERMS, tolerancePercent: 0 } },
+    movesOf(300, 1, 2),
+  );
+  assert.equal(rollout.moves.length, 500);
+  assert.deepEqual(decodeRollout(encodeRollout(rollout)), rollout);
+  assert.equal(decodeRollout(encodeRollout({ ...rollout, step: 2 })), null);
+  assert.equal(decodeRollout(Uint8Array.of(255)), null);
+  assert.throws(
+    () => acceptOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
+    /rise to 100/,
+  );
+});
+
+test('the flags file is read again, and a wrong file changes nothing', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-flags-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'flags.yaml');
+  const flags = new NodeFlags('a').face(new OpenCalls());
+  const complaints: string[] = [];
+  const follow = () =>
+    followFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));
+  assert.throws(follow, { code: 'ERR_DWCP_CONFIG' });
+  writeFileSync(file, '{}');
+  t.after(follow());
+  const texts = ['encoding-v3: { deny: [a] }', '', 'encoding-v4: {}', '{', '{', '# no rules'];
+  const values = texts.map((text) => {
+    writeFileSync(file, text);
+    t.mock.timers.tick(1000);
+    return flags.list()[0]?.value;
+  });
+  assert.deepEqual(values, [false, false, false, false, false, true]);
+  assert.equal(complaints.length, 3);
+});
