@@ -62,6 +62,9 @@ metrics:
   # foreign web site cannot read it through a browser; once a name stands here, /metrics and /health do neither.
   hosts: []
 
+# Rules for feature flags, read again within a second of a change: see rollout.md. Null leaves every flag on.
+flagsFile: null
+
 link:
   # What carries memory: auto takes RDMA where both hosts have a device, rdma asks for it and tells where it does not come
   # about, tcp does without. requireTransport, with rdma: refuse instead of falling back to TCP.

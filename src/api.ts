@@ -18,6 +18,7 @@ import type { MoveCheck } from './ports/move-check.ts';
 import type { GroupView } from './ports/ownership.ts';
 import type { Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
+import type { Flags } from './ports/rollout.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 import type { DwcpError } from './util/errors.ts';
@@ -235,6 +236,8 @@ export interface DwcpNode extends AsyncDisposable {
   ): Promise<void>;
   /** Where VMs could run, and plans that take them there. */
   readonly placement: Placement;
+  /** Features that can be switched, and their roll-outs. */
+  readonly flags: Flags;
   readonly events$: Observable<NodeEvent>;
   /**
    * Reads the identity's files again. New connections use what they say now, running ones go on, and those

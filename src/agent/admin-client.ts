@@ -17,6 +17,7 @@ import type {
 import type { NodeIdentity } from '../identity/authority.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
 import type { HostVerdict, PeerForecast, Plan, PlanGoal, VmRules } from '../ports/placement.ts';
+import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
@@ -153,6 +154,12 @@ export class AdminClient {
   /** A link to the agent's page, good once and for a minute. */
   async openPage(): Promise<string> {
     return (await this.#call(adminMethods.openPage, {})).url;
+  }
+
+  /** The agent's flags, after the order if there is one. */
+  async rollout(order?: RolloutOrder): Promise<readonly FlagStatus[]> {
+    const orderJson = order === undefined ? '' : JSON.stringify(order);
+    return JSON.parse((await this.#call(adminMethods.rollout, { orderJson })).flagsJson);
   }
 
   async plans(): Promise<readonly Plan[]> {

@@ -48,6 +48,7 @@ export interface AdminMethods {
   readonly listVmRules: AdminMethod<Empty, typeof dwcp.AdminVmRulesList>;
   readonly listForecasts: AdminMethod<Empty, typeof dwcp.AdminForecasts>;
   readonly openPage: AdminMethod<Empty, typeof dwcp.AdminPageLink>;
+  readonly rollout: AdminMethod<typeof dwcp.AdminRolloutOrder, typeof dwcp.AdminFlags>;
 }
 
 export const adminMethods: AdminMethods = {
@@ -75,6 +76,7 @@ export const adminMethods: AdminMethods = {
   listVmRules: method('ListVmRules', dwcp.AdminEmpty, dwcp.AdminVmRulesList),
   listForecasts: method('ListForecasts', dwcp.AdminEmpty, dwcp.AdminForecasts),
   openPage: method('OpenPage', dwcp.AdminEmpty, dwcp.AdminPageLink),
+  rollout: method('OrderRollout', dwcp.AdminRolloutOrder, dwcp.AdminFlags),
 };
 
 function method<Q extends MessageClass, A extends MessageClass>(

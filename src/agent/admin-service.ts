@@ -29,6 +29,7 @@ import {
   rulesFromWire,
   verdictToWire,
 } from './plan-wire.ts';
+import { answerRollout } from './rollout/wire.ts';
 
 /** A request is names and numbers; only a guest's options may be longer. */
 const REQUEST_BYTES_MAX = 128 * 1024;
@@ -187,6 +188,9 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
       if (options.openPage !== undefined) return { url: options.openPage(operator) };
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} has no web page`);
     }),
+    rollout: unary(adminMethods.rollout, ({ orderJson }, operator) =>
+      answerRollout(node.flags, orderJson, operator),
+    ),
     migrate: (call: ServerWritableStream<dwcp.AdminMigrateRequest, object>) =>
       streamMigration(call, options),
   });

@@ -8,6 +8,7 @@ import { type AdminService, startAdminService } from './admin-service.ts';
 import type { AgentConfig } from './config.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { PageAccess } from './page/access.ts';
+import { followFlagsFile } from './rollout/flags-file.ts';
 
 export interface AgentParts {
   readonly startNode: (options: StartNodeOptions) => Promise<DwcpNode>;
@@ -29,9 +30,11 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   const node = await parts.startNode(nodeOptions(config, parts.logger));
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
+  let leaveFlagsFile = () => {};
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {
+      leaveFlagsFile();
       admin?.close();
       await metrics?.close();
       await node.stop();
@@ -39,6 +42,8 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     return stopping;
   };
   try {
+    const { flagsFile } = config;
+    if (flagsFile) leaveFlagsFile = followFlagsFile(flagsFile, node.flags, parts.logger);
     const { listen, operators } = config.admin;
     const { makeGuest } = parts;
     const access = new PageAccess();

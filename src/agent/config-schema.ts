@@ -33,6 +33,8 @@ export interface AgentConfig {
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
   /** `hosts`: names under which scrapers and browsers reach it, besides its address. */
   readonly metrics: { readonly listen: HostPort; readonly hosts: readonly string[] };
+  /** Rules for feature flags, read again when the file changes. */
+  readonly flagsFile?: string | undefined;
   readonly link: LinkConfig;
   readonly migrations: MigrationsConfig;
   readonly qemu: QemuBinary;
@@ -169,6 +171,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
         .default([]),
     })
     .prefault({}),
+  flagsFile: of(path).optional(),
   link: z
     .strictObject({
       mode: of(NODE_FORMS.linkMode).default(NODE_DEFAULTS.linkMode),

@@ -24,6 +24,7 @@ export function loadAgentConfig(
   return {
     ...config,
     dataDir: resolve(base, config.dataDir),
+    ...(config.flagsFile === undefined ? {} : { flagsFile: resolve(base, config.flagsFile) }),
     identity: {
       certFile: resolve(base, certFile),
       keyFile: resolve(base, keyFile),

@@ -21,6 +21,7 @@ import { addMigrationsCommand } from './commands/migrations.ts';
 import { addModeCommand } from './commands/mode.ts';
 import { addPlanCommands } from './commands/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
+import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
 import { addSimCommands } from './commands/sim.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -59,6 +60,7 @@ export function buildProgram(): Command {
   addAgentCommand(program);
   addStatusCommand(program);
   addUiCommand(program);
+  addRolloutCommands(program);
   addVmCommands(program);
   addMigrateCommand(program);
   addLimitCommand(program);

@@ -78,6 +78,8 @@ export type DiskPolicy = (typeof DISK_POLICIES)[number];
 export interface MoveWishes {
   readonly disks: DiskPolicy;
   readonly mayThrottle: boolean;
+  /** The flag `direct-memory`; asked only where nothing else speaks against the direct road. */
+  readonly mayGoDirect?: () => boolean;
 }
 
 export interface Guest {

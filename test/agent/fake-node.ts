@@ -1,5 +1,6 @@
 /** A node whose every figure a test sets: what is exported must come from there. */
 import { Subject } from 'rxjs';
+import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import type {
   ClaimReceipt,
   ContentCacheCounters,
@@ -24,8 +25,10 @@ import type {
   VmOwner,
   VmRules,
 } from '../../src/api.ts';
+import type { Flags } from '../../src/ports/rollout.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { OpenCalls } from '../../src/util/open-calls.ts';
 
 export const RECEIPT: MigrationReceipt = {
   migrationId: 'm1',
@@ -150,6 +153,7 @@ export class FakeNode implements DwcpNode {
   readonly address = { controlPort: 7000, bulkPort: 7001 };
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly calls: unknown[][] = [];
+  flags: Flags = new NodeFlags('a').face(new OpenCalls());
   guestList: GuestStatus[] = [
     {
       name: 'vm1',

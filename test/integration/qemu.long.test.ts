@@ -167,6 +167,18 @@ test('a guest that may be slowed down takes the road on which QEMU can do that',
     assert.match(receipt.memoryReason ?? '', /throttling/);
   }));
 
+test('with its flags off a guest moves within the stream of QEMU', () =>
+  withHosts(async (hosts) => {
+    await start(hosts, GUEST);
+    for (const flag of ['direct-memory', 'encoding-v3'] as const) {
+      await hosts.a.rollout({ type: 'start', flag });
+      await hosts.a.rollout({ type: 'abort', flag });
+    }
+    const receipt = await hosts.a.migrate('vm', { to: 'b' }, () => {});
+    assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+    assert.match(receipt.memoryReason ?? '', /direct-memory/);
+  }));
+
 test('private memory is compared before the resume where that fits the downtime, else afterwards', () =>
   withHosts(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];

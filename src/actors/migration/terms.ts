@@ -13,10 +13,11 @@ export function describeFor(
   guest: Guest,
   options: MigrateOptions,
   done: Completion<GuestDescription>,
+  mayGoDirect = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
   const { disks = 'shared', throttlePercentMax = 0 } = options;
-  guest.describe({ disks, mayThrottle: throttlePercentMax > 0 }, done);
+  guest.describe({ disks, mayThrottle: throttlePercentMax > 0, mayGoDirect }, done);
 }
 
 export function termsOf(

@@ -46,7 +46,8 @@ export class Operations {
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
     const managed = this.#parts.guests.get(guestName);
-    if (managed !== undefined) return describe(managed.guest, command, context);
+    const mayGoDirect = () => this.#parts.options.view.flags.choose('direct-memory', migrationId);
+    if (managed !== undefined) return describe(managed.guest, command, context, mayGoDirect);
     this.#parts.queue.settle(migrationId, unknownGuest(guestName), context);
   }
 
@@ -74,7 +75,8 @@ export class Operations {
     links.willSend(to, bytesOf(terms));
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
     const { reference } = guest;
-    const { profile = 'v3' } = options;
+    const { flags } = this.#parts.options.view;
+    const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
     const ladder = {
       maxDowntimeCeilingMs: options.maxDowntimeCeilingMs ?? terms.maxDowntimeMs,
       throttlePercentMax: options.throttlePercentMax ?? 0,
@@ -181,12 +183,17 @@ export class Operations {
   }
 }
 
-function describe(guest: Guest, command: MigrateCommand, context: NodeContext): void {
+function describe(
+  guest: Guest,
+  command: MigrateCommand,
+  context: NodeContext,
+  mayGoDirect: () => boolean,
+): void {
   const { migrationId } = command;
   const answered = context.completion<GuestDescription>((described) => {
     return { type: 'described', migrationId, described };
   });
-  context.effect(() => describeFor(guest, command.options, answered));
+  context.effect(() => describeFor(guest, command.options, answered, mayGoDirect));
 }
 
 function unknownVm(guestName: string): DwcpError {

@@ -34,6 +34,7 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
+import type { Flags } from '../../ports/rollout.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
@@ -62,6 +63,8 @@ import type { PbftParts } from '../pbft/options.ts';
 import { PlacementFace } from '../placement/face.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
+import { PROTOCOLS } from '../protocols.ts';
+import { NodeFlags } from '../rollout/flags.ts';
 import { acceptBandwidth, acceptMigrateOptions, acceptNodeOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
 import type { Hypervisors } from './recovery.ts';
@@ -125,6 +128,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   };
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
+    const flags = new NodeFlags(options.id, options.group?.consensus);
+    const protocols = [...PROTOCOLS, flags.protocol];
     const node = await promised<SpawnedNode>((done) => {
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.info(fields, message);
@@ -143,13 +148,13 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
-      spawnNode(host, { ...options, log, rdma }, ports, done);
+      spawnNode(host, { ...options, log, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
     const forecasts = new LinkForecasts(node.view, linkSamples(join(options.dataDir, 'links')));
     host.spawn(forecastActor(forecasts));
     const given = { ...parts, credentials, forecasts };
-    const running = new RunningNode(options, given, node, close);
+    const running = new RunningNode(options, given, node, close, flags);
     halt.listener = (error) => running.halt(error);
     running.watchIdentity();
     return running;
@@ -221,6 +226,7 @@ class RunningNode implements DwcpNode {
   readonly id: string;
   readonly address: ListeningPorts;
   readonly placement: Placement;
+  readonly flags: Flags;
   readonly events$: Observable<NodeEvent>;
   readonly #options: StartNodeOptions;
   readonly #random: Random;
@@ -238,11 +244,13 @@ class RunningNode implements DwcpNode {
     parts: NodeParts & { readonly credentials: Credentials; readonly forecasts: LinkForecasts },
     node: SpawnedNode,
     close: () => Promise<void>,
+    flags: NodeFlags,
   ) {
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFace(node.placement, parts.forecasts, this.#calls);
     this.events$ = node.view.events$.asObservable();
+    this.flags = flags.face(this.#calls);
     this.#options = options;
     this.#random = parts.random;
     this.#bulk = parts.bulk;

@@ -4,6 +4,7 @@ import type { GroupView, GuestStatus, HostHealth, MigrationStatus, NodeEvent } f
 import type { BulkLink } from '../../ports/transport.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
+import { FlagChoices } from '../rollout/choices.ts';
 
 /** Ended migrations that `migrations()` still tells of. */
 const MIGRATIONS_KEPT_MAX = 256;
@@ -22,6 +23,7 @@ export class NodeView {
   /** Of links that said so; the others are in the mode that all begin in. */
   readonly modes: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
+  readonly flags: FlagChoices = new FlagChoices();
   /** Of hosts that do not answer; all others are alive. */
   readonly unwell: Map<string, HostHealth> = new Map();
   readonly events$: Subject<NodeEvent> = new Subject();

@@ -92,7 +92,8 @@ export class QemuGuest implements Guest {
     };
   }
 
-  describe({ disks: policy, mayThrottle }: MoveWishes, done: Completion<GuestDescription>): void {
+  describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
+    const { disks: policy, mayThrottle, mayGoDirect } = wishes;
     complete(async () => {
       const qmp = await this.qmp();
       const { args: words, sharedDisks, monitors = [] } = this.#recordNow();
@@ -112,8 +113,10 @@ export class QemuGuest implements Guest {
         return { ...this.description, launch: withPlaceholders(launch, copied), disks: told };
       }
       const { road, ramBytes } = await this.#lookAtMemory();
+      const isOff = road === 'direct' && !mayThrottle && mayGoDirect?.() === false;
+      if (isOff) this.memory = { road: 'stream', reason: 'the flag direct-memory is off' };
       // QEMU slows a guest down only while its own stream carries the memory.
-      const memory = mayThrottle ? 'stream' : road;
+      const memory = mayThrottle || isOff ? 'stream' : road;
       // Memory modules count where they move as all other RAM does.
       const memoryBytes = memory === 'direct' ? ramBytes : this.description.memoryBytes;
       return { ...this.description, memoryBytes, launch: { ...launch, memory } };
