@@ -19,7 +19,7 @@ export class LiveFeed {
   /** Another process begins another count of revisions. */
   readonly #life: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
   readonly #read: () => Documents;
-  /** Whoever is behind waits for its connection to drain. */
+  /** A reader that is behind waits for its connection to drain. */
   readonly #readers = new Map<ServerResponse, { isBehind: boolean }>();
   #texts: ReadonlyMap<string, string> = new Map();
   #patches: Patch[] = [];
@@ -31,11 +31,11 @@ export class LiveFeed {
     this.#read = read;
   }
 
-  /** False when there are too many already. `lastId` is what a browser that comes back heard last. */
+  /** False when there are too many readers. `lastId` is what a browser that comes back heard last. */
   connect(response: ServerResponse, lastId: string | undefined): boolean {
     if (this.#readers.size >= READERS_MAX) return false;
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
-    this.#look();
+    this.#broadcast(this.#look());
     this.#readers.set(response, { isBehind: false });
     response.once('close', () => this.#leave(response));
     this.#send(response, this.#missedSince(lastId) ?? this.#snapshot());
@@ -53,7 +53,7 @@ export class LiveFeed {
     if (this.#readers.size === 0) this.#stop();
   }
 
-  /** Nobody is there to be told; who comes later gets everything. */
+  /** Without readers nothing needs looking at. */
   #stop(): void {
     if (this.#timer !== null) clearInterval(this.#timer);
     this.#timer = null;
@@ -63,7 +63,10 @@ export class LiveFeed {
     this.#ticks += 1;
     const patch = this.#look();
     const isDue = this.#ticks % ALIVE_EVERY_TICKS === 0;
-    const text = patch ?? (isDue ? 'event: alive\ndata: {}\n\n' : null);
+    this.#broadcast(patch ?? (isDue ? 'event: alive\ndata: {}\n\n' : null));
+  }
+
+  #broadcast(text: string | null): void {
     if (text === null) return;
     for (const [response, reader] of this.#readers) {
       if (!reader.isBehind) this.#send(response, text);
@@ -93,7 +96,7 @@ export class LiveFeed {
     return `id: ${this.#life}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`;
   }
 
-  /** Null when it is not known any more, or was never ours. */
+  /** Null when the patches since `lastId` are gone, or the id is another process's. */
   #missedSince(lastId: string | undefined): string | null {
     const [life, revision] = (lastId ?? '').split('-');
     if (life !== this.#life || !/^\d+$/.test(revision ?? '')) return null;
@@ -107,9 +110,11 @@ export class LiveFeed {
     const reader = this.#readers.get(response);
     if (reader === undefined) return;
     reader.isBehind = true;
+    const sentRevision = this.#revision;
     response.once('drain', () => {
       reader.isBehind = false;
-      this.#send(response, this.#snapshot());
+      // A large snapshot fills the buffer by itself, and must not cause the next snapshot.
+      if (this.#revision !== sentRevision) this.#send(response, this.#snapshot());
     });
   }
 }
