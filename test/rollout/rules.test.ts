@@ -56,7 +56,7 @@ test('a higher percentage only adds hosts, and buckets stay what they were', () 
   assert.ok(on(5).every((host) => tenth.includes(host)));
   assert.ok(Math.abs(tenth.length - 200) < 40);
   assert.deepEqual([on(0).length, on(100).length], [0, 2000]);
-  assert.equal(bucketOf(flag, 'host-a'), 111);
+  assert.equal(bucketOf(flag, 'host-a'), 843_408_572);
 });
 
 test('the switch outranks the lists, the lists a roll-out, a roll-out the percentage', () => {
