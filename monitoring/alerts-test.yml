@@ -129,6 +129,27 @@ tests:
               summary: Somebody forges frames between a and b.
               description: The frames were refused. Find out who is on that network.
       - { eval_time: 15m, alertname: DwcpForgedFrames }
+  - interval: 30s
+    input_series:
+      - { series: 'dwcp_anomalies_total{job="dwcp",instance="a",peer="b",signal="stopped_ms",direction="worse"}', values: '0x60 2 3' }
+      - { series: 'dwcp_flag_on{job="dwcp",instance="a",flag="encoding-v3",rollout="rolledBack"}', values: '0x9' }
+    alert_rule_test:
+      - { eval_time: 30m30s, alertname: DwcpUnusuallySlow }
+      - eval_time: 31m
+        alertname: DwcpUnusuallySlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b, signal: stopped_ms, direction: worse }
+            exp_annotations:
+              summary: stopped_ms from a to b is far worse than usual.
+              description: 'The log of the agent has the values. See "Anomalies" in docs/monitoring.md.'
+      - { eval_time: 30s, alertname: DwcpRolloutStopped }
+      - eval_time: 1m
+        alertname: DwcpRolloutStopped
+        exp_alerts:
+          - exp_labels: { severity: warning, flag: encoding-v3, rollout: rolledBack }
+            exp_annotations:
+              summary: The roll-out of encoding-v3 is rolledBack.
+              description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
   # A healthy group of two, with a move that catches up.
   - interval: 30s
     input_series:
@@ -145,5 +166,7 @@ tests:
       - { series: 'dwcp_migration_goodput_bytes_per_second{job="dwcp",instance="a",migration="m",guest="vm1"}', values: '100x40' }
       - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="b"}', values: '1x40' }
       - { series: 'dwcp_link_forged_frames{job="dwcp",instance="a",peer="b"}', values: '0x40' }
+      - { series: 'dwcp_anomalies_total{job="dwcp",instance="a",peer="b",signal="stopped_ms",direction="better"}', values: '0+1x40' }
+      - { series: 'dwcp_flag_on{job="dwcp",instance="a",flag="encoding-v3",rollout="soaking"}', values: '1x40' }
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 20m }

@@ -72,3 +72,16 @@ groups:
         annotations:
           summary: 'Somebody forges frames between {{ $labels.instance }} and {{ $labels.peer }}.'
           description: 'The frames were refused. Find out who is on that network.'
+      - alert: DwcpUnusuallySlow
+        expr: increase(dwcp_anomalies_total{job="dwcp",direction="worse"}[30m]) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.signal }} from {{ $labels.instance }} to {{ $labels.peer }} is far worse than usual.'
+          description: 'The log of the agent has the values. See "Anomalies" in docs/monitoring.md.'
+      - alert: DwcpRolloutStopped
+        expr: count by (flag, rollout) (dwcp_flag_on{job="dwcp",rollout=~"paused|rolledBack"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The roll-out of {{ $labels.flag }} is {{ $labels.rollout }}.'
+          description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'

@@ -1,15 +1,14 @@
 /** Plain HTTP for scrapers and browsers: `/metrics`, `/health` and the page. For the loopback or a private address. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { Logger } from 'pino';
 import type { DwcpNode } from '../api.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { collectAgentMetrics } from './metrics.ts';
-import { PageAccess } from './page/access.ts';
 import { isOwnHost } from './page/host-check.ts';
-import { startPage } from './page/page.ts';
+import { Page, type PageOptions } from './page/page.ts';
+import { TraceExport } from './telemetry/otlp.ts';
 
 const REQUEST_WITHIN_MS = 10_000;
 const CONNECTIONS_MAX = 64;
@@ -19,21 +18,20 @@ export interface MetricsServer {
   close(): Promise<void>;
 }
 
-export interface MetricsOptions {
-  /** Names of this agent. Once there is one, scrapers too must ask by it, by the address or by `localhost`. */
-  readonly hosts?: readonly string[];
-  readonly logger?: Logger;
-  /** Who may read the page; absent: nobody. */
-  readonly access?: PageAccess;
+/** Once `hosts` has a name, scrapers pass the page's Host check too. */
+export interface MetricsOptions extends PageOptions {
+  /** URL of an OpenTelemetry collector; absent: no spans are made. */
+  readonly tracesEndpoint?: string | undefined;
 }
 
 export async function startMetricsServer(
   node: DwcpNode,
   listen: HostPort,
-  { hosts = [], logger, access = new PageAccess() }: MetricsOptions = {},
+  options: MetricsOptions = {},
 ): Promise<MetricsServer> {
-  const metrics = collectAgentMetrics(node);
-  const page = startPage(node, { hosts, access });
+  const { hosts = [], logger, tracesEndpoint } = options;
+  const metrics = collectAgentMetrics(node, logger);
+  const page = new Page(node, options);
   let isWarned = false;
   const isRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
@@ -58,9 +56,11 @@ export async function startMetricsServer(
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_WITHIN_MS;
   await listenOn(server, listen);
+  const traces = tracesEndpoint ? new TraceExport(node, tracesEndpoint, logger) : null;
   return {
     port: (server.address() as AddressInfo).port,
-    close: () => {
+    close: async () => {
+      await traces?.close();
       metrics.close();
       page.close();
       server.closeAllConnections();
@@ -69,7 +69,7 @@ export async function startMetricsServer(
   };
 }
 
-/** Healthy is: this process answers. Peers that are down are said, since they are not its illness. */
+/** An agent that answers is healthy. Peers that are down are listed, and are no fault of this agent. */
 function answerHealth(node: DwcpNode, response: ServerResponse): void {
   const peers = Object.fromEntries(node.peers().map((peer) => [peer.id, peer.connected]));
   response.setHeader('content-type', 'application/json');

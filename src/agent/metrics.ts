@@ -2,9 +2,13 @@
  * Prometheus series of one agent. Each is read from the node when it is scraped, or counted from its
  * events; none is exported without a producer.
  */
+
+import type { Logger } from 'pino';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
+import { countAnomalies } from './telemetry/anomalies.ts';
+import { addTotals } from './telemetry/totals.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
 const FINAL_PHASES: ReadonlySet<string> = new Set([
@@ -22,7 +26,7 @@ export interface AgentMetrics {
   close(): void;
 }
 
-export function collectAgentMetrics(node: DwcpNode): AgentMetrics {
+export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetrics {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry });
   addGuestSeries(registry, node);
@@ -30,7 +34,10 @@ export function collectAgentMetrics(node: DwcpNode): AgentMetrics {
   addGroupSeries(registry, node);
   addCacheSeries(registry, node);
   addRunningSeries(registry, node);
+  addFlagSeries(registry, node);
+  addTotals(registry);
   const subscription = countEvents(registry, node);
+  subscription.add(countAnomalies(registry, node, logger));
   return { registry, close: () => subscription.unsubscribe() };
 }
 
@@ -180,7 +187,7 @@ function addGroupSeries(registry: Registry, node: DwcpNode): void {
 
 type Group = ReturnType<DwcpNode['group']>;
 
-/** None of them where there is no cache. */
+/** An agent without a cache has none of these series. */
 function addCacheSeries(registry: Registry, node: DwcpNode): void {
   if (node.contentCache() === null) return;
   const ofCache = (name: string, help: string, value: (cache: ContentCacheCounters) => number) =>
@@ -189,8 +196,8 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
       if (cache !== null) series.set(value(cache));
     });
   ofCache('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
-  ofCache('dwcp_content_cache_bytes', 'Its files on disk.', (cache) => cache.bytes);
-  ofCache('dwcp_content_cache_max_bytes', 'What they may take.', (cache) => cache.bytesMax);
+  ofCache('dwcp_content_cache_bytes', "The cache's files on disk.", (cache) => cache.bytes);
+  ofCache('dwcp_content_cache_max_bytes', 'The limit of the cache.', (cache) => cache.bytesMax);
   ofCache(
     'dwcp_content_cache_hits',
     'Pages that peers named and that were here.',
@@ -221,6 +228,15 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
     'Pages that the disk did not take.',
     (cache) => cache.writeErrors,
   );
+}
+
+function addFlagSeries(registry: Registry, node: DwcpNode): void {
+  const help = '1 while new moves from this host use the feature.';
+  gauge(registry, 'dwcp_flag_on', help, ['flag', 'rollout'], (series) => {
+    for (const { flag, value, rollout } of node.flags.list()) {
+      series.set({ flag, rollout: rollout?.phase ?? 'none' }, Number(value));
+    }
+  });
 }
 
 function addRunningSeries(registry: Registry, node: DwcpNode): void {
@@ -289,7 +305,7 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     else if (event.type === 'linkMode') {
       const { number, to, outcome } = event.change;
       const key = `${number} ${outcome}`;
-      // It is told again when it took effect.
+      // A change is told a second time when it has taken effect.
       if (outcome === 'inForce' || lastModes.get(event.peer) === key) return;
       lastModes.set(event.peer, key);
       modeChanges.inc({ peer: event.peer, to, outcome });

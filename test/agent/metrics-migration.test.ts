@@ -35,12 +35,13 @@ const directory = mkdtempSync(join(tmpdir(), 'dwcp-metrics-'));
 const agents: RunningAgent[] = [];
 /** Every scrape, in order: of the source, of the destination. */
 const seen: { readonly a: Scrape; readonly b: Scrape }[] = [];
-/** A move without a fault leaves these at zero; the tests of the native links raise them. */
+/** A move without a fault leaves these at zero; the tests of native links and of anomalies raise them. */
 const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_link_reinjected_chunks',
   'dwcp_link_corrupt_chunks',
   'dwcp_link_forged_frames',
   'dwcp_link_replayed_frames',
+  'dwcp_anomalies',
 ]);
 
 before(async () => {
@@ -252,7 +253,7 @@ test('every series that is declared was produced by all this', () => {
       const base = name.replace(/\{.*$/, '').replace(/_(?:bucket|sum|count)$/, '');
       // Without a device the links of this test have none of it; with one, loopback has no address of it.
       const isRdma = base.startsWith('dwcp_link_rdma_');
-      if (value !== 0 || isRdma || FAULTS.has(base)) produced.add(base);
+      if (value !== 0 || isRdma || FAULTS.has(base.replace(/_total$/, ''))) produced.add(base);
     }
   }
   assert.ok(declared.size >= 19, `${declared.size} series`);

@@ -19,7 +19,7 @@ const NOT_SHOWN = [
   ...[
     'dwcp_link_mode_changes_total',
     'dwcp_content_cache_pages',
-    'dwcp_content_cache_evicted_pages',
+    'dwcp_content_cache_evicted_pages_total',
   ],
 ];
 
@@ -75,6 +75,7 @@ test('alerts and dashboards name the series of an agent during a move, and leave
     assert.deepEqual(
       [...declared]
         .filter((name) => !named.has(name) && !name.startsWith('dwcp_link_rdma_'))
+        .filter((name) => !declared.has(`${name}_total`))
         .sort(),
       [...NOT_SHOWN].sort(),
       'nobody shows these',

@@ -1,12 +1,12 @@
 /**
  * Who may read the page: an operator's certificate opens the admin service, which gives a link that works once; the browser
- * that follows the link keeps a cookie. What is kept here are digests, so that nothing in memory opens the page.
+ * that follows the link keeps a cookie. Only digests are kept, so that nothing in memory opens the page.
  */
 import { createHash, randomBytes } from 'node:crypto';
 
 const LINK_LASTS_MS = 60_000;
 export const SESSION_LASTS_MS: number = 8 * 3_600_000;
-/** The oldest gives way: an operator who asks again and again locks nobody out. */
+/** The oldest grant gives way: an operator who asks again and again locks nobody out. */
 const KEPT_MAX = 1000;
 
 interface Grant {
@@ -28,7 +28,7 @@ export class PageAccess {
     return this.#grant(this.#links, operator, LINK_LASTS_MS);
   }
 
-  /** Spends the secret of a link; null when it is none, or was spent, or is too old. */
+  /** Spends the secret of a link; null for an unknown, spent or expired secret. */
   enter(secret: string): string | null {
     const operator = this.#find(this.#links, secret);
     this.#links.delete(digest(secret));
@@ -54,7 +54,7 @@ export class PageAccess {
   }
 }
 
-/** Looked up by it, a secret is not guessed from how long the comparison took. */
+/** Secrets are looked up by digest, so the time of a comparison tells nothing about a secret. */
 function digest(secret: string): string {
   return createHash('sha256').update(secret).digest('base64');
 }

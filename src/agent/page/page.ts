@@ -1,12 +1,14 @@
-/** The agent's web page: read-only, without another host, each view with an address and a document. */
+/** The agent's web page. Each view has an address and a document, and nothing comes from another host. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { gunzipSync } from 'node:zlib';
+import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
 import { PageAccess, SESSION_LASTS_MS } from './access.ts';
+import { NEEDS, type PageAction, parseWish, perform } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
-import { type PageFile, readPageFiles } from './files.ts';
+import { readPageFiles } from './files.ts';
 import { History } from './history.ts';
 import { isOwnHost } from './host-check.ts';
+import { answerError, answerFile, answerJson, bodyOf, cookieOf, refuse } from './http.ts';
 import { LiveFeed, READERS_MAX } from './live-feed.ts';
 import { VIEWS, Views } from './views.ts';
 
@@ -16,115 +18,141 @@ const HEADERS = {
   'referrer-policy': 'no-referrer',
   'cache-control': 'no-store',
 } as const;
-const SECRET_BYTES_MAX = 100;
-/** Whose document needs more than the node's own memory, or is no list. */
-const OTHER_VIEWS = ['history', 'why'] as const;
 
 export interface PageOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
   readonly hosts?: readonly string[];
+  /** Who may open the page; absent: nobody. */
   readonly access?: PageAccess;
+  /** Absent: the page only shows. */
+  readonly actions?: readonly PageAction[] | undefined;
+  readonly logger?: Logger;
 }
 
-export interface Page {
+interface Exchange {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  /** Empty on a public route without a session. */
+  readonly operator: string;
+}
+
+interface Route {
+  readonly method: 'GET' | 'POST';
+  /** A public route holds no data. */
+  readonly isPublic?: true;
+  readonly serve: (exchange: Exchange) => void | Promise<void>;
+}
+
+type Reader = (query: URLSearchParams) => unknown;
+
+export class Page {
+  readonly #node: DwcpNode;
+  readonly #options: PageOptions;
+  readonly #access: PageAccess;
+  /** Cookies do not tell ports apart, and two agents may share an address. */
+  readonly #cookie: string;
+  readonly #history: History;
+  readonly #feed: LiveFeed;
+  readonly #files = readPageFiles();
+  /** The document of each view, by the view's name. */
+  readonly #readers: ReadonlyMap<string, Reader>;
+
+  constructor(node: DwcpNode, options: PageOptions) {
+    const views = new Views(node, options.actions ?? []);
+    this.#node = node;
+    this.#options = options;
+    this.#access = options.access ?? new PageAccess();
+    this.#cookie = `dwcp-${node.id}`;
+    this.#history = new History(node);
+    this.#feed = new LiveFeed(() => views.all(performance.now()));
+    this.#readers = new Map<string, Reader>([
+      ...VIEWS.map((view) => [view, () => views.list(view, performance.now())] as const),
+      ['history', () => this.#history.columns()],
+      ['why', (query) => node.placement.explain(query.get('vm') ?? '')],
+      ['plans', () => node.placement.plans()],
+      ['flags', () => node.flags.list()],
+    ]);
+  }
+
   /** False when the path is none of the page's. */
-  answer(request: IncomingMessage, response: ServerResponse): boolean;
-  close(): void;
-}
-
-export function startPage(node: DwcpNode, options: PageOptions = {}): Page {
-  const { hosts = [], access = new PageAccess() } = options;
-  const views = new Views(node);
-  const history = new History(node);
-  const feed = new LiveFeed(() => views.all(performance.now()));
-  const files = readPageFiles();
-  // Cookies do not tell ports apart, and two agents may share an address.
-  const cookie = `dwcp-${node.id}`;
-
-  const documentOf = async (name: string, query: string): Promise<unknown> => {
-    if (name === 'history') return history.columns();
-    if (name === 'why') return node.placement.explain(new URLSearchParams(query).get('vm') ?? '');
-    const view = VIEWS.find((each) => each === name);
-    return view === undefined ? [] : views.list(view, performance.now());
-  };
-
-  const answer = (request: IncomingMessage, response: ServerResponse): boolean => {
-    const [path = '/', query = ''] = (request.url ?? '/').split('?', 2);
-    const [, name = '', suffix] = /^\/(\w*)(\.json)?$/.exec(path) ?? [];
-    const isView = [...VIEWS, ...OTHER_VIEWS].some((each) => each === name);
-    const file = files.get(path);
-    const isOurs = isView || file !== undefined || ['/', '/events', '/login'].includes(path);
-    if (!isOurs) return false;
+  answer(request: IncomingMessage, response: ServerResponse): boolean {
+    const route = this.#routeOf(request);
+    if (route === null) return false;
     for (const [header, value] of Object.entries(HEADERS)) response.setHeader(header, value);
-    const { headers, method, socket } = request;
-    const isData = path === '/events' || (isView && (suffix !== undefined || wantsJson(request)));
-    if (!isOwnHost(headers.host, socket.localAddress, hosts)) {
-      refuse(response, 400, 'Ask by the address of the agent, or name this host in metrics.hosts.');
-    } else if (path === '/login') logIn(request, response, access, cookie);
-    else if (method !== 'GET' && method !== 'HEAD') refuse(response, 405, 'The page only shows.');
-    else if (!isData) answerFile(request, response, file ?? files.get('/page/index.html'));
-    else if (access.operatorOf(cookieOf(request, cookie)) === null) {
-      refuse(response, 401, 'Run "dwcp ui", and open the link that it prints.');
-    } else if (path === '/events') {
-      const isIn = feed.connect(response, headers['last-event-id'] as string | undefined);
-      if (!isIn) refuse(response, 503, `${READERS_MAX} pages are open already: close one.`);
-    } else {
-      documentOf(name, query).then(
-        (document) => {
-          response.setHeader('content-type', 'application/json');
-          response.end(`${JSON.stringify(document)}\n`);
-        },
-        (error: unknown) => refuse(response, 409, error instanceof Error ? error.message : ''),
+    this.#guard(route, request, response).catch((error) => answerError(response, error));
+    return true;
+  }
+
+  close(): void {
+    this.#history.close();
+    this.#feed.close();
+  }
+
+  #routeOf({ url = '/', headers }: IncomingMessage): Route | null {
+    const [path = '/', query] = url.split('?', 2);
+    // A program that fetches links for a preview never posts, and so spends no link.
+    if (path === '/login')
+      return { method: 'POST', isPublic: true, serve: (each) => this.#logIn(each) };
+    if (path === '/actions') return { method: 'POST', serve: (each) => this.#act(each) };
+    if (path === '/events') return { method: 'GET', serve: (each) => this.#stream(each) };
+    const read = this.#readers.get(path.slice(1).replace(/\.json$/, ''));
+    if (read && (path.endsWith('.json') || headers.accept?.startsWith('application/json'))) {
+      const serve = async ({ response }: Exchange) =>
+        answerJson(response, 200, await read(new URLSearchParams(query)));
+      return { method: 'GET', serve };
+    }
+    const file = this.#files.get(read || path === '/' ? '/page/index.html' : path);
+    if (file === undefined) return null;
+    return {
+      method: 'GET',
+      isPublic: true,
+      serve: ({ request, response }) => answerFile(request, response, file),
+    };
+  }
+
+  /** Every route passes these checks, in this order. */
+  async #guard(route: Route, request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { headers, socket } = request;
+    const method = request.method === 'HEAD' ? 'GET' : request.method;
+    if (!isOwnHost(headers.host, socket.localAddress, this.#options.hosts ?? [])) {
+      return refuse(
+        response,
+        400,
+        "Ask by the agent's address, or name this host in metrics.hosts.",
       );
     }
-    return true;
-  };
-  const close = (): void => {
-    history.close();
-    feed.close();
-  };
-  return { answer, close };
-}
+    if (method !== route.method) return refuse(response, 405, `Only ${route.method} works here.`);
+    if (method === 'POST' && isCrossOrigin(headers)) {
+      return refuse(response, 403, 'Another site asked for this.');
+    }
+    const operator = this.#access.operatorOf(cookieOf(request, this.#cookie));
+    if (operator === null && !route.isPublic) {
+      return refuse(response, 401, 'Run "dwcp ui", and open the link that it prints.');
+    }
+    await route.serve({ request, response, operator: operator ?? '' });
+  }
 
-/** By POST alone: a program that fetches links for a preview spends none. */
-function logIn(
-  request: IncomingMessage,
-  response: ServerResponse,
-  access: PageAccess,
-  cookie: string,
-): void {
-  if (request.method !== 'POST') return refuse(response, 405, 'A link is spent by its page.');
-  if (isCrossOrigin(request.headers)) return refuse(response, 403, 'Another site asked for this.');
-  let secret = '';
-  request.setEncoding('latin1');
-  request.on('data', (text: string) => {
-    secret = `${secret}${text}`.slice(0, SECRET_BYTES_MAX);
-  });
-  request.on('end', () => {
-    const session = access.enter(secret);
+  async #logIn({ request, response }: Exchange): Promise<void> {
+    const session = this.#access.enter(await bodyOf(request));
     if (session === null) return refuse(response, 401, 'This link was used, or is too old.');
     const lasts = `Max-Age=${SESSION_LASTS_MS / 1000}`;
-    const value = `${cookie}=${session}; HttpOnly; SameSite=Strict; Path=/; ${lasts}`;
+    const value = `${this.#cookie}=${session}; HttpOnly; SameSite=Strict; Path=/; ${lasts}`;
     response.writeHead(204, { 'set-cookie': value }).end();
-  });
-}
+  }
 
-function cookieOf({ headers }: IncomingMessage, name: string): string {
-  const cookies = (headers.cookie ?? '').split('; ');
-  return cookies.find((each) => each.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
-}
+  async #act({ request, response, operator }: Exchange): Promise<void> {
+    const { actions = [], logger } = this.#options;
+    const wish = parseWish(await bodyOf(request));
+    if (!actions.includes(NEEDS[wish.type])) {
+      return refuse(response, 403, `page.actions of this agent lacks "${NEEDS[wish.type]}".`);
+    }
+    logger?.info({ audit: 'page', operator, wish }, 'an operator acts from the page');
+    answerJson(response, 202, await perform(this.#node, wish, operator));
+  }
 
-function wantsJson({ headers }: IncomingMessage): boolean {
-  return headers.accept?.startsWith('application/json') === true;
-}
-
-function refuse(response: ServerResponse, status: number, reason: string): void {
-  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${reason}\n`);
-}
-
-function answerFile(request: IncomingMessage, response: ServerResponse, file?: PageFile): void {
-  if (file === undefined) return refuse(response, 404, 'There is no such page.');
-  response.setHeader('content-type', file.type);
-  if (!request.headers['accept-encoding']?.includes('gzip')) response.end(gunzipSync(file.packed));
-  else response.setHeader('content-encoding', 'gzip').end(file.packed);
+  #stream({ request, response }: Exchange): void {
+    if (this.#feed.connect(response, request.headers['last-event-id'] as string | undefined))
+      return;
+    refuse(response, 503, `${READERS_MAX} pages are open already: close one.`);
+  }
 }

@@ -1,5 +1,6 @@
 /** What the page shows, as documents: each view has a list of them, and each document a name that stays. */
 import type { DwcpNode, MigrationStatus } from '../../api.ts';
+import type { PageAction } from './actions.ts';
 import { type MoveStory, MoveTeller } from './move-story.ts';
 
 export const VIEWS = ['moves', 'vms', 'hosts', 'group'] as const;
@@ -9,14 +10,16 @@ export type View = (typeof VIEWS)[number];
 export type Documents = ReadonlyMap<string, object>;
 
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
-/** Of those that ended, the newest. */
+/** The newest moves are kept. */
 const ENDED_MOVES_MAX = 100;
 
 export class Views {
   readonly #node: DwcpNode;
+  readonly #actions: readonly PageAction[];
   #tellers = new Map<string, MoveTeller>();
 
-  constructor(node: DwcpNode) {
+  constructor(node: DwcpNode, actions: readonly PageAction[]) {
+    this.#actions = actions;
     this.#node = node;
   }
 
@@ -80,7 +83,17 @@ export class Views {
 
   #group(): readonly (readonly [string, object])[] {
     const { id } = this.#node;
-    return [['group', { node: id, ...this.#node.group(), warnings: this.#node.warnings() }]];
+    return [
+      [
+        'group',
+        {
+          node: id,
+          ...this.#node.group(),
+          warnings: this.#node.warnings(),
+          actions: this.#actions,
+        },
+      ],
+    ];
   }
 }
 

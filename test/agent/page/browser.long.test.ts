@@ -51,7 +51,11 @@ before(async () => {
   ];
   const [peer] = node.peerList;
   if (peer !== undefined) node.peerList.push({ ...peer, id: 'c', problem: null });
-  server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 }, { access });
+  server = await startMetricsServer(
+    node,
+    { host: '127.0.0.1', port: 0 },
+    { access, actions: ['move', 'cancel', 'evacuate'] },
+  );
   address = `http://127.0.0.1:${server.port}`;
   browser = await Browser.open();
   mkdirSync(SCREENSHOTS, { recursive: true });
@@ -108,4 +112,12 @@ test('every view has an address, and shows what the agent knows', { skip }, asyn
 test('a filter is a part of the address', { skip }, async () => {
   const text = await look('vms?filter=vm9', 'vm9');
   assert.match(text, /8 more do not match/);
+});
+
+test('a button asks the agent, and the page tells what the agent answered', { skip }, async () => {
+  await look('flags', 'encoding-v3: on here');
+  await look('plans', 'Plan to empty a');
+  await look('moves', 'newcomer');
+  await browser.evaluate('window.confirm = () => true; document.querySelector("button").click()');
+  await browser.textWith('ERR_DWCP_MIGRATION_UNKNOWN: no migration m4');
 });

@@ -11,7 +11,7 @@ import { FakeNode, STATUS } from '../fake-node.ts';
 const LISTEN = { host: '127.0.0.1', port: 0 };
 const ROUTES = [
   ...['/', '/moves', '/vms', '/hosts', '/group', '/history', '/why', '/moves.json', '/events'],
-  '/login',
+  ...['/login', '/actions', '/plans', '/flags'],
   ...readPageFiles().keys(),
 ];
 const node = new FakeNode();
@@ -21,7 +21,11 @@ let server: MetricsServer;
 /** Of somebody who opened a link. */
 let cookie = '';
 before(async () => {
-  server = await startMetricsServer(node, LISTEN, { hosts: ['host-a.example'], access });
+  server = await startMetricsServer(node, LISTEN, {
+    hosts: ['host-a.example'],
+    access,
+    actions: ['move', 'cancel'],
+  });
   const { headers } = await post(access.invite('ann'));
   [cookie = ''] = headers['set-cookie']?.[0]?.split(';') ?? [];
 });
@@ -172,7 +176,7 @@ test('an address that is none ends nothing', async () => {
   assert.equal((await ask('/group.json')).status, 200);
 });
 
-test('the page only shows: nothing can be written', async () => {
+test('a view cannot be written', async () => {
   for (const method of ['POST', 'PUT', 'DELETE', 'PATCH']) {
     assert.equal((await ask('/moves', {}, method)).status, 405);
   }
@@ -234,5 +238,41 @@ test('one reader too many is refused with the reason, until another leaves', asy
 test('the whole page fits into 60 KB', () => {
   const files = readPageFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.packed.length, 0);
-  assert.ok(files.size === 10 && packed < 60_000, `${packed} bytes`);
+  assert.ok(files.size === 12 && packed < 60_000, `${packed} bytes`);
+});
+
+test('an action needs its own origin, a session, a sound body and its word in page.actions', async () => {
+  const act = (wish: object, headers = {}) =>
+    ask('/actions', headers, 'POST', JSON.stringify(wish));
+  const move = { type: 'move', vm: 'données', to: 'b' };
+  node.calls.length = 0;
+  assert.equal((await act(move, { 'sec-fetch-site': 'same-site' })).status, 403);
+  assert.equal((await act(move, { cookie: '' })).status, 401);
+  assert.equal((await ask('/actions')).status, 405);
+  assert.equal((await act({ ...move, vm: 'x'.repeat(100_000) })).status, 400);
+  assert.equal((await act({ type: 'runPlan', id: 'p' })).status, 403);
+  assert.equal(node.calls.length, 0);
+  const { status, body } = await act(move);
+  assert.deepEqual(
+    [status, body, node.calls],
+    [202, '{"id":"m1"}\n', [['migrate', 'données', { to: 'b' }]]],
+  );
+  assert.match((await act({ type: 'cancel', id: 'gone' })).body, /^ERR_DWCP_MIGRATION_UNKNOWN/);
+});
+
+test('a thousand VMs are sent once, and a newcomer takes no change from other readers', async (t) => {
+  const owner = { owner: 'a', epoch: 1, movingTo: null };
+  node.ownerList = Array.from({ length: 1000 }, (_, at) => ({ vm: `vm${at}`, ...owner }));
+  node.migrationList = [];
+  let reader = listen();
+  t.after(() => reader.close());
+  // The readers of the test before may still be leaving.
+  await until(() => {
+    if (reader.isRefused()) reader = listen();
+    return reader.types.length > 1;
+  });
+  assert.deepEqual(reader.types.slice(0, 2), ['snapshot', 'alive']);
+  node.ownerList = [...node.ownerList, { vm: 'late', ...owner }];
+  t.after(listen().close);
+  await until(() => reader.documents.has('vms/late'));
 });

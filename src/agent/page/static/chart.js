@@ -1,4 +1,4 @@
-/** Curves of the last hour; uPlot draws them, as the page's other script it is there by its name. */
+/** Curves of the last hour. uPlot is a classic script, and so a global. */
 import { Component, h } from '/page/preact.js';
 
 const COLOURS = ['#2f7fd6', '#d9822b', '#3a9d5d'];

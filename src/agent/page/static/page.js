@@ -1,6 +1,7 @@
 /** The agent's page: one state that the agent sends, drawn anew when it changes. */
 import { render } from '/page/preact.js';
-import { html, VIEWS } from '/page/views.js';
+import { html } from '/page/table.js';
+import { VIEWS } from '/page/views.js';
 
 /** The agent tells at least every 2 s that it is there. */
 const STALE_AFTER_MS = 6000;
@@ -14,6 +15,10 @@ let asked = { address: '', document: null };
 let heardAt = 0;
 let refusal = '';
 let stream = null;
+/** Why the agent refused the last action or question. */
+let notice = '';
+/** The plan that waits for the operator's word. */
+let proposal = null;
 
 function place() {
   const name = location.pathname.slice(1);
@@ -23,25 +28,55 @@ function place() {
 }
 
 function go(address, isNew) {
+  notice = '';
   history[isNew ? 'pushState' : 'replaceState'](null, '', address);
   draw();
   ask();
 }
 
-/** Of views that are too dear to be sent all the time. */
+/** Fetches a view that is too dear to be sent all the time. */
 async function ask() {
   const { view } = place();
   const address = `/${view}.json${location.search}`;
   if (!VIEWS[view].isAsked || document.hidden || refusal !== '') return;
   if (view === 'why' && place().vm === null) return;
-  const answer = await fetch(address);
-  if (!answer.ok) return;
-  asked = { address, document: await answer.json() };
+  const answer = await request(address);
+  if (answer !== null) asked = { address, document: answer };
   draw();
 }
 
+/** Null after a refusal, which becomes the notice. */
+async function request(address, options) {
+  const answer = await fetch(address, options).catch(() => null);
+  if (answer?.ok) return answer.json();
+  notice = (await answer?.text()) ?? 'The agent did not answer.';
+  return null;
+}
+
+async function act(wish) {
+  const answer = await request('/actions', { method: 'POST', body: JSON.stringify(wish) });
+  if (answer === null) return draw();
+  proposal = wish.type === 'evacuate' ? answer : null;
+  go(wish.type === 'move' ? '/moves' : location.href, wish.type === 'move');
+}
+
+/** What views need to offer actions. Rows shift under the pointer, so a button in a row asks a `question` first. */
+function controls(vm) {
+  const { node, actions } = documents.get('group/group');
+  const button = (needed, label, wish, question) => {
+    const click = () => (question === undefined || confirm(question)) && act(wish);
+    return actions.includes(needed) && html`<button onClick=${click}>${label}</button>`;
+  };
+  return { node, vm, button, proposal, hosts: [node, ...listOf('hosts').map(({ to }) => to)] };
+}
+
+function listOf(view) {
+  return [...documents].filter(([name]) => name.startsWith(`${view}/`)).map(([, each]) => each);
+}
+
 function content({ view, filter, vm }) {
-  const { draw: drawView, isAsked } = VIEWS[view];
+  const { isAsked } = VIEWS[view];
+  const drawView = (shown) => VIEWS[view].draw(shown, controls(vm));
   if (refusal !== '') return html`<p>${refusal}</p>`;
   if (heardAt === 0) return html`<p class="quiet">Waiting for the agent.</p>`;
   if (isAsked) {
@@ -50,9 +85,7 @@ function content({ view, filter, vm }) {
     if (isEmpty) return drawView([]);
     return html`${vm === null ? '' : html`<h2>${vm}</h2>`}${isKnown ? drawView(asked.document) : ''}`;
   }
-  const all = [...documents]
-    .filter(([name]) => name.startsWith(`${view}/`))
-    .map(([, each]) => each);
+  const all = listOf(view);
   if (view === 'group') return drawView(all);
   const wanted = filter.toLowerCase();
   const shown = all.filter((each) => JSON.stringify(each).toLowerCase().includes(wanted));
@@ -76,6 +109,7 @@ function draw() {
   const heard = heardAt === 0 ? 'not connected' : `no news for ${Math.round(ageMs / 1000)} s`;
   render(
     html`<header><b>${node}</b>${tabs}<output>${isStale ? heard : 'live'}</output></header>
+      ${notice && html`<p class="bad" role="alert">${notice}</p>`}
       <main class=${isStale && heardAt > 0 ? 'stale' : ''}>${content(at)}</main>`,
     document.body,
   );
@@ -112,7 +146,7 @@ function listen() {
   });
 }
 
-/** What stands behind # never leaves the browser by itself: this spends it. */
+/** Spends the link's secret. A browser never sends the part behind # by itself. */
 async function enter() {
   if (!location.hash.startsWith(LINK)) return;
   const answer = await fetch('/login', { method: 'POST', body: location.hash.slice(LINK.length) });

@@ -1,10 +1,9 @@
 /** What each view shows of the documents that the agent sent. */
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
-import htm from '/page/htm.js';
-import { h } from '/page/preact.js';
+import { drawFlags, drawPlans } from '/page/steering.js';
+import { html, table } from '/page/table.js';
 
-export const html = htm.bind(h);
 const ENDED = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 
 export const VIEWS = {
@@ -12,27 +11,15 @@ export const VIEWS = {
   vms: { title: 'VMs', draw: drawVms },
   hosts: { title: 'Hosts and links', draw: drawHosts },
   group: { title: 'Group', draw: drawGroup },
+  plans: { title: 'Plans', draw: drawPlans, isAsked: true },
+  flags: { title: 'Flags', draw: drawFlags, isAsked: true },
   history: { title: 'Last hour', draw: drawHistory, isAsked: true },
   why: { title: 'Why not?', draw: drawWhy, isAsked: true },
 };
 
-/** `columns` are a heading and how a document fills the cell; a heading that ends in # is of figures. */
-function table(rows, columns, empty) {
-  if (rows.length === 0) return html`<p class="quiet">${empty}</p>`;
-  const heads = columns.map(([title]) => {
-    const isNumber = title.endsWith('#');
-    return html`<th class=${isNumber ? 'number' : ''}>${title.replace('#', '')}</th>`;
-  });
-  const lines = rows.map((row) => {
-    const cells = columns.map(([title, fill, kind = '']) => {
-      return html`<td class=${title.endsWith('#') ? 'number' : kind}>${fill(row)}</td>`;
-    });
-    return html`<tr>${cells}</tr>`;
-  });
-  return html`<table><thead><tr>${heads}</tr></thead><tbody>${lines}</tbody></table>`;
-}
-
-function drawMoves(moves) {
+function drawMoves(moves, { button }) {
+  const cancel = ({ migrationId: id, vm }) =>
+    button('cancel', 'Cancel', { type: 'cancel', id }, `Cancel the move of ${vm}?`);
   const isEnded = ({ phase }) => ENDED.has(phase);
   const ordered = [...moves.filter((move) => !isEnded(move)), ...moves.filter(isEnded)];
   const phase = (move) => {
@@ -53,6 +40,7 @@ function drawMoves(moves) {
       ['Guest writes#', ifRunning((move) => rate(move.dirtyBytesPerSec))],
       ['Link carries#', ifRunning((move) => rate(move.goodputBytesPerSec))],
       ['Left#', ifRunning((move) => bytes(move.remainingBytes))],
+      ['', ifRunning(cancel)],
     ],
     'No VM moves from or to this host, and none did since its agent started.',
   );
@@ -138,7 +126,13 @@ function drawHistory({ at, sentBytesPerSec, receivedBytesPerSec, dirtyBytesPerSe
     <${Chart} key="moves" columns=${[at, moves]} names=${['moves']} format=${String} />`;
 }
 
-function drawWhy(verdicts) {
+function drawWhy(verdicts, { button, node, vm }) {
+  // Only the source of a move can begin the move.
+  const isHere = verdicts.some(({ host, isThere }) => isThere && host === node);
+  const move = ({ host: to, isThere, refusals }) => {
+    if (!isHere || isThere || refusals.length > 0) return '';
+    return button('move', 'Move here', { type: 'move', vm, to }, `Move ${vm} to ${to}?`);
+  };
   const word = ({ isThere, refusals }) => {
     if (isThere) return html`<span class="good">runs here</span>`;
     if (refusals.length === 0) return html`<span class="good">may run here</span>`;
@@ -152,6 +146,7 @@ function drawWhy(verdicts) {
       ['Host', ({ host }) => html`<b>${host}</b>`],
       ['Verdict', word, 'sentence'],
       ['Memory in use then#', ({ loadShare }) => `${Math.round(100 * loadShare)} %`],
+      ['', move],
     ],
     'Choose a VM among the VMs.',
   );

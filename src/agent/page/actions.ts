@@ -1,0 +1,63 @@
+/** What an operator may do from the page. An answer says that work has begun; the views tell how the work ends. */
+import { z } from 'zod';
+import type { DwcpNode } from '../../api.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+export const PAGE_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
+export type PageAction = (typeof PAGE_ACTIONS)[number];
+
+export type Wish =
+  | { readonly type: 'move'; readonly vm: string; readonly to: string }
+  /** Only proposes a plan. */
+  | { readonly type: 'evacuate'; readonly host: string }
+  | { readonly type: 'cancel' | 'runPlan' | 'stopPlan'; readonly id: string };
+
+/** The word of `page.actions` that allows each wish. */
+export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
+  move: 'move',
+  cancel: 'cancel',
+  evacuate: 'evacuate',
+  runPlan: 'evacuate',
+  stopPlan: 'evacuate',
+};
+
+const wishes = z.discriminatedUnion('type', [
+  z.strictObject({ type: z.literal('move'), vm: z.string(), to: z.string() }),
+  z.strictObject({ type: z.literal('evacuate'), host: z.string() }),
+  z.strictObject({ type: z.enum(['cancel', 'runPlan', 'stopPlan']), id: z.string() }),
+]);
+
+export function parseWish(json: string): Wish {
+  try {
+    return wishes.parse(JSON.parse(json));
+  } catch (cause) {
+    const hint = 'Send JSON such as {"type":"move","vm":"vm1","to":"host-b"}.';
+    throw new DwcpError('ERR_DWCP_USAGE', 'the page has no such action', { hint, cause });
+  }
+}
+
+/** Resolves with the plan, or with the id of the move. */
+export async function perform(node: DwcpNode, wish: Wish, operator: string): Promise<object> {
+  switch (wish.type) {
+    case 'move':
+      return begun(node, wish.vm, wish.to);
+    case 'cancel':
+      await node.cancel(wish.id);
+      return { id: wish.id };
+    case 'evacuate':
+      return node.placement.propose({ type: 'evacuate', subject: wish.host });
+    case 'runPlan':
+      return node.placement.run(wish.id, operator);
+    case 'stopPlan':
+      return node.placement.stop(wish.id);
+  }
+}
+
+/** A move that is refused at once appears in no list, so the answer waits for the first sign of life. */
+function begun(node: DwcpNode, vm: string, to: string): Promise<object> {
+  const { id, progress$, done } = node.migrate(vm, { to });
+  return new Promise((resolve, reject) => {
+    progress$.subscribe(({ phase }) => phase !== 'failed' && resolve({ id }));
+    done.then(() => resolve({ id }), reject);
+  });
+}

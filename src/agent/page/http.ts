@@ -1,0 +1,47 @@
+/** Requests and answers of the page, as far as they are the same on every route. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { gunzipSync } from 'node:zlib';
+import { DwcpError } from '../../util/errors.ts';
+import type { PageFile } from './files.ts';
+
+/** A body is a secret, or a few names. */
+const BODY_CHARACTERS_MAX = 2048;
+
+/** The rest of a longer body is dropped. */
+export async function bodyOf(request: IncomingMessage): Promise<string> {
+  let body = '';
+  for await (const text of request.setEncoding('utf8'))
+    body = `${body}${text}`.slice(0, BODY_CHARACTERS_MAX);
+  return body;
+}
+
+export function cookieOf({ headers }: IncomingMessage, name: string): string {
+  const cookies = (headers.cookie ?? '').split('; ');
+  return cookies.find((each) => each.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
+}
+
+export function refuse(response: ServerResponse, status: number, reason: string): void {
+  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${reason}\n`);
+}
+
+export function answerError(response: ServerResponse, error: unknown): void {
+  if (response.headersSent) return void response.destroy();
+  if (!(error instanceof DwcpError)) return refuse(response, 500, String(error));
+  const { code, message, hint } = error;
+  refuse(response, code === 'ERR_DWCP_USAGE' ? 400 : 409, `${code}: ${message}. ${hint ?? ''}`);
+}
+
+export function answerJson(response: ServerResponse, status: number, document: unknown): void {
+  response.writeHead(status, { 'content-type': 'application/json' });
+  response.end(`${JSON.stringify(document)}\n`);
+}
+
+export function answerFile(
+  request: IncomingMessage,
+  response: ServerResponse,
+  file: PageFile,
+): void {
+  response.setHeader('content-type', file.type);
+  if (!request.headers['accept-encoding']?.includes('gzip')) response.end(gunzipSync(file.packed));
+  else response.setHeader('content-encoding', 'gzip').end(file.packed);
+}

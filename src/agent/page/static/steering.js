@@ -1,0 +1,47 @@
+/** The views that steer the group: plans and flags. */
+import { bytes } from '/page/format.js';
+import { html, table } from '/page/table.js';
+
+/** A plan that this page proposed stands first, and moves nothing until the operator runs the plan. */
+export function drawPlans(plans, { button, hosts, proposal }) {
+  const begun = plans.filter(({ state }) => state !== 'proposed').reverse();
+  const shown = proposal === null ? begun : [proposal, ...begun];
+  const offer = (host) => button('evacuate', `Plan to empty ${host}`, { type: 'evacuate', host });
+  return html`<p>${hosts.map(offer)}</p>
+    ${shown.length === 0 ? html`<p class="quiet">This host has run no plan.</p>` : ''}
+    ${shown.map((plan) => drawPlan(plan, button))}`;
+}
+
+function drawPlan({ id, goal, state, operator, moves, stays }, button) {
+  const mayRun = state === 'proposed' && moves.length > 0;
+  const columns = [
+    ['VM', ({ vm }) => html`<b>${vm}</b>`],
+    ['Way', ({ from, to }) => `${from} → ${to}`],
+    ['State', (move) => `${move.state}${move.problem ? `: ${move.problem.message}` : ''}`],
+    ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
+  ];
+  const staying = ({ vm, refusals }) => {
+    const reasons = refusals.map(({ host, reason }) => `${host}: ${reason}`);
+    return html`<p><b class="bad">${vm} stays.</b> ${reasons.join('; ')}</p>`;
+  };
+  return html`<h2>${goal.type} ${goal.subject}: ${state}${operator && `, run by ${operator}`}</h2>
+    ${table(moves, columns, 'Nothing moves.')}${stays.map(staying)}
+    <p>
+      ${mayRun && button('evacuate', 'Run this plan', { type: 'runPlan', id })}
+      ${state === 'running' && button('evacuate', 'Stop this plan', { type: 'stopPlan', id })}
+    </p>`;
+}
+
+export function drawFlags(flags) {
+  const columns = [
+    ['Step#', ({ percent }) => `${percent} %`],
+    ['Phase', ({ phase }) => phase],
+    ['By', ({ by }) => by],
+    ['Why', ({ reason }) => reason, 'sentence'],
+  ];
+  return flags.map(
+    ({ flag, value, rollout }) => html`<h2>${flag}: ${value ? 'on' : 'off'} here</h2>
+      ${table(rollout?.decisions ?? [], columns, 'No roll-out.')}
+      ${rollout?.evidence && html`<p>On at ${rollout.hosts.join(', ')}. So far: ${rollout.evidence}</p>`}`,
+  );
+}

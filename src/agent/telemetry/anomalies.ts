@@ -1,0 +1,73 @@
+/** Anomalies: moves to a peer, and the link that carries them, beside what is usual for that peer. */
+import type { Logger } from 'pino';
+import { Counter, type Registry } from 'prom-client';
+import type { Subscription } from 'rxjs';
+import type { DwcpNode, MigrationStatus } from '../../api.ts';
+import { Baseline } from './baseline.ts';
+
+/** Each signal with the sign of a score that is bad news. */
+const WORSE = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
+type Signal = keyof typeof WORSE;
+type Sample = readonly [Signal, number];
+
+const LINK_SAMPLE_MS = 5000;
+/** A copying move reports ten times a second; after this silence the link was idle. */
+const IDLE_MS = 1000;
+
+/** One entry for each peer that this host has sent to. */
+class PeerSignals {
+  readonly baselines: Readonly<Record<Signal, Baseline>> = {
+    move_ms_per_gib: new Baseline(),
+    stopped_ms: new Baseline(),
+    link_bytes_per_second: new Baseline(),
+  };
+  #heardMs = Number.NEGATIVE_INFINITY;
+  #since = { atMs: 0, bytes: 0 };
+
+  /** A link is measured only over stretches in which some move was copying all the time. */
+  samplesOf(status: MigrationStatus, nowMs: number, sentBytes: () => number): readonly Sample[] {
+    const { receipt, phase, totalBytes } = status;
+    if (receipt !== null) {
+      const pace = (receipt.totalMs * 2 ** 30) / Math.max(1, totalBytes);
+      return [
+        ['move_ms_per_gib', pace],
+        ['stopped_ms', receipt.stoppedMs],
+      ];
+    }
+    if (phase !== 'precopy') return [];
+    const wasIdle = nowMs - this.#heardMs > IDLE_MS;
+    this.#heardMs = nowMs;
+    const { atMs, bytes } = this.#since;
+    if (!wasIdle && nowMs - atMs < LINK_SAMPLE_MS) return [];
+    this.#since = { atMs: nowMs, bytes: sentBytes() };
+    return wasIdle
+      ? []
+      : [['link_bytes_per_second', (1000 * (this.#since.bytes - bytes)) / (nowMs - atMs)]];
+  }
+}
+
+export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logger): Subscription {
+  const anomalies = new Counter({
+    name: 'dwcp_anomalies_total',
+    help: 'Moves and stretches of a link that were far from what is usual for the peer.',
+    labelNames: ['peer', 'signal', 'direction'],
+    registers: [registry],
+  });
+  const peers = new Map<string, PeerSignals>();
+  return node.events$.subscribe((event) => {
+    if (event.type !== 'migration' || event.status.side !== 'source') return;
+    const { to: peer, migrationId } = event.status;
+    const signals = peers.get(peer) ?? new PeerSignals();
+    peers.set(peer, signals);
+    const sentBytes = (): number => node.peers().find(({ id }) => id === peer)?.wireBytesSent ?? 0;
+    for (const [signal, value] of signals.samplesOf(event.status, performance.now(), sentBytes)) {
+      const outlier = signals.baselines[signal].add(value);
+      // Prometheus sees no increase in a series that begins at 1.
+      anomalies.inc({ peer, signal, direction: 'worse' }, 0);
+      if (outlier === null) continue;
+      const direction = outlier.score * WORSE[signal] > 0 ? 'worse' : 'better';
+      anomalies.inc({ peer, signal, direction });
+      logger?.info({ peer, signal, migrationId, ...outlier }, `far ${direction} than usual`);
+    }
+  });
+}
