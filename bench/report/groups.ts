@@ -25,6 +25,7 @@ const ENTRIES: readonly Entry[] = [
   { group: 'modes', bench: 'mode-switch' },
   { group: 'scale', bench: 'actors' },
   { group: 'scale', bench: 'sim' },
+  { group: 'endurance', bench: 'endurance' },
 ];
 
 export const GROUPS: readonly string[] = [...new Set(ENTRIES.map(({ group }) => group))];

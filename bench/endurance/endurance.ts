@@ -1,0 +1,69 @@
+/** Endurance: three agents that are never restarted move a guest round and round, and must not grow. */
+import { Carousel } from '../../src/cli/demo/carousel.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { assert } from '../../src/util/assert.ts';
+import { accept } from '../../src/util/input/form.ts';
+import { real } from '../../src/util/input/number.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, sideResult } from '../harness.ts';
+import { cleanedUp } from '../interruption.ts';
+import { chosen } from '../settings.ts';
+import { atMost } from '../statistics.ts';
+import { growthOf, RESOURCES } from './growth.ts';
+
+const GUEST = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
+/** A sample for each quarter at least, and a document of the same size however long the run. */
+const SAMPLES = { min: 4, max: 100 };
+/** The machine may be busy with other work: no election or refused stop is to end a run of hours. */
+const PATIENCE_MS = 1000;
+
+export const enduranceBench: Bench = {
+  name: 'endurance',
+  describe: 'memory, descriptors, threads and disk of agents that move a guest without a pause',
+  takesSettings: true,
+  run: async (options) => {
+    const settings = chosen({ seconds: options.quick ? '2' : '600' }, options.settings);
+    const seconds = accept(real({ min: 1, max: 365 * 86_400 }), 'seconds', settings.seconds);
+    const cluster = await startDemoCluster({ settings: { group: { electionMs: PATIENCE_MS } } });
+    return benchDocument(
+      'endurance',
+      await cleanedUp(cluster.stop, () => endure(cluster, seconds, options)),
+    );
+  },
+};
+
+async function endure(
+  cluster: DemoCluster,
+  seconds: number,
+  { onProgress }: BenchRunOptions,
+): Promise<readonly BenchResult[]> {
+  const hosts = [...cluster.clients.keys()];
+  const watched = RESOURCES.flatMap((resource) =>
+    hosts.map((host, at) => {
+      const read = (): number => resource.read(cluster.pid(host), cluster.dataDirs[at] ?? '');
+      return { ...resource, host, read, samples: [] as number[] };
+    }),
+  );
+  const carousel = new Carousel(cluster);
+  await carousel.board('vm', 'a', GUEST);
+  const startedMs = performance.now();
+  const share = (): number => (performance.now() - startedMs) / (seconds * 1000);
+  let moves = 0;
+  for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
+    // Whole circles, so that every sample finds the guest on the same host.
+    do {
+      const { verified } = await carousel.turn('vm', { maxDowntimeMs: PATIENCE_MS });
+      moves += 1;
+      assert(verified === true, `the memory of move ${moves} is equal on both hosts`);
+    } while (moves % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);
+    for (const { samples, read } of watched) samples.push(read());
+    onProgress(`endurance: ${Math.round(share() * seconds)} of ${seconds} s, ${moves} moves`);
+  }
+  return [
+    sideResult(`verified moves in ${seconds} s`, 'moves', true, [moves]),
+    ...watched.map(({ name, host, unit, allowance, samples }) => ({
+      ...sideResult(`${name} of agent ${host}`, unit, false, samples),
+      targets: [atMost('growth', allowance, growthOf(samples))],
+    })),
+  ];
+}

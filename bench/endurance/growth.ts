@@ -1,0 +1,60 @@
+/** What an agent holds of its machine, and whether that grows for good. */
+import { lstatSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+const MIB = 2 ** 20;
+
+export interface Resource {
+  readonly name: string;
+  readonly unit: string;
+  /** Growth up to this much is a heap, pool or log that has not reached its bound yet. */
+  readonly allowance: number;
+  readonly read: (pid: number, dataDir: string) => number;
+}
+
+export const RESOURCES: readonly Resource[] = [
+  { name: 'memory', unit: 'bytes', allowance: 48 * MIB, read: anonymousBytes },
+  {
+    name: 'descriptors',
+    unit: 'descriptors',
+    allowance: 16,
+    read: (pid) => readdirSync(`/proc/${pid}/fd`).length,
+  },
+  {
+    name: 'threads',
+    unit: 'threads',
+    allowance: 4,
+    read: (pid) => readdirSync(`/proc/${pid}/task`).length,
+  },
+  // The log gives room back in segments of 16 MiB.
+  { name: 'disk', unit: 'bytes', allowance: 40 * MIB, read: (_pid, dataDir) => usedBytes(dataDir) },
+];
+
+/**
+ * By how much the least value rose from the second quarter of a run to the last; 0 unless it rose in both steps. The first
+ * quarter is warm-up. Least values ignore garbage and peaks, and a single step is no leak.
+ */
+export function growthOf(samples: readonly number[]): number {
+  const least = (quarter: number): number =>
+    Math.min(
+      ...samples.slice((quarter * samples.length) / 4, ((quarter + 1) * samples.length) / 4),
+    );
+  return least(1) < least(2) && least(2) < least(3) ? least(3) - least(1) : 0;
+}
+
+/** Mapped memory of guests is not the agent's. */
+function anonymousBytes(pid: number): number {
+  return 1024 * Number(/^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+}
+
+function usedBytes(path: string): number {
+  try {
+    const stat = lstatSync(path);
+    const names = stat.isDirectory() ? readdirSync(path) : [];
+    return names.reduce((sum, name) => sum + usedBytes(join(path, name)), stat.blocks * 512);
+  } catch (error) {
+    // The agent works on, and removes files.
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0;
+    throw error;
+  }
+}

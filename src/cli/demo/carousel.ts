@@ -1,0 +1,47 @@
+/** A carousel: guests that move round a cluster, for the page's demo and for endurance runs. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AdminClient } from '../../agent/admin-client.ts';
+import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { DemoCluster } from './cluster.ts';
+
+const GROUP_WITHIN_MS = 60_000;
+const LOOK_EVERY_MS = 100;
+
+export class Carousel {
+  readonly #clients: DemoCluster['clients'];
+
+  constructor({ clients }: DemoCluster) {
+    this.#clients = clients;
+  }
+
+  client(host: string): AdminClient {
+    const client = this.#clients.get(host);
+    assert(client !== undefined, `${host} is a host of the cluster`);
+    return client;
+  }
+
+  /** Starts a memory guest once its host has a leader and all links. After a minute the start says what is missing. */
+  async board(vm: string, host: string, guestOptions: object): Promise<void> {
+    const deadlineMs = performance.now() + GROUP_WITHIN_MS;
+    while (performance.now() < deadlineMs) {
+      const { group, peers } = await this.client(host).status();
+      if (group.leader !== null && peers.every(({ connected }) => connected)) break;
+      await delay(LOOK_EVERY_MS);
+    }
+    await this.client(host).startGuest('memory', vm, guestOptions);
+  }
+
+  /** Moves the guest from wherever it is to the next host. */
+  async turn(vm: string, options: Omit<MigrateOptions, 'to'> = {}): Promise<MigrationReceipt> {
+    const hosts = [...this.#clients.keys()];
+    for (const [at, host] of hosts.entries()) {
+      const guests = await this.client(host).guests();
+      if (!guests.some(({ name, state }) => name === vm && state === 'running')) continue;
+      const to = hosts[(at + 1) % hosts.length] ?? host;
+      return this.client(host).migrate(vm, { ...options, to }, () => {});
+    }
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on no host right now`);
+  }
+}

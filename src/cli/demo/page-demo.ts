@@ -1,0 +1,65 @@
+/** `dwcp demo --page`: guests move slowly enough to be watched, and two more wait for the visitor's orders. */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { cleanedUp } from '../../../bench/interruption.ts';
+import { PAGE_ACTIONS } from '../../agent/page/actions.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { whole } from '../../util/input/number.ts';
+import type { DemoCommandOptions } from '../commands/demo.ts';
+import { printResult } from '../output.ts';
+import { Carousel } from './carousel.ts';
+import { startDemoCluster } from './cluster.ts';
+
+const GUEST = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
+const HOMES = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
+const CIRCLING = ['web', 'db'];
+const REST_MS = 2000;
+
+export async function pageDemo(options: DemoCommandOptions): Promise<void> {
+  const seconds = accept(whole({ min: 1, max: 86_400 }), '--page', options.page);
+  const say = (line: string) => process.stderr.write(`${line}\n`);
+  const ending = new AbortController();
+  const starting = startDemoCluster({
+    signal: ending.signal,
+    settings: {
+      page: { actions: PAGE_ACTIONS },
+      group: { electionMs: options.electionMs },
+      link: { mode: 'datacenter', maxBandwidth: '8MiB/s' },
+    },
+  });
+  const stop = async (): Promise<void> => {
+    ending.abort();
+    await (await starting.catch(() => null))?.stop();
+  };
+  await cleanedUp(stop, async () => {
+    const cluster = await starting;
+    const carousel = new Carousel(cluster);
+    for (const [vm, host] of Object.entries(HOMES)) await carousel.board(vm, host, GUEST);
+    const url = await carousel.client('a').openPage();
+    const config = join(cluster.directory, 'a.yaml');
+    say(`guests move for ${seconds} s, or until Ctrl-C; mail and wiki are yours to move`);
+    say(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
+    printResult(options, { url, config }, url);
+    const endMs = performance.now() + seconds * 1000;
+    const circle = async (vm: string): Promise<void> => {
+      while (performance.now() < endMs && !ending.signal.aborted) {
+        const outcome = await turnOf(carousel, vm);
+        if (!ending.signal.aborted) say(`${vm}: ${outcome}`);
+        await delay(REST_MS);
+      }
+    };
+    await Promise.all(CIRCLING.map(circle));
+  });
+}
+
+/** The visitor may have cancelled the move, or be moving the same guest. */
+async function turnOf(carousel: Carousel, vm: string): Promise<string> {
+  try {
+    const { from, to, stoppedMs } = await carousel.turn(vm);
+    return `moved from ${from} to ${to}, stood still for ${Math.round(stoppedMs)} ms`;
+  } catch (error) {
+    if (error instanceof DwcpError) return error.message;
+    throw error;
+  }
+}
