@@ -3,6 +3,7 @@ import { dirtyTrackingBench } from './dirty-tracking.ts';
 import type { Bench } from './document.ts';
 import { encodingBench } from './encoding.ts';
 import { encryptionBench } from './encryption.ts';
+import { enduranceBench } from './endurance/endurance.ts';
 import { failoverBench } from './failover.ts';
 import { forecastBench } from './forecast.ts';
 import { labBench } from './lab/ceiling.ts';
@@ -26,6 +27,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     dirtyTrackingBench,
     encodingBench,
     encryptionBench,
+    enduranceBench,
     failoverBench,
     forecastBench,
     labBench,

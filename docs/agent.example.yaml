@@ -62,6 +62,14 @@ metrics:
   # foreign web site cannot read it through a browser; once a name stands here, /metrics and /health do neither.
   hosts: []
 
+page:
+  # What operators may do from the web page: any of move, cancel, evacuate. See monitoring.md.
+  actions: []
+
+traces:
+  # An OpenTelemetry collector that takes OTLP over HTTP, such as http://127.0.0.1:4318. Null sends nothing.
+  endpoint: null
+
 # Rules for feature flags, read again within a second of a change: see rollout.md. Null leaves every flag on.
 flagsFile: null
 

@@ -59,6 +59,8 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
       hosts: config.metrics.hosts,
       logger: parts.logger,
       access,
+      actions: config.page?.actions,
+      tracesEndpoint: config.traces?.endpoint,
     });
   } catch (error) {
     await stop();

@@ -11,6 +11,8 @@ import { address } from '../util/input/address.ts';
 import type { Form } from '../util/input/form.ts';
 import { nodeId, path } from '../util/input/name.ts';
 import { amount, flag, word } from '../util/input/number.ts';
+import { httpUrl } from '../util/input/url.ts';
+import { PAGE_ACTIONS, type PageAction } from './page/actions.ts';
 
 export interface AgentConfig {
   readonly id: string;
@@ -33,6 +35,8 @@ export interface AgentConfig {
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
   /** `hosts`: names under which scrapers and browsers reach it, besides its address. */
   readonly metrics: { readonly listen: HostPort; readonly hosts: readonly string[] };
+  readonly page?: { readonly actions: readonly PageAction[] };
+  readonly traces?: { readonly endpoint?: string | undefined };
   /** Rules for feature flags, read again when the file changes. */
   readonly flagsFile?: string | undefined;
   readonly link: LinkConfig;
@@ -171,6 +175,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
         .default([]),
     })
     .prefault({}),
+  page: z.strictObject({ actions: z.array(of(word(PAGE_ACTIONS))).default([]) }).prefault({}),
+  traces: z.strictObject({ endpoint: of(httpUrl).optional() }).prefault({}),
   flagsFile: of(path).optional(),
   link: z
     .strictObject({

@@ -1,6 +1,7 @@
 /** `npm run soak`: all of it takes hours; options choose a part, `--seconds` a time. */
 import { Command, Option } from 'commander';
 import { type Choice, cellsOf, FAULTS, GUESTS, VICTIMS } from './cells.ts';
+import { endure } from './endurance.ts';
 import { type RunReport, type SoakReport, soak } from './soak.ts';
 
 interface Options {
@@ -12,6 +13,7 @@ interface Options {
   readonly holdMs: readonly number[];
   readonly seed: number;
   readonly seconds?: number;
+  readonly hours?: number;
   readonly json?: true;
 }
 
@@ -36,6 +38,11 @@ const program = new Command('soak')
   )
   .option('--seed <n>', 'of order and destinations', Number, Date.now() % 1_000_000)
   .option('--seconds <n>', 'begin no run after this long', Number)
+  .option(
+    '--hours <n>',
+    'the same; also fails when memory, descriptors, threads or disk grow',
+    Number,
+  )
   .option('--json', 'one document at the end')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse();
@@ -44,18 +51,22 @@ const options = program.opts<Options>();
 const { guest: guests, victim: victims, fault: faults, step = null } = options;
 const cells = cellsOf({ guests, victims, faults, step });
 if (cells.length === 0) program.error(`no step has "${step}" in its name`, { exitCode: 2 });
+const { hours } = options;
+if (hours !== undefined && !(hours > 0)) program.error('--hours takes a number above 0');
+const enduring = hours === undefined ? undefined : endure(hours);
 process.stderr.write(`soak: ${cells.length} cells x ${options.runs} runs, seed ${options.seed}\n`);
 const report = await soak({
   cells,
   runs: options.runs,
   holdsMs: options.holdMs,
   seed: options.seed,
-  seconds: options.seconds ?? null,
+  seconds: options.seconds ?? (hours === undefined ? null : hours * 3600),
   onRun: (run) => process.stderr.write(`${line(run)}\n`),
 });
-const isGood = report.bad.length === 0;
+const endurance = await enduring;
+const isGood = report.bad.length === 0 && !endurance?.problems.length;
 if (options.json === true)
-  console.log(JSON.stringify({ seed: options.seed, ok: isGood, ...report }));
+  console.log(JSON.stringify({ seed: options.seed, ok: isGood, ...report, endurance }));
 else console.log(summary(report));
 process.exit(isGood ? 0 : 1);
 

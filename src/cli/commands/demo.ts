@@ -17,6 +17,7 @@ export interface DemoCommandOptions extends JsonOption {
   readonly requireTransport?: boolean;
   readonly electionMs: string;
   readonly trust: string;
+  readonly page?: string;
 }
 
 export function addDemoCommand(program: Command): void {
@@ -56,8 +57,14 @@ export function addDemoCommand(program: Command): void {
         .choices(['all', 'none'])
         .default('all'),
     )
+    .addOption(
+      new Option('--page [seconds]', 'move guests for a while, and print a link to the web page')
+        .preset('300')
+        .conflicts(['guest', 'size', 'dirtyRate', 'mode', 'profile', 'disk', 'transport', 'trust']),
+    )
     .addOption(new Option('--inside <wan>', 'on which hosts to run').hideHelp())
     .action(async (options: DemoCommandOptions) => {
+      if (options.page) return (await import('../demo/page-demo.ts')).pageDemo(options);
       const { demo } = await import('../demo/command.ts');
       await demo(options);
     });
