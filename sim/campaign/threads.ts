@@ -1,4 +1,4 @@
-/** Threads that take one job at a time; what they answer comes in the order of the jobs. */
+/** Threads that take one job at a time; their answers come in the order of the jobs. */
 import { Worker } from 'node:worker_threads';
 import { SIMULATION_THREAD_LIMITS } from './thread-limits.ts';
 

@@ -18,7 +18,7 @@ export interface Workload {
 export interface ClientRules<I> {
   /** What to ask next; `serial` is different for every operation of the run. */
   readonly next: (random: LabelledStream, serial: number, world: World) => I;
-  /** Whom to ask: `host-1/replica`. It gets a {@link Request} and answers with `host.reply`. */
+  /** Whom to ask: `host-1/replica`. The server gets a {@link Request} and answers with `host.reply`. */
   readonly to?: (random: LabelledStream, world: World, input: I) => Address;
   /**
    * For clients with a protocol of their own, instead of `to`: `done` is called at most once, and not at
@@ -60,7 +60,7 @@ export class Clients<I, O> {
     this.#limit = workload.operations;
   }
 
-  /** More operations for every client, after healing: those that ran out start again. */
+  /** More operations for every client, after healing: clients that ran out start again. */
   extend(perClient: number): void {
     this.#limit = Math.max(this.#limit, this.#serial) + perClient * this.#workload.clients;
     for (const wake of this.#idle.splice(0)) wake();

@@ -27,7 +27,7 @@ export interface ReplayFit {
   readonly unused: number;
 }
 
-/** Past this a log is no longer worth a file: the labelled streams repeat it from the seed anyway. */
+/** Past this a log is no longer worth a file: the labelled streams repeat the draws from the seed anyway. */
 const RECORDED_DRAWS_MAX = 4_000_000;
 
 export class Decisions implements Random {

@@ -12,13 +12,13 @@ export interface SimEvent {
   readonly run: (event: SimEvent) => void;
   /** For `run`, beside the data: one function then serves many events, without a closure for each. */
   readonly context: unknown;
-  /** The host whose crash takes this event with it. */
+  /** The host whose crash cancels this event. */
   readonly owner: EventOwner | null;
   readonly incarnation: number;
   cancelled: boolean;
 }
 
-/** An event of a machine rather than of what runs on it: a packet outlives the process it was sent to. */
+/** The incarnation of events that survive a crash, such as a packet on its way. */
 export const ANY_INCARNATION = 0;
 
 /** What an event needs to know of its host. */

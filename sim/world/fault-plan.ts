@@ -33,7 +33,7 @@ export interface DiskPlan {
 export interface FaultSpan {
   readonly atUs: number;
   readonly forUs: number;
-  /** Hits whom the scenario says matters most just then, such as a leader, instead of whom it names. */
+  /** An aimed fault hits the scenario's `focus`, such as a leader, in place of the named host. */
   readonly aimed?: boolean;
 }
 
@@ -57,10 +57,10 @@ export type Fault = FaultSpan &
         readonly kind: 'clock';
         readonly host: number;
         readonly driftPpm: number;
-        /** Of the wall clock alone: the monotonic one never jumps. */
+        /** Of the wall clock alone: the monotonic clock never jumps. */
         readonly jumpUs: number;
       }
-    /** Breaks the connections of two hosts; who is told of it may be one of them only. */
+    /** Breaks the connections of two hosts; sometimes only one host notices. */
     | {
         readonly kind: 'reset';
         readonly from: number;
@@ -80,9 +80,9 @@ export type Fault = FaultSpan &
         readonly to: number;
         readonly bytesPerSec: number;
       }
-    /** What the scenario says of it: the end of a process other than the agent. */
+    /** A process other than the agent ends; the scenario chooses the process. */
     | { readonly kind: 'guest-kill'; readonly host: number }
-    /** A whole machine at once, and silently: what runs beside the agent ends with it. */
+    /** A whole machine ends silently, with its agent and its guests. */
     | { readonly kind: 'power-loss'; readonly host: number }
     | { readonly kind: 'disk-stall'; readonly host: number }
     | { readonly kind: 'disk-full'; readonly host: number }
@@ -126,7 +126,7 @@ export const calmPlan: FaultPlan = {
   faults: [],
 };
 
-/** What a plan does that a calm run does not; the shrinker makes it smaller. */
+/** What a plan does that a calm run does not; the shrinker reduces this. */
 export function faultCount(plan: FaultPlan): number {
   const { lossPermyriad, duplicatePermyriad, reorderPermyriad } = plan.network;
   const network = [lossPermyriad, duplicatePermyriad, reorderPermyriad].filter((each) => each > 0);

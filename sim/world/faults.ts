@@ -5,7 +5,7 @@ import type { World } from './world.ts';
 
 type Drift = Extract<Fault, { readonly kind: 'clock' }>;
 
-/** Makes a plan happen to a world, and undoes all of it at the end. */
+/** Makes a plan happen to a world, and undoes every fault at the end. */
 export class Faults {
   readonly counts: Record<string, number> = {};
   readonly #world: World;
@@ -59,14 +59,14 @@ export class Faults {
     const host = fault.aimed === true ? this.#focus(this.#world) : null;
     if (host === null) return fault;
     if (fault.kind === 'partition') {
-      // Whoever asks from the drawn side is cut off along with it, and believes what it says.
+      // Clients of the drawn side are cut off with the aimed host, and believe that host.
       const clients = fault.side.filter((node) => node >= this.#world.hosts.length);
       return { ...fault, side: [host, ...clients] };
     }
     return 'host' in fault ? { ...fault, host } : { ...fault, from: host };
   }
 
-  /** Returns what ends it, or null when it does not apply now. */
+  /** Returns the function that ends the fault; null when the fault does not apply now. */
   #apply(fault: Fault): (() => void) | null {
     const { network } = this.#world;
     switch (fault.kind) {
@@ -110,7 +110,7 @@ export class Faults {
     }
   }
 
-  /** A clock goes wrong by the newest fault that still holds: the end of an older one mends nothing. */
+  /** A clock goes wrong by the newest fault that still holds: the end of an older fault mends nothing. */
   #drift(host: SimHost, fault: Drift): () => void {
     const drifts = this.#drifts.get(host) ?? new Set();
     this.#drifts.set(host, drifts);

@@ -28,7 +28,7 @@ export interface Reply<O = unknown> {
 export type Handler = (message: never, from: Address) => void;
 
 /**
- * One simulated machine. A crash ends its incarnation: no event, timer or completion of that one happens
+ * One simulated machine. A crash ends its incarnation: no event, timer or completion of that incarnation happens
  * any more, and only what its disk holds comes back.
  */
 export class SimHost implements EventOwner {
@@ -58,7 +58,7 @@ export class SimHost implements EventOwner {
     this.disk = new SimDisk(this);
   }
 
-  /** A stream of this host alone. It goes on after a restart: chance has no memory to lose. */
+  /** A stream of this host alone. The stream goes on after a restart: chance has no memory to lose. */
   random(label: string): LabelledStream {
     let stream = this.#streams.get(label);
     if (stream === undefined) {

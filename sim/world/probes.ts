@@ -17,7 +17,7 @@ export class Probes {
     this.#buggify = buggify;
   }
 
-  /** `hit` false only makes the label known, so that a campaign can miss it. */
+  /** `hit` false only makes the label known, so that a campaign can report the label as missed. */
   sometimes(label: string, hit: boolean): void {
     this.#counts.set(label, (this.#counts.get(label) ?? 0) + (hit ? 1 : 0));
   }

@@ -1,6 +1,6 @@
 /**
  * Chance of a simulation: one stream per label, split from the seed, in 32-bit integer arithmetic, so
- * that it is the same bit for bit on every machine, and that a new draw shifts no other label's.
+ * that draws are the same bit for bit on every machine, and that a new draw shifts no other label's.
  */
 import type { RandomStream } from '../../src/ports/random.ts';
 import { assert } from '../../src/util/assert.ts';

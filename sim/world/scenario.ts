@@ -18,11 +18,11 @@ export interface Scenario<I = unknown, O = unknown> {
   readonly boot: (host: SimHost) => void;
   readonly clients?: ClientRules<I>;
   readonly workload?: Partial<Workload>;
-  /** What differs from seed to seed beside the faults; what is asked for when it is run goes first. */
+  /** What differs from seed to seed beside the faults; the options of a run outrank the variation. */
   readonly vary?: (random: LabelledStream) => Variation;
   /** Which faults a drawn plan may hold. Default: all but rotting bits and failing disks. */
   readonly faults?: readonly FaultKind[];
-  /** Groups of those, such as what a network does: every drawn plan holds one of each. */
+  /** Groups of fault kinds, such as a network's. Every drawn plan holds a fault of each group. */
   readonly models?: readonly (readonly FaultKind[])[];
   /** At most this many machines are down, cut off or damaged at once. Default: a minority. */
   readonly faultyHostsMax?: number;

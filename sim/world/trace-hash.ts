@@ -1,5 +1,5 @@
 /**
- * One hash over all that happened: two runs are the same when it is. Values are written in one canonical
+ * One hash over all that happened: two runs are the same when their hashes are. Values are written in one canonical
  * form (keys sorted, maps and sets in key order, no stacks, no object identities).
  */
 import { createHash } from 'node:crypto';

@@ -42,7 +42,7 @@ export class World {
   /** Hosts first, then clients. */
   readonly nodes: readonly SimHost[];
   readonly checkers: Checker<World>[] = [];
-  /** By kind, for faults of models that a scenario brings; false when it does not apply now. */
+  /** By kind, for faults of models that a scenario brings; false when the fault does not apply now. */
   readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean> = new Map();
   /** Freezing shows who writes to a shared message. Freezing costs time, so one seed in four does so. */
   readonly freezesMessages: boolean;
@@ -137,7 +137,7 @@ export class World {
     return event;
   }
 
-  /** What a paused host missed happens now, in the order it would have. */
+  /** Events that a paused host missed happen now, in their old order. */
   reschedule(event: SimEvent): void {
     const { kind, actor, data, owner, incarnation } = event;
     const run = (): void => {

@@ -197,7 +197,7 @@ function addCheckCommand(sim: Command): void {
     });
 }
 
-/** What other code than the recorded one draws anew. */
+/** Code that changed since the recording draws other chances: this line counts them. */
 function misfit(fit: ReplayFit | null): readonly string[] {
   if (fit === null || fit.missing + fit.unused + fit.newLabels.length === 0) return [];
   const { missing, unused, newLabels } = fit;
