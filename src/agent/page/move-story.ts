@@ -13,7 +13,7 @@ const WAITS = new Set(['precopy', 'postcopy']);
 
 export interface MoveStory {
   readonly sentence: string;
-  /** Of the guest's memory, what was there at the best moment, from 0 to 1: it stands still, but never goes back. */
+  /** The most of the guest's memory that was at the destination so far, from 0 to 1. */
   readonly share: number;
   readonly endsInMs: { readonly low: number; readonly high: number } | null;
 }
@@ -31,7 +31,8 @@ export class MoveTeller {
       this.#changedAtMs = nowMs;
     }
     // Before memory is on its way, nothing remains and nothing is there.
-    if (move.round > 0) this.#leastBytes = Math.min(this.#leastBytes, move.remainingBytes);
+    const isUnderWay = move.round > 0 || (arrived > 0 && move.remainingBytes > 0);
+    if (isUnderWay) this.#leastBytes = Math.min(this.#leastBytes, move.remainingBytes);
     const memory = Math.max(1, move.totalBytes);
     const share = Math.round(1000 * Math.max(0, 1 - this.#leastBytes / memory)) / 1000;
     const endsInMs = endOf(move);
@@ -46,7 +47,11 @@ export class MoveTeller {
       const seconds = (receipt.totalMs / 1000).toFixed(1);
       return `Moved in ${seconds} s; the guest stood still for ${Math.round(receipt.stoppedMs)} ms.`;
     }
+    const isArrival = move.side === 'destination';
+    if (isArrival && move.phase === 'completed') return `Arrived from ${move.from}.`;
     if (!WAITS.has(move.phase)) return capital(move.reason);
+    // A destination measures neither rates nor progress.
+    if (isArrival) return `${capital(move.reason)}. The page of ${move.from} tells when it ends.`;
     const stillMs = nowMs - this.#changedAtMs;
     if (stillMs >= STILL_MS) {
       return `No progress for ${Math.round(stillMs / 1000)} s: ${move.reason}`;

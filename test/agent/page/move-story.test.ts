@@ -56,3 +56,10 @@ test('the end is told: what it cost, or what went wrong and what to do', () => {
   const failed: MigrationStatus = { ...running, phase: 'failed', error };
   assert.equal(new MoveTeller().tell(failed, 0).sentence, 'host b is full. Free some.');
 });
+
+test('the bar moves in the first round, and a destination raises no alarm for lack of rates', () => {
+  assert.equal(new MoveTeller().tell({ ...running, round: 0 }, 0).share, 0.5);
+  const arriving = { ...running, side: 'destination', goodputBytesPerSec: 0 } as const;
+  const teller = new MoveTeller();
+  for (const nowMs of [0, 60_000]) assert.match(teller.tell(arriving, nowMs).sentence, /^Sending/);
+});

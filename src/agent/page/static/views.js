@@ -30,6 +30,7 @@ function drawMoves(moves, { button }) {
     html`<progress max="1" value=${share} aria-label="memory that is there"></progress>`;
   const story = (move) => html`${move.sentence}${isEnded(move) ? '' : bar(move)}`;
   const ifRunning = (fill) => (move) => (isEnded(move) ? '' : fill(move));
+  const ifMeasured = (bytesPerSec) => (bytesPerSec > 0 ? rate(bytesPerSec) : '-');
   return table(
     ordered,
     [
@@ -37,8 +38,8 @@ function drawMoves(moves, { button }) {
       ['Way', ({ from, to }) => `${from} → ${to}`],
       ['Phase', phase],
       ['What happens', story, 'sentence'],
-      ['Guest writes#', ifRunning((move) => rate(move.dirtyBytesPerSec))],
-      ['Link carries#', ifRunning((move) => rate(move.goodputBytesPerSec))],
+      ['Guest writes#', ifRunning((move) => ifMeasured(move.dirtyBytesPerSec))],
+      ['Link carries#', ifRunning((move) => ifMeasured(move.goodputBytesPerSec))],
       ['Left#', ifRunning((move) => bytes(move.remainingBytes))],
       ['', ifRunning(cancel)],
     ],
