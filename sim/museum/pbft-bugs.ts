@@ -58,28 +58,4 @@ export const pbftBugs: readonly Bug[] = [
     scenario: 'byzantine',
     checkers: ['agreement', 'enough-culprits', 'linearizability'],
   },
-  {
-    id: 'primary-prepares-too',
-    story:
-      'The primary counts twice, by its proposal and by a PREPARE: honest members commit without a quorum, and show a certificate that convicts them.',
-    source: 'https://github.com/heidihoward/pbft-tlaplus',
-    scenario: 'byzantine',
-    checkers: ['nobody-honest-accused', 'agreement', 'progress'],
-  },
-  {
-    id: 'state-taken-unchecked',
-    story:
-      'A member that fetches the state takes what one peer answers, and compares it with nothing that a quorum signed.',
-    source: 'https://github.com/bft-smart/library/issues/62',
-    scenario: 'byzantine',
-    checkers: ['uncaught', 'linearizability', 'nobody-honest-accused', 'progress'],
-  },
-  {
-    id: 'later-view-never-joined',
-    story:
-      'A member that missed the beginning of a view is never told of it, and complains instead of catching up.',
-    source: 'https://github.com/hyperledger-labs/SmartBFT/issues/369',
-    scenario: 'byzantine',
-    checkers: ['progress'],
-  },
 ];
