@@ -44,6 +44,7 @@ test('a VM moves to a host without a vote', async () => {
 test('a voter is replaced through a learner', async () => {
   const a = fleet.node('a');
   await fleet.stop('c');
+  await until(() => ![null, 'c'].includes(a.group().leader), 'a host that runs leads');
   const members = await a.changeGroup({ type: 'replace', host: 'c', by: 'd' });
   assert.deepEqual(
     members.map(({ host, vote }) => [host, vote]),
