@@ -2,7 +2,9 @@
 // its last argument, `(error, value)`.
 #include "binding/disk_binding.h"
 
+#include <fcntl.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <functional>
@@ -18,7 +20,7 @@
 #include "binding/region_wrap.h"
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
-#include "memory/page_kernels.h"
+#include "disk/served_image.h"
 
 namespace dwcp {
 namespace {
@@ -51,7 +53,145 @@ class Work final : public Napi::AsyncWorker {
   Napi::ObjectReference held_;
 };
 
-// (region, socketPath, exportName, context, wanted)
+uint64_t Wide(const Napi::Value& value) {
+  return static_cast<uint64_t>(value.As<Napi::Number>().Int64Value());
+}
+
+disk::DiskSecret SecretFrom(const Napi::Value& value) {
+  const auto bytes = value.As<Napi::Uint8Array>();
+  disk::DiskSecret secret;
+  if (bytes.ByteLength() != secret.size()) throw Napi::RangeError::New(value.Env(), "no secret");
+  std::copy_n(bytes.Data(), secret.size(), secret.begin());
+  return secret;
+}
+
+// {secret, hashes} or null
+std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
+  if (value.IsNull()) return nullptr;
+  const auto object = value.As<Napi::Object>();
+  const auto hashes = RegionWrap::From(object.Get("hashes")).region();
+  if (hashes->page_count() * disk::kHashesPerPage < page_count) {
+    throw Napi::RangeError::New(value.Env(), "the survey of a smaller disk");
+  }
+  const disk::DiskSecret secret = SecretFrom(object.Get("secret"));
+  return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes});
+}
+
+PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
+  PageSet* pages = &PageSetWrap::From(value).set();
+  if (pages->page_count() == page_count) return pages;
+  throw Napi::RangeError::New(value.Env(), "a page set of another region");
+}
+
+// (sizeBytes, fd) or (sizeBytes, socketPath, exportName)
+class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
+ public:
+  static Napi::Function Define(Napi::Env env) {
+    return DefineClass(
+        env, "DiskImage",
+        {InstanceMethod<&ImageWrap::Landing>("landing"), InstanceMethod<&ImageWrap::Scan>("scan"),
+         InstanceMethod<&ImageWrap::Digests>("digests"),
+         InstanceMethod<&ImageWrap::ForgetDigests>("forgetDigests"),
+         InstanceMethod<&ImageWrap::Flush>("flush"), InstanceMethod<&ImageWrap::Close>("close")});
+  }
+
+  explicit ImageWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
+    image_ =
+        WithNativeErrors(info.Env(), [&] { return std::make_shared<disk::OpenImage>(Open(info)); });
+  }
+  const std::shared_ptr<disk::OpenImage>& image() const { return image_; }
+
+ private:
+  static std::unique_ptr<disk::Image> Open(const Napi::CallbackInfo& info) {
+    const uint64_t size_bytes = Wide(info[0]);
+    if (info[1].IsNumber()) {
+      return std::make_unique<disk::ImageFile>(info[1].As<Napi::Number>().Int32Value(), size_bytes);
+    }
+    return std::make_unique<disk::ServedImage>(info[1].As<Napi::String>(),
+                                               info[2].As<Napi::String>(), size_bytes);
+  }
+
+  // `call` answers an errno.
+  static Work* WorkOf(const Napi::Value& done, const char* what, std::function<int()> call) {
+    const auto run = [what, call] {
+      if (const int error = call()) throw std::system_error(error, std::generic_category(), what);
+    };
+    return new Work(done.As<Napi::Function>(), run, [](Napi::Env env) { return env.Undefined(); });
+  }
+
+  // Of (firstPage, pageCount, ...).
+  uint64_t EndOf(const Napi::CallbackInfo& info) const {
+    const uint64_t first = Wide(info[0]), count = Wide(info[1]), all = image_->page_count();
+    if (first <= all && count <= all - first) return first + count;
+    throw Napi::RangeError::New(info.Env(), "pages outside of the disk");
+  }
+
+  Napi::Value Landing(const Napi::CallbackInfo& info) {
+    return RegionWrap::New(info.Env(), disk::OpenImage::RegionOf(image_));
+  }
+
+  // scan(firstPage, pageCount, survey, filled, done)
+  void Scan(const Napi::CallbackInfo& info) {
+    const uint64_t first = Wide(info[0]), end = EndOf(info);
+    const auto survey = SurveyFrom(info[2], image_->page_count());
+    PageSet* filled = survey ? PagesFrom(info[3], survey->hashes->page_count()) : nullptr;
+    Work* work = WorkOf(info[4], "reading an image", [image = image_, first, end, survey, filled] {
+      return image->Scan(first, end, survey.get(), filled);
+    });
+    if (survey) work->Hold(info[3].As<Napi::Object>());
+    work->Queue();
+  }
+
+  Napi::Value Digests(const Napi::CallbackInfo& info) {
+    std::vector<PageDigest> digests;
+    for (uint64_t page = Wide(info[0]), end = EndOf(info); page < end; page++) {
+      digests.push_back(image_->Digest(page));
+    }
+    const auto* bytes = reinterpret_cast<const uint8_t*>(digests.data());
+    return Napi::Buffer<uint8_t>::Copy(info.Env(), bytes, digests.size() * sizeof(PageDigest));
+  }
+
+  void ForgetDigests(const Napi::CallbackInfo&) { image_->ForgetDigests(); }
+
+  void Flush(const Napi::CallbackInfo& info) {
+    WorkOf(info[0], "flushing an image", [image = image_] { return image->Flush(); })->Queue();
+  }
+
+  // close(flushes, done)
+  void Close(const Napi::CallbackInfo& info) {
+    const bool flushes = info[0].As<Napi::Boolean>();
+    const auto close = [image = image_, flushes] { return image->Close(flushes); };
+    WorkOf(info[1], "closing an image", close)->Queue();
+  }
+
+  std::shared_ptr<disk::OpenImage> image_;
+};
+
+// (secret, pageCount) at the source, (secret, image) at the destination
+class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
+ public:
+  static Napi::Function Define(Napi::Env env) {
+    return DefineClass(env, "DiskContents", {InstanceMethod<&ContentsWrap::Close>("close")});
+  }
+
+  explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
+    const disk::DiskSecret secret = SecretFrom(info[0]);
+    if (info[1].IsNumber()) {
+      contents_ = std::make_shared<disk::DiskContents>(secret, Wide(info[1]));
+    } else {
+      const ImageWrap* wrap = ImageWrap::Unwrap(info[1].As<Napi::Object>());
+      contents_ = std::make_shared<disk::DiskContents>(secret, wrap->image());
+    }
+  }
+  const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
+
+ private:
+  void Close(const Napi::CallbackInfo&) { contents_.reset(); }
+
+  std::shared_ptr<disk::DiskContents> contents_;
+};
+
+// (region, socketPath, exportName, bitmap, survey, contents)
 class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -62,37 +202,35 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
 
   explicit DiskReaderWrap(const Napi::CallbackInfo& info)
       : ObjectWrap(info), state_(std::make_shared<State>()) {
-    const std::string wanted = info[4].As<Napi::String>();
-    state_->open = [region = RegionWrap::From(info[0]).region(),
-                    path = info[1].As<Napi::String>().Utf8Value(),
-                    name = info[2].As<Napi::String>().Utf8Value(),
-                    context = info[3].As<Napi::String>().Utf8Value(),
-                    kind = wanted == "dirty"       ? disk::Wanted::kDirty
-                           : wanted == "allocated" ? disk::Wanted::kAllocated
-                                                   : disk::Wanted::kAll] {
-      return std::make_shared<disk::DiskReader>(region, path, name, context, kind);
-    };
+    const auto region = RegionWrap::From(info[0]).region();
+    page_count_ = region->page_count();
+    state_->pass = {region,
+                    info[1].As<Napi::String>(),
+                    info[2].As<Napi::String>(),
+                    info[3].As<Napi::String>(),
+                    SurveyFrom(info[4], page_count_),
+                    info[5].IsNull() ? nullptr : DiskContentsFrom(info[5])};
   }
   ~DiskReaderWrap() override { Cancel(); }
 
  private:
   struct State {
-    std::function<std::shared_ptr<disk::DiskReader>()> open;
+    disk::Pass pass;
     std::mutex mutex;
     std::shared_ptr<disk::DiskReader> reader;
     bool closed = false;
-    bool more = true;
+    uint64_t seen_bytes = 0;
   };
 
   // next(pages, bytesMax, done): one at a time.
   void Next(const Napi::CallbackInfo& info) {
-    PageSet* pages = &PageSetWrap::From(info[0]).set();
-    const auto bytes_max = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
+    PageSet* pages = PagesFrom(info[0], page_count_);
+    const uint64_t bytes_max = Wide(info[1]);
     const auto run = [state = state_, pages, bytes_max] {
-      state->more = Reader(state.get())->Next(pages, bytes_max);
+      state->seen_bytes = Reader(state.get())->Next(pages, bytes_max);
     };
     const auto answer = [state = state_](Napi::Env env) -> Napi::Value {
-      return Napi::Boolean::New(env, state->more);
+      return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
     };
     auto* work = new Work(info[2].As<Napi::Function>(), run, answer);
     work->Hold(info[0].As<Napi::Object>());
@@ -108,7 +246,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
       }
       if (state->reader != nullptr) return state->reader;
     }
-    std::shared_ptr<disk::DiskReader> opened = state->open();
+    auto opened = std::make_shared<disk::DiskReader>(std::move(state->pass));
     std::lock_guard<std::mutex> lock(state->mutex);
     if (state->closed) opened->Cancel();
     return state->reader = std::move(opened);
@@ -121,29 +259,26 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     std::lock_guard<std::mutex> lock(state_->mutex);
     state_->closed = true;
     if (state_->reader != nullptr) state_->reader->Cancel();
+    state_->reader.reset();
   }
 
   std::shared_ptr<State> state_;
+  uint64_t page_count_ = 0;
 };
 
-// openFileRegion(fd, sizeBytes)
-Napi::Value OpenFileRegion(const Napi::CallbackInfo& info) {
-  const int fd = info[0].As<Napi::Number>();
-  const auto size_bytes = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
-  const uint64_t whole = (size_bytes + kPageBytes - 1) / kPageBytes * kPageBytes;
-  return WithNativeErrors(info.Env(), [&] {
-    return RegionWrap::New(info.Env(),
-                           Region::Of(std::make_unique<disk::ImageFile>(fd, size_bytes), whole));
-  });
+// createSparseRegion(pageCount)
+Napi::Value CreateSparseRegion(const Napi::CallbackInfo& info) {
+  const uint64_t size_bytes = Wide(info[0]) * kPageBytes;
+  const auto region = WithNativeErrors(info.Env(), [&] { return Region::Scratch(size_bytes); });
+  // A huge page for each scattered write would add up to the size of the disk.
+  (void)madvise(region->page(0), size_bytes, MADV_NOHUGEPAGE);
+  return RegionWrap::New(info.Env(), region);
 }
 
 // dropPages(region, pages): of scratch memory, which reads as zeros from then on.
 void DropPages(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
-  const PageSet& pages = PageSetWrap::From(info[1]).set();
-  if (pages.page_count() != region->page_count()) {
-    throw Napi::RangeError::New(info.Env(), "a page set of another region");
-  }
+  const PageSet& pages = *PagesFrom(info[1], region->page_count());
   for (uint64_t first = pages.Next(0); first < pages.page_count();) {
     uint64_t end = first + 1;
     while (end < pages.page_count() && pages.Has(end)) end++;
@@ -152,40 +287,30 @@ void DropPages(const Napi::CallbackInfo& info) {
   }
 }
 
-// digestFilePages(region, firstPage, pageCount, done)
-void DigestFilePages(const Napi::CallbackInfo& info) {
-  const std::shared_ptr<Region> region = RegionWrap::From(info[0]).pages();
-  const auto first = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
-  const auto count = static_cast<uint64_t>(info[2].As<Napi::Number>().Int64Value());
-  if (first > region->page_count() || count > region->page_count() - first) {
-    throw Napi::RangeError::New(info.Env(), "pages outside of the disk");
-  }
-  const auto digests = std::make_shared<std::vector<PageDigest>>(count);
-  const auto run = [region, first, digests] {
-    alignas(64) uint8_t page[kPageBytes];
-    for (size_t i = 0; i < digests->size(); i++) {
-      region->Read(first + i, page);
-      (*digests)[i] = DigestPage(page);
-    }
-    if (const int error = region->error()) {
-      throw std::system_error(error, std::generic_category(), "reading an image");
-    }
-  };
-  const auto answer = [digests](Napi::Env env) -> Napi::Value {
-    return Napi::Buffer<uint8_t>::Copy(env, reinterpret_cast<const uint8_t*>(digests->data()),
-                                       digests->size() * sizeof(PageDigest));
-  };
-  auto* work = new Work(info[3].As<Napi::Function>(), run, answer);
-  work->Queue();
+// inspectFile(fd): {sizeBytes, isLocked}
+Napi::Value InspectFile(const Napi::CallbackInfo& info) {
+  const int fd = info[0].As<Napi::Number>();
+  struct flock lock = {};
+  lock.l_type = F_WRLCK;
+  Napi::Object facts = Napi::Object::New(info.Env());
+  facts.Set("isLocked", fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK);
+  facts.Set("sizeBytes", static_cast<double>(lseek(fd, 0, SEEK_END)));
+  return facts;
 }
 
 }  // namespace
 
+std::shared_ptr<disk::DiskContents> DiskContentsFrom(const Napi::Value& value) {
+  return ContentsWrap::Unwrap(value.As<Napi::Object>())->contents();
+}
+
 void RegisterDisk(Napi::Env env, Napi::Object exports) {
+  exports.Set("DiskImage", ImageWrap::Define(env));
+  exports.Set("DiskContents", ContentsWrap::Define(env));
   exports.Set("DiskReader", DiskReaderWrap::Define(env));
-  exports.Set("openFileRegion", Napi::Function::New<OpenFileRegion>(env));
+  exports.Set("createSparseRegion", Napi::Function::New<CreateSparseRegion>(env));
   exports.Set("dropPages", Napi::Function::New<DropPages>(env));
-  exports.Set("digestFilePages", Napi::Function::New<DigestFilePages>(env));
+  exports.Set("inspectFile", Napi::Function::New<InspectFile>(env));
 }
 
 }  // namespace dwcp

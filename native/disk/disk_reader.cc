@@ -9,60 +9,87 @@
 namespace dwcp::disk {
 namespace {
 
-constexpr uint64_t kReadBytesMax = 1 << 20;
-constexpr uint32_t kDirty = 1;  // of a dirty bitmap
-constexpr uint32_t kZero = 2;   // of base:allocation
+constexpr uint64_t kReadPagesMax = 256;
+constexpr uint32_t kDirty = 1;  // of an extent of a dirty bitmap
 
 }  // namespace
 
-DiskReader::DiskReader(std::shared_ptr<Region> region, const std::string& socket_path,
-                       const std::string& export_name, const std::string& context, Wanted wanted)
-    : region_(std::move(region)), client_(socket_path, export_name, context), wanted_(wanted) {
-  const uint64_t pages = (client_.size_bytes() + kPageBytes - 1) / kPageBytes;
-  if (pages != region_->page_count()) {
+DiskReader::DiskReader(Pass pass)
+    : pass_(std::move(pass)),
+      client_(pass_.socket_path, pass_.export_name,
+              pass_.bitmap.empty() ? kAllocation : "qemu:dirty-bitmap:" + pass_.bitmap),
+      buffer_(Region::Scratch(kReadPagesMax * kPageBytes)) {
+  if (PagesOf(client_.size_bytes()) != pass_.region->page_count()) {
     throw std::system_error(EINVAL, std::generic_category(), "the disk has another size");
   }
 }
 
-bool DiskReader::IsWanted(const Extent& extent) const {
-  if (wanted_ == Wanted::kDirty) return (extent.flags & kDirty) != 0;
-  return wanted_ == Wanted::kAll || (extent.flags & kZero) == 0;
-}
-
-bool DiskReader::Find(uint64_t* first, uint64_t* end) {
-  const uint64_t size_bytes = client_.size_bytes();
-  for (;;) {
-    if (extent_ == extents_.size()) {
-      const uint64_t from = extents_.empty() ? 0 : extents_.back().offset + extents_.back().bytes;
-      if (from >= size_bytes) return false;
-      extents_ = client_.Extents(from, size_bytes - from);
-      extent_ = 0;
+uint64_t DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
+  const uint64_t page_count = pass_.region->page_count();
+  uint64_t seen = 0;
+  while (seen * kPageBytes < bytes_max && next_page_ < page_count) {
+    const Extent extent = CurrentExtent();
+    const uint64_t past = std::min(client_.size_bytes(), extent.offset + extent.bytes);
+    const bool has_news =
+        pass_.bitmap.empty() ? !(extent.flags & kReadsAsZero) : (extent.flags & kDirty) != 0;
+    const uint64_t whole_end = past == client_.size_bytes() ? page_count : past / kPageBytes;
+    // A page in which an extent ends is read: the next extent has a share in that page.
+    if (has_news || whole_end == next_page_) {
+      seen += ReadPages(std::min(PagesOf(past), next_page_ + kReadPagesMax), pages);
+    } else {
+      seen += SkipPages(whole_end, pages);
     }
-    const Extent& extent = extents_[extent_];
-    // An extent may begin and end within a page, which then counts for both.
-    const uint64_t past = std::min(size_bytes, extent.offset + extent.bytes);
-    *first = std::max(next_page_, extent.offset / kPageBytes);
-    *end = (past + kPageBytes - 1) / kPageBytes;
-    if (IsWanted(extent) && *first < *end) return true;
-    extent_++;
   }
+  return seen * kPageBytes;
 }
 
-bool DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
-  uint64_t first, end;
-  for (uint64_t done = 0; done < bytes_max;) {
-    if (!Find(&first, &end)) return false;
-    end = std::min(end, first + kReadBytesMax / kPageBytes);
-    const uint64_t offset = first * kPageBytes;
-    const uint64_t bytes = std::min(end * kPageBytes, client_.size_bytes()) - offset;
-    client_.Read(offset, static_cast<uint32_t>(bytes), region_->page(first));
-    // The disk may end within its last page.
-    std::memset(region_->page(first) + bytes, 0, (end - first) * kPageBytes - bytes);
-    pages->AddRange(first, end - first);
-    next_page_ = end;
-    done += bytes;
+const Extent& DiskReader::CurrentExtent() {
+  const uint64_t offset = next_page_ * kPageBytes;
+  for (; extent_ < extents_.size(); extent_++) {
+    if (offset < extents_[extent_].offset + extents_[extent_].bytes) return extents_[extent_];
   }
-  return true;
+  extents_ = client_.Extents(offset, client_.size_bytes() - offset);
+  extent_ = 0;
+  return extents_.front();
+}
+
+uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
+  const uint64_t first = std::exchange(next_page_, end);
+  const uint64_t bytes = std::min(end * kPageBytes, client_.size_bytes()) - first * kPageBytes;
+  client_.Read(first * kPageBytes, static_cast<uint32_t>(bytes), buffer_->page(0));
+  // The disk may end within its last page.
+  std::memset(buffer_->page(0) + bytes, 0, (end - first) * kPageBytes - bytes);
+  for (uint64_t page = first; page < end; page++) {
+    const uint8_t* read = buffer_->page(page - first);
+    const bool is_zero = IsZeroPage(read);
+    if (!is_zero && pass_.contents != nullptr) pass_.contents->Note(page, DigestPage(read));
+    if (!IsLacking(page, is_zero ? nullptr : read)) continue;
+    std::memcpy(pass_.region->page(page), read, kPageBytes);
+    pages->Add(page);
+  }
+  return end - first;
+}
+
+uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
+  const uint64_t first = std::exchange(next_page_, end);
+  if (pass_.survey == nullptr) return 0;
+  // A hole here may be old bytes at the destination.
+  uint64_t count = 0;
+  for (uint64_t page = first; page < end; page++) {
+    if (!IsLacking(page, nullptr)) continue;
+    pass_.region->Clear(page);
+    pages->Add(page);
+    count++;
+  }
+  return count;
+}
+
+bool DiskReader::IsLacking(uint64_t page, const uint8_t* bytes) const {
+  if (!pass_.bitmap.empty()) return true;
+  if (pass_.survey == nullptr) return bytes != nullptr;
+  uint8_t hash[kPageHashBytes] = {};
+  if (bytes != nullptr) pass_.survey->hasher.Hash(bytes, hash);
+  return std::memcmp(hash, pass_.survey->HashOf(page), sizeof hash) != 0;
 }
 
 }  // namespace dwcp::disk

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <system_error>
@@ -11,55 +10,68 @@
 #include "memory/page_kernels.h"
 
 namespace dwcp::disk {
+namespace {
+
+[[noreturn]] void Throw(int error, const char* what) {
+  throw std::system_error(error, std::generic_category(), what);
+}
+
+off_t OffsetOf(uint64_t page, size_t within = 0) {
+  return static_cast<off_t>(page * kPageBytes + within);
+}
+
+}  // namespace
 
 ImageFile::ImageFile(int fd, uint64_t size_bytes)
-    : fd_(fcntl(fd, F_DUPFD_CLOEXEC, 0)), size_bytes_(size_bytes) {
-  if (fd_ < 0) throw std::system_error(errno, std::generic_category(), "an image's descriptor");
+    : Image(size_bytes), fd_(fcntl(fd, F_DUPFD_CLOEXEC, 0)) {
+  if (fd_ < 0) Throw(errno, "an image's descriptor");
 }
 
 ImageFile::~ImageFile() { close(fd_); }
 
-size_t ImageFile::BytesOf(uint64_t page) const {
-  return std::min<uint64_t>(kPageBytes, size_bytes_ - page * kPageBytes);
-}
-
-int ImageFile::Read(uint64_t page, uint8_t* to) {
-  const size_t wanted = BytesOf(page);
+void ImageFile::Read(uint64_t first, uint64_t count, uint8_t* to) {
+  const size_t wanted = BytesOf(first, count);
   size_t done = 0;
   while (done < wanted) {
-    const auto offset = static_cast<off_t>(page * kPageBytes + done);
-    const ssize_t got = pread(fd_, to + done, wanted - done, offset);
+    const ssize_t got = pread(fd_, to + done, wanted - done, OffsetOf(first, done));
     if (got < 0 && errno == EINTR) continue;
-    if (got < 0) return errno;
+    if (got < 0) Throw(errno, "reading an image");
     if (got == 0) break;  // behind the end of a file are zeros
     done += static_cast<size_t>(got);
   }
-  std::memset(to + done, 0, kPageBytes - done);
-  return 0;
+  std::memset(to + done, 0, count * kPageBytes - done);
 }
 
-int ImageFile::Write(uint64_t page, const uint8_t* bytes) {
-  const size_t wanted = BytesOf(page);
+void ImageFile::Write(uint64_t page, const uint8_t* bytes) {
+  if (bytes == nullptr) return Clear(page);
+  const size_t wanted = BytesOf(page, 1);
   for (size_t done = 0; done < wanted;) {
-    const auto offset = static_cast<off_t>(page * kPageBytes + done);
-    const ssize_t put = pwrite(fd_, bytes + done, wanted - done, offset);
+    const ssize_t put = pwrite(fd_, bytes + done, wanted - done, OffsetOf(page, done));
     if (put < 0 && errno == EINTR) continue;
-    if (put <= 0) return put < 0 ? errno : EIO;
+    if (put <= 0) Throw(put < 0 ? errno : EIO, "writing an image");
     done += static_cast<size_t>(put);
   }
-  return 0;
 }
 
-int ImageFile::Clear(uint64_t page) {
+void ImageFile::Clear(uint64_t page) {
   alignas(64) uint8_t bytes[kPageBytes];
-  if (const int error = Read(page, bytes)) return error;
-  if (IsZeroPage(bytes)) return 0;
+  Read(page, 1, bytes);
+  if (IsZeroPage(bytes)) return;
   const int mode = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
-  const auto offset = static_cast<off_t>(page * kPageBytes);
-  if (fallocate(fd_, mode, offset, static_cast<off_t>(BytesOf(page))) == 0) return 0;
-  // Not every file system and device can.
+  if (fallocate(fd_, mode, OffsetOf(page), static_cast<off_t>(BytesOf(page, 1))) == 0) return;
+  // Holes are not known to every file system and device.
   std::memset(bytes, 0, kPageBytes);
-  return Write(page, bytes);
+  Write(page, bytes);
+}
+
+uint64_t ImageFile::SkipZeros(uint64_t first, uint64_t end) {
+  const off_t data = lseek(fd_, OffsetOf(first), SEEK_DATA);
+  if (data < 0) return errno == ENXIO ? end : first;
+  return std::clamp(static_cast<uint64_t>(data) / kPageBytes, first, end);
+}
+
+void ImageFile::Flush() {
+  if (fdatasync(fd_) != 0) Throw(errno, "flushing an image");
 }
 
 }  // namespace dwcp::disk

@@ -19,11 +19,13 @@ constexpr uint64_t kServerMagic = 0x4e42444d41474943;  // "NBDMAGIC"
 constexpr uint64_t kOptionMagic = 0x49484156454f5054;  // "IHAVEOPT"
 constexpr uint64_t kReplyMagic = 0x3e889045565a9;
 constexpr uint32_t kRequestMagic = 0x25609513;
+constexpr uint32_t kSimpleMagic = 0x67446698;
 constexpr uint32_t kChunkMagic = 0x668e33ef;
 
 constexpr uint32_t kOptionGo = 7, kOptionStructured = 8, kOptionContext = 10;
 constexpr uint32_t kReplyAck = 1, kReplyError = 1u << 31;
-constexpr uint16_t kCommandRead = 0, kCommandDisconnect = 2, kCommandStatus = 7;
+constexpr uint16_t kCommandRead = 0, kCommandWrite = 1, kCommandDisconnect = 2, kCommandFlush = 3;
+constexpr uint16_t kCommandZeros = 6, kCommandStatus = 7;
 constexpr uint16_t kChunkDone = 1;
 constexpr uint16_t kChunkNone = 0, kChunkData = 1, kChunkHole = 2, kChunkStatus = 5;
 constexpr uint16_t kChunkError = 1 << 15;
@@ -212,6 +214,23 @@ void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
   if (missing != 0) Broken("a read that ends early");
 }
 
+void NbdClient::Write(uint64_t offset, uint32_t bytes, const uint8_t* from) {
+  Request(from == nullptr ? kCommandZeros : kCommandWrite, offset, bytes);
+  if (from != nullptr) Put(from, bytes);
+  AwaitDone();
+}
+
+void NbdClient::Flush() {
+  Request(kCommandFlush, 0, 0);
+  AwaitDone();
+}
+
+void NbdClient::AwaitDone() {
+  const Chunk chunk = NextChunk();
+  const bool is_done = chunk.type == kChunkNone && chunk.bytes == 0 && (chunk.flags & kChunkDone);
+  if (!is_done) Broken("no answer to a write");
+}
+
 void NbdClient::Request(uint16_t type, uint64_t offset, uint32_t bytes) {
   uint8_t request[28] = {};
   const uint32_t magic = htobe32(kRequestMagic), length = htobe32(bytes);
@@ -227,17 +246,23 @@ void NbdClient::Request(uint16_t type, uint64_t offset, uint32_t bytes) {
 
 NbdClient::Chunk NbdClient::NextChunk() {
   uint8_t head[20];
-  Take(head, sizeof head);
+  Take(head, 16);
+  const uint32_t magic = be32toh(At<uint32_t>(head));
+  const bool is_reply = magic == kChunkMagic || magic == kSimpleMagic;
+  if (!is_reply || be64toh(At<uint64_t>(head + 8)) != cookie_) Broken("an answer to no question");
+  if (magic == kSimpleMagic) {
+    const auto error = static_cast<int>(be32toh(At<uint32_t>(head + 4)));
+    if (error != 0) Throw(error, "QEMU cannot use its disk");
+    return {kChunkDone, kChunkNone, 0};
+  }
+  Take(head + 16, 4);
   const Chunk chunk{be16toh(At<uint16_t>(head + 4)), be16toh(At<uint16_t>(head + 6)),
                     be32toh(At<uint32_t>(head + 16))};
-  const bool fits =
-      be32toh(At<uint32_t>(head)) == kChunkMagic && be64toh(At<uint64_t>(head + 8)) == cookie_;
-  if (!fits) Broken("an answer to no question");
   if (chunk.type & kChunkError) {
     uint8_t error[4];
     if (chunk.bytes < sizeof error) Broken("an error without a number");
     Take(error, sizeof error);
-    Throw(static_cast<int>(be32toh(At<uint32_t>(error))), "QEMU cannot read its disk");
+    Throw(static_cast<int>(be32toh(At<uint32_t>(error))), "QEMU cannot use its disk");
   }
   return chunk;
 }

@@ -1,5 +1,5 @@
-// Reads an export of a QEMU on this host over NBD: which of its blocks are worth reading, and what
-// is in them. Every call blocks, so it belongs on a thread that may wait.
+// An export of a QEMU on this host, over NBD. Every call blocks, and so belongs on a thread that
+// may wait.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -8,6 +8,10 @@
 #include <vector>
 
 namespace dwcp::disk {
+
+// The context that tells holes from data, and a flag of its extents.
+constexpr char kAllocation[] = "base:allocation";
+constexpr uint32_t kReadsAsZero = 2;
 
 // What QEMU says of a stretch of the disk, in one context.
 struct Extent {
@@ -30,6 +34,9 @@ class NbdClient {
   // From `offset` on, one behind the other; at least one of them.
   std::vector<Extent> Extents(uint64_t offset, uint64_t bytes);
   void Read(uint64_t offset, uint32_t bytes, uint8_t* to);
+  // Null `from` are zeros, which may become a hole.
+  void Write(uint64_t offset, uint32_t bytes, const uint8_t* from);
+  void Flush();
   // From any thread: whoever waits fails with ECANCELED.
   void Cancel();
 
@@ -46,6 +53,7 @@ class NbdClient {
   Replies Option(uint32_t option, const std::vector<uint8_t>& payload);
   void Request(uint16_t type, uint64_t offset, uint32_t bytes);
   Chunk NextChunk();
+  void AwaitDone();
   void Put(const void* bytes, size_t count);
   void Take(void* bytes, size_t count);
   [[noreturn]] void Broken(const char* what) const;

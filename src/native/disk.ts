@@ -1,68 +1,153 @@
-/** A QEMU's disk, read over NBD into memory of ours, and the files that its blocks land in. */
+/** The disk of a running QEMU, read over NBD, and the images that its pages land in. See `native/disk/`. */
 import type { PageSet, Region } from '../ports/memory.ts';
+import { DwcpError } from '../util/errors.ts';
 import { addon, coded } from './addon.ts';
 import type { NativeRegion } from './memory.ts';
 
-type Answer<T> = (error: Error | null, value?: T) => void;
+type Answer<T> = (error: (Error & { readonly errno?: string }) | null, value?: T) => void;
+
+interface ImageHandle {
+  landing(): NativeRegion;
+  scan(
+    firstPage: number,
+    pageCount: number,
+    survey: DiskSurvey | null,
+    filled: PageSet | null,
+    done: Answer<void>,
+  ): void;
+  digests(firstPage: number, pageCount: number): Uint8Array;
+  forgetDigests(): void;
+  flush(done: Answer<void>): void;
+  close(flushes: boolean, done: Answer<void>): void;
+}
 
 export interface DiskAddon {
+  readonly DiskImage: new (sizeBytes: number, ...place: ImagePlace) => ImageHandle;
+  readonly DiskContents: new (secret: Uint8Array, of: number | ImageHandle) => DiskContents;
   readonly DiskReader: new (
     region: Region,
     socketPath: string,
     exportName: string,
-    context: string,
-    wanted: string,
+    bitmap: string,
+    survey: DiskSurvey | null,
+    contents: DiskContents | null,
   ) => {
-    next(pages: PageSet, bytesMax: number, done: Answer<boolean>): void;
+    next(pages: PageSet, bytesMax: number, done: Answer<number>): void;
     close(): void;
   };
-  openFileRegion(fd: number, sizeBytes: number): NativeRegion;
+  createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet): void;
-  digestFilePages(
-    region: Region,
-    firstPage: number,
-    pageCount: number,
-    done: Answer<Uint8Array>,
-  ): void;
+  inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
 }
 
-export interface DiskReaderOptions {
-  /** Scratch memory with a page for each of the disk. */
+export const DISK_SECRET_BYTES = 24;
+
+/** What an image holds: `PAGE_HASH_BYTES` for each page, keyed by the secret. */
+export interface DiskSurvey {
+  readonly secret: Uint8Array;
+  readonly hashes: Region;
+}
+
+/** What lets pages go by their place on a disk; for `BulkLink.shareDisk`. */
+export interface DiskContents {
+  close(): void;
+}
+
+/** A raw image by a descriptor, which is duplicated, or any image by its export. */
+export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, exportName: string];
+
+/** An image as its guest sees it. Once a call has rejected with `ERR_DWCP_STORAGE`, every later call does. */
+export class DiskImage {
+  readonly #handle: ImageHandle;
+
+  constructor(sizeBytes: number, ...place: ImagePlace) {
+    this.#handle = coded(() => new addon.DiskImage(sizeBytes, ...place));
+  }
+
+  /** The region in which a transfer lands; a full disk fails that transfer. */
+  landing(): NativeRegion {
+    return this.#handle.landing();
+  }
+
+  /** The destination's end of {@link indexDisk}. */
+  contents(secret: Uint8Array): DiskContents {
+    return new addon.DiskContents(secret, this.#handle);
+  }
+
+  /** Reads pages for {@link digests}, while none lands. `filled` gains the pages of `hashes` that are not zeros. */
+  scan(
+    firstPage: number,
+    pageCount: number,
+    survey: (DiskSurvey & { readonly filled: PageSet }) | null = null,
+  ): Promise<void> {
+    const filled = survey?.filled ?? null;
+    return answered((done) => this.#handle.scan(firstPage, pageCount, survey, filled, done));
+  }
+
+  /** `PAGE_DIGEST_BYTES` per page, as last scanned or landed, and else of zeros. Also after `close`. */
+  digests(firstPage: number, pageCount: number): Uint8Array {
+    return this.#handle.digests(firstPage, pageCount);
+  }
+
+  /** Gives the memory of the digests back. */
+  forgetDigests(): void {
+    this.#handle.forgetDigests();
+  }
+
+  flush(): Promise<void> {
+    return answered((done) => this.#handle.flush(done));
+  }
+
+  /** Nothing touches the image once this has ended, whether well or not. */
+  close({ flushes }: { readonly flushes: boolean }): Promise<void> {
+    return answered((done) => this.#handle.close(flushes, done));
+  }
+}
+
+/** An empty index from content to page, which a reader fills. */
+export function indexDisk(secret: Uint8Array, pageCount: number): DiskContents {
+  return new addon.DiskContents(secret, pageCount);
+}
+
+/** Without a bitmap or a survey, the pages that are not zeros are wanted. */
+export interface WantedPages {
+  /** The pages that this bitmap of the export calls dirty. */
+  readonly bitmap?: string;
+  /** The pages that differ from this survey. */
+  readonly survey?: DiskSurvey;
+  /** Hears of every page that is read, wanted or not. */
+  readonly contents?: DiskContents;
+}
+
+export interface DiskReaderOptions extends WantedPages {
+  /** Sparse memory with a page for each of the disk. */
   readonly region: Region;
   readonly socketPath: string;
   readonly exportName: string;
-  /** What of the disk to read: all, all that is not known to be zeros, or what a bitmap has. */
-  readonly wanted: 'all' | 'allocated' | { readonly bitmap: string };
 }
 
 /** One pass over a disk. */
 export interface NativeDiskReader {
   /**
-   * Reads about so many bytes into the region and adds their pages to the set. False when there is nothing behind
-   * them. One call at a time; a closed reader rejects.
+   * Puts the next wanted pages into the region and the set. Answers the bytes looked at: fewer than `bytesMax` at the
+   * end of the disk. One call at a time; a closed reader rejects.
    */
-  next(pages: PageSet, bytesMax: number): Promise<boolean>;
+  next(pages: PageSet, bytesMax: number): Promise<number>;
   close(): void;
 }
 
 export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
-  const { region, socketPath, exportName, wanted } = options;
-  const isDirty = typeof wanted === 'object';
-  const context = isDirty ? `qemu:dirty-bitmap:${wanted.bitmap}` : 'base:allocation';
-  const kind = isDirty ? 'dirty' : wanted;
-  const reader = new addon.DiskReader(region, socketPath, exportName, context, kind);
+  const { region, socketPath, exportName, bitmap = '', survey = null, contents = null } = options;
+  const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, survey, contents);
   return {
     next: (pages, bytesMax) => answered((done) => reader.next(pages, bytesMax, done)),
     close: () => reader.close(),
   };
 }
 
-/**
- * What a transfer lands its pages in, written by calls: a full disk fails the transfer. Duplicates `fd`. The last page
- * may be cut, and counts as filled up with zeros.
- */
-export function openFileRegion(fd: number, sizeBytes: number): NativeRegion {
-  return coded(() => addon.openFileRegion(fd, sizeBytes));
+/** Memory of which only the pages that are written take room. */
+export function createSparseRegion(pageCount: number): NativeRegion {
+  return coded(() => addon.createSparseRegion(pageCount));
 }
 
 /** Gives the memory of these pages back. */
@@ -70,28 +155,17 @@ export function dropPages(region: Region, pages: PageSet): void {
   coded(() => addon.dropPages(region, pages));
 }
 
-/** `PAGE_DIGEST_BYTES` per page of what the file holds now. */
-export function digestFilePages(
-  region: Region,
-  firstPage: number,
-  pageCount: number,
-): Promise<Uint8Array> {
-  return answered((done) => addon.digestFilePages(region, firstPage, pageCount, done));
+/** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
+export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
+  return addon.inspectFile(fd);
 }
 
 function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    ask((error, value) => {
-      try {
-        resolve(
-          coded(() => {
-            if (error !== null) throw error;
-            return value as T;
-          }),
-        );
-      } catch (refusal) {
-        reject(refusal);
-      }
+    ask((cause, value) => {
+      if (cause === null) return resolve(value as T);
+      const { message, errno = 'EIO' } = cause;
+      reject(new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno }));
     });
   });
 }

@@ -14,10 +14,9 @@ import { after, before, test } from 'node:test';
 import {
   createPageSet,
   createRegion,
-  digestFilePages,
+  DiskImage,
   digestPages,
   fillRegion,
-  openFileRegion,
 } from '../../src/native.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { MIB, type Pair, pairUp, until } from './bulk-pair.ts';
@@ -41,7 +40,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 3, 2);
   const fd = openSync(path, 'r+');
-  const to = openFileRegion(fd, sizeBytes);
+  const to = new DiskImage(sizeBytes, fd).landing();
   const failures: DwcpError[] = [];
   const receiver = pair.target.receivePages({ ...NAME, region: to }, (e) => failures.push(e.error));
   let isAcked = false;
@@ -55,7 +54,9 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   assert.deepEqual(failures, []);
   const sent = Buffer.from(digestPages(from, 0, PAGES));
   assert.ok(sent.equals(receiver.digests(0, PAGES)), 'what landed is what was sent');
-  const found = await digestFilePages(to, 0, PAGES - 1);
+  const image = new DiskImage(sizeBytes, fd);
+  await image.scan(0, PAGES);
+  const found = image.digests(0, PAGES - 1);
   assert.ok(sent.subarray(0, (PAGES - 1) * 8).equals(found), 'the file holds what landed');
   assert.equal(readFileSync(path).length, sizeBytes);
   assert.ok(statSync(path).blocks * 512 <= 2.5 * MIB, 'every second page is a hole');
@@ -67,7 +68,8 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
 
 test('a full disk fails the transfer, and nothing of it is acknowledged', async () => {
   const fd = openSync('/dev/full', 'r+');
-  const to = openFileRegion(fd, 4 * MIB);
+  const image = new DiskImage(4 * MIB, fd);
+  const to = image.landing();
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 4, 0);
   const failures: DwcpError[] = [];
@@ -81,8 +83,33 @@ test('a full disk fails the transfer, and nothing of it is acknowledged', async 
   assert.equal(failures[0]?.code, 'ERR_DWCP_STORAGE');
   assert.match(failures[0]?.message ?? '', /No space left on device/);
   assert.equal(sender.counters().ackedBytes, 0);
+  await assert.rejects(image.close({ flushes: false }), { errno: 'ENOSPC' });
   sender.close();
   receiver.close();
   to.close();
   closeSync(fd);
+});
+
+test('nothing lands in an image that was closed, though its transfer is still open', async () => {
+  const path = join(folder, 'closed');
+  writeFileSync(path, '');
+  const fd = openSync(path, 'r+');
+  const image = new DiskImage(4 * MIB, fd);
+  closeSync(fd);
+  const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
+  fillRegion(from, 5, 0);
+  const name = { ...NAME, transferId: 7 };
+  const failures: unknown[] = [];
+  const receiver = pair.target.receivePages({ ...name, region: image.landing() }, (e) =>
+    failures.push(e),
+  );
+  await image.close({ flushes: true });
+  const sender = pair.source.sendPages({ ...name, region: from }, () => {});
+  const pages = createPageSet(PAGES);
+  pages.addAll();
+  sender.send(pages);
+  await until(() => failures.length > 0);
+  assert.equal(statSync(path).size, 0);
+  sender.close();
+  receiver.close();
 });

@@ -229,14 +229,14 @@ function describeTransport({ transport, transportFallback }: DemoDocument): stri
   return transportFallback === null ? name : `${name}, since ${transportFallback}`;
 }
 
-function describeDisk({ name, usedBytes, verified }: MovedDisk): string {
+function describeDisk({ name, usedBytes, wireBytes, verified }: MovedDisk): string {
   const verdict = verified ? 'every block is equal' : 'NOT EQUAL';
-  return `disk       ${name}, ${formatBytes(usedBytes)}: ${verdict}`;
+  return `disk       ${name}, ${formatBytes(usedBytes)}, ${formatBytes(wireBytes)} sent: ${verdict}`;
 }
 
 function describeBack({ totalMs, wireBytes, disks }: NonNullable<DemoDocument['back']>): string {
-  const verdict = disks.every(({ verified }) => verified) ? 'disks equal' : 'disks NOT EQUAL';
-  return `and back   ${(totalMs / 1000).toFixed(2)} s, ${formatBytes(wireBytes)} sent, ${verdict}`;
+  const move = `and back   ${(totalMs / 1000).toFixed(2)} s, ${formatBytes(wireBytes)} sent`;
+  return [move, ...disks.map(describeDisk)].join('\n');
 }
 
 function describeAccusation({ accused, offence, evidence }: Partial<Accusation>): string[] {

@@ -1,21 +1,16 @@
 /** The `-blockdev` nodes that the devices of a VM use now; those that a snapshot or a removal left behind are gone. */
-import { statSync } from 'node:fs';
+
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, Settings } from './command-line.ts';
 import { idOf, type MediumDefinition, type VmDefinition } from './definition.ts';
+import { isDevice } from './disks/images/files.ts';
 
 /** By the name under which a device asks for the node: `media` has what the node must be. */
 export function withNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
 ): readonly CommandOption[] {
-  const typed = new Map<string, Settings>();
-  for (const { name, value } of options) {
-    if (name !== 'blockdev') continue;
-    const settings = Settings.read(value ?? '', 'driver');
-    const node = settings.get('node-name');
-    if (node !== null) typed.set(node, settings);
-  }
+  const typed = typedNodes(options);
   const kept = new Set<string>();
   const made: CommandOption[] = [];
   for (const [node, medium] of media) {
@@ -24,11 +19,37 @@ export function withNodes(
     if (typed.has(node) && texts.includes(medium.file)) for (const each of chain) kept.add(each);
     else made.push({ name: 'blockdev', value: JSON.stringify(blockdev(node, medium)) });
   }
-  const rest = options.filter(({ name, value }) => {
-    if (name !== 'blockdev') return true;
-    return kept.has(Settings.read(value ?? '', 'driver').get('node-name') ?? '');
+  return [...made, ...withOnly(options, kept)];
+}
+
+/** Without the nodes that no other option leads to, such as the backing files of a disk that came flat. */
+export function withoutUnusedNodes(options: readonly CommandOption[]): readonly CommandOption[] {
+  const typed = typedNodes(options);
+  const used = options
+    .filter(({ name }) => name !== 'blockdev')
+    .flatMap(({ value }) => Settings.read(value ?? '', 'driver').texts())
+    .flatMap((text) => [...reachable(text, typed)]);
+  return withOnly(options, new Set(used));
+}
+
+/** Null for every option but `-blockdev`. */
+export function nodeSettings({ name, value }: CommandOption): Settings | null {
+  return name === 'blockdev' ? Settings.read(value ?? '', 'driver') : null;
+}
+
+function typedNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
+  const nodes = options.flatMap((option) => nodeSettings(option) ?? []);
+  return new Map(nodes.map((node) => [node.get('node-name') ?? '', node]));
+}
+
+function withOnly(
+  options: readonly CommandOption[],
+  nodes: ReadonlySet<string>,
+): readonly CommandOption[] {
+  return options.filter((option) => {
+    const node = nodeSettings(option);
+    return node === null || nodes.has(node.get('node-name') ?? '');
   });
-  return [...made, ...rest];
 }
 
 /** The node, and all that its description names. */
@@ -50,12 +71,8 @@ function blockdev(node: string, medium: MediumDefinition): object {
       hint: 'Attach it by -blockdev when the VM starts, or as a file or device.',
     });
   }
-  const driver = isBlockDevice(file) ? 'host_device' : 'file';
+  const driver = isDevice(file) ? 'host_device' : 'file';
   return { driver: format, ...own, file: { driver, filename: file, cache: { direct: isDirect } } };
-}
-
-function isBlockDevice(file: string): boolean {
-  return statSync(file, { throwIfNoEntry: false })?.isBlockDevice() ?? false;
 }
 
 /** The media of devices that name a node, by the device's own path. */

@@ -1,142 +1,128 @@
 /**
- * What was written to a disk since we last looked, kept by its QEMU: it outlives our agent. One bitmap records
- * while the one before it is read, since QEMU exports none that records.
+ * What was written to a disk, kept by its QEMU. The bitmap of a pass records while the bitmap before it is read, since
+ * QEMU exports none that records. The home bitmap records from the VM's arrival on, for the way back.
  */
 import { DwcpError } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
+import type { CopiedDisk } from './disk-terms.ts';
+import { type NodeFacts, readNode, readNodes } from './node-facts.ts';
 
-/** Smaller ones cost the guest memory, larger ones the link. */
-const GRANULARITY_BYTES = 16_384;
-/** What an earlier agent or migration left begins with this, too. */
 const PREFIX = 'dwcp-';
+const HOME = `${PREFIX}home-`;
+/** 8 MiB of QEMU's memory: up to 256 GiB a disk has a bit for each page. */
+const BITS_MAX = 2 ** 26;
 /** Each turn waits for QEMU's answer, in which QEMU goes on with what is under way. */
 const TURNS_MAX = 1_000;
 
-interface Bitmap {
-  readonly name?: string;
-  readonly count: number;
-  readonly recording?: boolean;
-  /** It was not closed in order, and may lack writes. */
-  readonly inconsistent?: boolean;
-}
-
-interface BlockNode {
-  readonly 'node-name'?: string;
-  readonly 'dirty-bitmaps'?: readonly Bitmap[];
-}
-
-interface ExportInfo {
-  readonly id: string;
-  readonly 'node-name': string;
-}
+type Tracked = Pick<CopiedDisk, 'name' | 'nodeName' | 'sizeBytes'>;
 
 export function isOurs(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
-/** Of all that was written since the VM arrived under this epoch: only that has to go back to where it came from. */
-function homeName(epoch: number): string {
-  return `${PREFIX}home-${epoch}`;
+/** To be called before the VM runs. */
+export async function recordSinceArrival(qmp: Qmp, disk: Tracked, epoch: number): Promise<void> {
+  await qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeName(disk.name, epoch)));
 }
 
-/** To be called before the VM runs. */
-export async function recordSinceArrival(qmp: Qmp, node: string, epoch: number): Promise<void> {
-  const name = homeName(epoch);
-  await qmp.ask('block-dirty-bitmap-add', { node, name, granularity: GRANULARITY_BYTES });
+/** The epoch of the home bitmap, if the active node of the disk has a whole one. */
+export function recordedEpochOf(node: NodeFacts, disk: string): number | null {
+  for (const { name = '', recording, inconsistent } of node['dirty-bitmaps'] ?? []) {
+    const epoch = Number.parseInt(name.slice(HOME.length), 10);
+    if (name === homeName(disk, epoch) && recording && !inconsistent) return epoch;
+  }
+  return null;
+}
+
+/** Of all disks, while nothing is exported. Home bitmaps stay. */
+export async function removePassBitmaps(qmp: Qmp): Promise<void> {
+  for (const { 'node-name': node, 'dirty-bitmaps': bitmaps = [] } of await readNodes(qmp)) {
+    for (const { name = '' } of bitmaps) {
+      if (!isOurs(name) || name.startsWith(HOME)) continue;
+      await qmp.ask('block-dirty-bitmap-remove', { node, name });
+    }
+  }
 }
 
 export class DirtyBitmaps {
   readonly #qmp: Qmp;
-  readonly #node: string;
-  readonly #prefix: string;
-  #count = 0;
-  /** Takes the place of the first, whole pass. */
-  #home: string | null = null;
+  readonly #disk: Tracked;
+  #pass = 0;
 
-  constructor(qmp: Qmp, nodeName: string, migrationId: string) {
+  constructor(qmp: Qmp, disk: Tracked) {
     this.#qmp = qmp;
-    this.#node = nodeName;
-    this.#prefix = `${PREFIX}${migrationId.slice(0, 16)}`;
+    this.#disk = disk;
   }
 
-  /**
-   * Before the first `next`: takes away what an agent left that died in this move. Whether QEMU has recorded since the VM
-   * arrived under this epoch; then the first `next` answers that bitmap.
-   */
-  async begin(epoch: number | null): Promise<boolean> {
-    const name = epoch === null ? null : homeName(epoch);
-    await this.forget(name);
-    if (name === null) return false;
-    const found = (await this.#all()).find((each) => each.name === name);
-    const isWhole = found?.recording === true && found.inconsistent !== true;
-    if (isWhole) this.#home = name;
-    return isWhole;
+  /** Begins to record, before the first byte is read. With an epoch, what its home bitmap has counts as written. */
+  async begin(homeEpoch: number | null): Promise<void> {
+    const target = this.#recording;
+    await this.#qmp.ask('block-dirty-bitmap-add', newBitmap(this.#disk, target));
+    if (homeEpoch === null) return;
+    const { name, nodeName: node } = this.#disk;
+    const bitmaps = [homeName(name, homeEpoch)];
+    await this.#qmp.ask('block-dirty-bitmap-merge', { node, target, bitmaps });
   }
 
-  /** Begins the next one. Answers the one that it takes over from, which changes no more; null at first. */
-  async next(): Promise<string | null> {
-    const before = this.#count === 0 ? this.#home : this.#nameOf(this.#count);
-    this.#count += 1;
-    const node = this.#node;
-    const add = { node, name: this.#nameOf(this.#count), granularity: GRANULARITY_BYTES };
-    const actions: object[] = [{ type: 'block-dirty-bitmap-add', data: add }];
-    // In one step: no write falls between the two.
-    const end = { node, name: before };
-    if (before !== null) actions.push({ type: 'block-dirty-bitmap-disable', data: end });
+  /** Since `begin`, or the start of the last `exportDirty`. */
+  async dirtyBytes(): Promise<number> {
+    const { 'dirty-bitmaps': bitmaps = [] } = await readNode(this.#qmp, this.#disk.nodeName);
+    const found = bitmaps.find(({ name }) => name === this.#recording);
+    if (found?.recording === true) return found.count;
+    const what = `somebody stopped the dirty bitmap of disk "${this.#disk.name}"`;
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move the VM again.' });
+  }
+
+  /** While `read` runs, QEMU serves the disk with a bitmap of what was written so far. Another bitmap takes over. */
+  async exportDirty(read: (exportName: string, bitmap: string) => Promise<void>): Promise<void> {
+    const frozen = { node: this.#disk.nodeName, name: this.#recording };
+    this.#pass += 1;
+    // One transaction: no write falls between the two bitmaps.
+    const actions = [
+      { type: 'block-dirty-bitmap-add', data: newBitmap(this.#disk, this.#recording) },
+      { type: 'block-dirty-bitmap-disable', data: frozen },
+    ];
     await this.#qmp.ask('transaction', { actions });
-    return before;
+    await this.export((exportName) => read(exportName, frozen.name), [frozen.name]);
+    await this.#qmp.ask('block-dirty-bitmap-remove', frozen);
   }
 
-  /** While `read` runs, QEMU serves the disk under the name that it gets, with this bitmap. */
-  async exported<T>(bitmap: string | null, read: (exportName: string) => Promise<T>): Promise<T> {
-    const id = `${this.#prefix}-x${this.#count}`;
-    const bitmaps = bitmap === null ? {} : { bitmaps: [bitmap] };
-    const options = { type: 'nbd', id, 'node-name': this.#node, name: id, ...bitmaps };
-    await this.#qmp.ask('block-export-add', options);
-    try {
-      return await read(id);
-    } finally {
-      await this.#unexport(id);
-    }
-  }
-
-  async remove(name: string): Promise<void> {
-    await this.#qmp.ask('block-dirty-bitmap-remove', { node: this.#node, name });
-  }
-
-  /** Of the one that records, or of another. */
-  async dirtyBytes(name: string = this.#nameOf(this.#count)): Promise<number> {
-    return (await this.#all()).find((each) => each.name === name)?.count ?? 0;
-  }
-
-  /** Takes away all that we ever made here, but for this bitmap. */
-  async forget(kept: string | null = null): Promise<void> {
-    const exports = await this.#qmp.ask<readonly ExportInfo[]>('query-block-exports');
-    for (const { id, 'node-name': node } of exports) {
-      if (isOurs(id) && node === this.#node) await this.#unexport(id);
-    }
-    for (const { name = '' } of await this.#all()) {
-      if (isOurs(name) && name !== kept) await this.remove(name);
-    }
-  }
-
-  async #all(): Promise<readonly Bitmap[]> {
-    const options = { flat: true };
-    const nodes = await this.#qmp.ask<readonly BlockNode[]>('query-named-block-nodes', options);
-    return nodes.find((each) => each['node-name'] === this.#node)?.['dirty-bitmaps'] ?? [];
-  }
-
-  /** Done once nobody is served: a bitmap that is in use cannot be removed. */
-  async #unexport(id: string): Promise<void> {
+  /** While `read` runs, QEMU serves the disk. After a failure the export goes with the server. */
+  async export(
+    read: (exportName: string) => Promise<void>,
+    bitmaps: readonly string[] = [],
+  ): Promise<void> {
+    const { name, nodeName } = this.#disk;
+    const id = `${PREFIX}${name}`;
+    await this.#qmp.ask('block-export-add', {
+      type: 'nbd',
+      id,
+      'node-name': nodeName,
+      name: id,
+      bitmaps,
+    });
+    await read(id);
     await this.#qmp.ask('block-export-del', { id, mode: 'hard' });
+    // A bitmap cannot be removed while its export is still there.
     for (let turn = 0; turn < TURNS_MAX; turn += 1) {
-      const exports = await this.#qmp.ask<readonly ExportInfo[]>('query-block-exports');
+      const exports =
+        await this.#qmp.ask<readonly { readonly id: string }[]>('query-block-exports');
       if (!exports.some((each) => each.id === id)) return;
     }
-    throw new DwcpError('ERR_DWCP_TIMEOUT', `QEMU does not end the export of ${this.#node}`);
+    throw new DwcpError('ERR_DWCP_TIMEOUT', `QEMU does not end the export of disk "${name}"`);
   }
 
-  #nameOf(count: number): string {
-    return `${this.#prefix}-${count}`;
+  get #recording(): string {
+    return `${PREFIX}pass-${this.#pass}`;
   }
+}
+
+function homeName(disk: string, epoch: number): string {
+  return `${HOME}${epoch}-${disk}`;
+}
+
+function newBitmap({ nodeName, sizeBytes }: Tracked, name: string): Record<string, unknown> {
+  const granularity = Math.max(PAGE_BYTES, 2 ** Math.ceil(Math.log2(sizeBytes / BITS_MAX)));
+  return { node: nodeName, name, granularity };
 }

@@ -1,146 +1,101 @@
-/** One disk on its way here: its blocks land in an image beside a QEMU that waits, and does not look at it yet. */
-import { close, fdatasync, openSync } from 'node:fs';
-import { promisify } from 'node:util';
-import {
-  digestFilePages,
-  type NativeRegion,
-  openFileRegion,
-  pageKernels,
-} from '../../../native.ts';
+/** One disk on its way here: its blocks land in an image beside a QEMU that waits, and has not taken its disks yet. */
+import { randomBytes } from 'node:crypto';
+import { DISK_SECRET_BYTES, type DiskContents } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
-import { diskTransferId } from '../../../protocols/migration/page-space.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { PAGE_BYTES } from '../memory.ts';
-import type { ImageTarget } from './image-target.ts';
+import type { DwcpError } from '../../../util/errors.ts';
+import { guestError } from '../../../util/promised.ts';
+import { type DiskOffer, pagesOf } from './disk-terms.ts';
+import type { OpenTarget } from './images/open-image.ts';
+import type { Target } from './images/targets.ts';
+import { type Lane, laneOf } from './page-batches.ts';
+import { SurveySender } from './survey.ts';
 
-/** Of a page that never landed; see `native/memory/page_digests.h`. */
-const NEVER_LANDED = 0xffffffffffffffffn;
-/** What landed is flushed as it comes: the guest waits for the last of it. */
-const FLUSH_EVERY_MS = 1_000;
-const READ_PAGES = 8_192;
+/** What landed is flushed as it comes, since the stopped guest waits for the last flush. */
+const FLUSH_EVERY_MS = 250;
 
 export class DiskReceiver {
-  readonly #fd: number;
-  readonly #region: NativeRegion;
+  readonly offer: DiskOffer;
+  readonly target: Target;
+  readonly #opened: OpenTarget;
+  readonly #lane: Lane;
+  readonly #secret = randomBytes(DISK_SECRET_BYTES);
   readonly #receiver: PageReceiver;
+  readonly #contents: DiskContents;
   readonly #onFailure: (error: DwcpError) => void;
   readonly #flushes: NodeJS.Timeout;
-  #flushing: Promise<void> | null = null;
+  #survey: SurveySender | null = null;
+  #isFlushing = false;
   #flushedPages = 0;
-  /** A flush that failed once: whatever a later one says, what was written may be lost. */
-  #error: DwcpError | null = null;
-  #landed: BigUint64Array | null = null;
-  /** Of an image that was here before, as far as it was read. */
-  #before: BigUint64Array | null = null;
-  #beforePages = 0;
   #closing: Promise<void> | null = null;
 
-  constructor(target: ImageTarget, index: number, options: IncomingOptions) {
-    const { disk, file, heldEpoch } = target;
-    const { transferId, epoch, link, onFailure } = options;
-    this.#onFailure = onFailure;
-    this.#fd = openSync(file, 'r+');
-    this.#region = openFileRegion(this.#fd, disk.sizeBytes);
-    this.#receiver = link.receivePages(
-      { transferId: diskTransferId(transferId, index), epoch, region: this.#region },
-      ({ error }) => {
-        if (this.#closing === null) onFailure(error);
-      },
+  constructor(opened: OpenTarget, index: number, options: IncomingOptions) {
+    const { target, holds, image } = opened;
+    // The comparison after the move needs the digests of the blocks that do not come, too.
+    const isSurveyed = holds === 'departure' ? options.verify !== 'off' : holds !== 'zeros';
+    this.offer = { file: target.file, holds, isSurveyed, secret: this.#secret.toString('hex') };
+    this.target = target;
+    this.#opened = opened;
+    this.#onFailure = options.onFailure;
+    this.#lane = laneOf(options, index);
+    const { link, transferId, epoch } = this.#lane;
+    const region = image.landing();
+    this.#receiver = link.receivePages({ transferId, epoch, region }, ({ error }) =>
+      this.#failed(error),
     );
+    this.#contents = image.contents(this.#secret);
+    link.shareDisk?.(this.#contents);
     this.#flushes = setInterval(() => this.#flush(), FLUSH_EVERY_MS);
-    if (heldEpoch !== 0 && options.verify !== 'off') void this.#readBefore();
   }
 
-  /**
-   * Every block was acknowledged, so it is in the image. From here on nobody of ours can write there, and what is there
-   * outlives a power loss: the guest was told so of what it flushed.
-   */
-  finish(isCompared: boolean): Promise<void> {
-    if (isCompared) this.#landed = this.#digests();
-    return this.close();
+  /** Tells the source what the target holds, once the source has given the cue. Never rejects. */
+  async survey(cue: Promise<unknown>): Promise<void> {
+    try {
+      await cue;
+      if (!this.offer.isSurveyed || this.#closing !== null) return;
+      this.#survey = new SurveySender(this.#lane, pagesOf(this.target.disk));
+      await this.#survey.scan(
+        this.#opened.image,
+        this.offer.holds === 'departure' ? null : this.#secret,
+      );
+      await this.#survey.end();
+    } catch (error) {
+      this.#failed(error);
+    }
   }
 
+  /** Afterwards nothing of ours can write to the image, and all that was acknowledged outlives a power loss. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** As landed, while the guest writes already. A page that did not come is what it was: zero in a new image. */
+  /** Of the image as it was closed, while the guest writes already. Asked for in order, once. */
   digests(firstPage: number, pageCount: number): Uint8Array {
-    const landed = this.#landed?.slice(firstPage, firstPage + pageCount) ?? new BigUint64Array();
-    const zero = pageKernels.digestPage(new Uint8Array(PAGE_BYTES), false);
-    const before = this.#before;
-    for (const [page, digest] of landed.entries()) {
-      if (digest !== NEVER_LANDED) continue;
-      if (before !== null && firstPage + page >= this.#beforePages) throw notRead();
-      landed[page] = before?.[firstPage + page] ?? zero;
-    }
-    return new Uint8Array(landed.buffer);
+    const { image } = this.#opened;
+    const digests = image.digests(firstPage, pageCount);
+    if (firstPage + pageCount === pagesOf(this.target.disk)) image.forgetDigests();
+    return digests;
   }
 
-  /** While blocks land: one that is read half written is one that came, and counts as that. */
-  async #readBefore(): Promise<void> {
-    const pageCount = this.#region.sizeBytes / PAGE_BYTES;
-    const before = new BigUint64Array(pageCount);
-    this.#before = before;
-    try {
-      while (this.#closing === null && this.#beforePages < pageCount) {
-        const count = Math.min(READ_PAGES, pageCount - this.#beforePages);
-        const read = await digestFilePages(this.#region, this.#beforePages, count);
-        // The guest may write since.
-        if (this.#closing !== null) return;
-        before.set(asDigests(read), this.#beforePages);
-        this.#beforePages += count;
-      }
-    } catch {
-      // What was not read is not compared.
-    }
-  }
-
-  #digests(): BigUint64Array {
-    return asDigests(this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES));
-  }
-
-  #flush(): void {
+  async #flush(): Promise<void> {
     const { landedPages } = this.#receiver.counters();
-    if (this.#flushing !== null || landedPages === this.#flushedPages) return;
+    if (this.#isFlushing || landedPages === this.#flushedPages) return;
     this.#flushedPages = landedPages;
-    this.#flushing = this.#sync().then(() => {
-      this.#flushing = null;
-      if (this.#error !== null && this.#closing === null) this.#onFailure(this.#error);
-    });
+    this.#isFlushing = true;
+    await this.#opened.image.flush().catch((error: unknown) => this.#failed(error));
+    this.#isFlushing = false;
   }
 
-  async #close(): Promise<void> {
+  #close(): Promise<void> {
     clearInterval(this.#flushes);
+    this.#survey?.close();
+    this.#contents.close();
     this.#receiver.close();
-    this.#region.close();
-    await this.#flushing;
-    await this.#sync();
-    await promisify(close)(this.#fd);
-    if (this.#error !== null) throw this.#error;
+    return this.#opened.close();
   }
 
-  async #sync(): Promise<void> {
-    try {
-      await promisify(fdatasync)(this.#fd);
-    } catch (cause) {
-      const why = cause instanceof Error ? cause.message : String(cause);
-      const what = `the target of a disk: ${why}`;
-      this.#error ??= new DwcpError('ERR_DWCP_STORAGE', what, { cause });
-    }
+  #failed(error: unknown): void {
+    if (this.#closing === null) this.#onFailure(guestError(error));
   }
-}
-
-function asDigests(bytes: Uint8Array): BigUint64Array {
-  return new BigUint64Array(Uint8Array.from(bytes).buffer, 0, bytes.length / PAGE_DIGEST_BYTES);
-}
-
-function notRead(): DwcpError {
-  const what = 'the guest ran before the older image of its disk was read through';
-  return new DwcpError('ERR_DWCP_VERIFY_FAILED', what, {
-    hint: 'The guest runs here; only the comparison is missing.',
-  });
 }

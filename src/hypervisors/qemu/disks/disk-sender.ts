@@ -1,182 +1,188 @@
 /**
- * One disk of a running QEMU on its way to another host. QEMU's dirty bitmaps say what changed, and a read-only
- * export gives the blocks to our own threads; the guest waits for neither. A pass reads a disk that lives, so only
- * the one after the guest stopped is exact: what changed meanwhile is in the bitmap of the next.
+ * One disk of a running QEMU on its way to another host. QEMU's dirty bitmaps say what changed, and a read-only export
+ * gives the blocks to our own threads; the guest waits for neither. A pass reads a disk that lives, so only the pass
+ * after the guest stopped is exact: what changed meanwhile is in the bitmap of the next.
  */
 import {
-  createPageSet,
-  createScratchRegion,
+  type DiskContents,
   dropPages,
+  indexDisk,
   type NativeDiskReader,
   type NativePageSet,
-  type NativeRegion,
   openDiskReader,
+  type WantedPages,
 } from '../../../native.ts';
-import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { PageSendCounters, PageSender, SendEvent } from '../../../ports/transport.ts';
-import { diskTransferId } from '../../../protocols/migration/page-space.ts';
+import type { PageSendCounters } from '../../../ports/transport.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 import { DirtyBitmaps } from './dirty-bitmaps.ts';
-import type { LocalDisk } from './local-disk.ts';
+import { type CopiedDisk, type DiskOffer, pagesOf } from './disk-terms.ts';
+import { type Lane, PageBatches } from './page-batches.ts';
+import { SurveyReceiver } from './survey.ts';
 
-/** Read at once; what is under way is in memory until the other host has it. */
-const BATCH_BYTES = 8 * 2 ** 20;
-const BATCHES_MAX = 4;
-/** A page set has a bit for every page of the disk: a large disk gets fewer of them. */
-const BATCHES_PER_DISK = 512;
+/** Read at once. A batch costs a bit for every page of the disk, so a large disk gets large batches. */
+const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perDiskByte: 1 / 4096 };
 
-export interface DiskSenderOptions {
+export interface DiskSenderParts {
   readonly qmp: Qmp;
-  readonly disk: LocalDisk;
-  /** Of those that move; both hosts count alike. */
-  readonly index: number;
+  readonly disk: CopiedDisk;
+  readonly offer: DiskOffer;
+  readonly lane: Lane;
   /** Where QEMU's server of exports listens. */
-  readonly serverPath: string;
-  readonly outgoing: OutgoingOptions;
-  /** The VM left the image there under this epoch; 0: it reads as zeros. */
-  readonly heldEpoch: number;
-}
-
-export interface DiskPass {
-  readonly sentPages: number;
-  /** Written meanwhile. */
-  readonly dirtyBytes: number;
+  readonly socketPath: string;
 }
 
 export class DiskSender {
-  readonly disk: LocalDisk;
-  readonly #serverPath: string;
-  readonly #region: NativeRegion;
-  readonly #sender: PageSender;
+  readonly disk: CopiedDisk;
+  readonly offer: DiskOffer;
+  readonly #parts: DiskSenderParts;
+  readonly #secret: Uint8Array;
   readonly #bitmaps: DirtyBitmaps;
-  /** Under way, the oldest first. */
-  readonly #batches: NativePageSet[] = [];
+  readonly #batches: PageBatches;
+  readonly #survey: SurveyReceiver | null;
+  readonly #contents: DiskContents;
   #reader: NativeDiskReader | null = null;
-  #wake: () => void = () => {};
-  #error: DwcpError | null = null;
-  readonly #heldEpoch: number;
-  /** Under which the VM runs here. */
-  readonly #ownEpoch: number;
-  #remainingBytes: number;
-  #isWhole = false;
-  #isClosed = false;
+  #unreadBytes: number;
+  #sentPages = 0;
 
-  constructor({ qmp, disk, index, serverPath, outgoing, heldEpoch }: DiskSenderOptions) {
+  constructor(parts: DiskSenderParts) {
+    const { qmp, disk, offer, lane } = parts;
     this.disk = disk;
-    this.#remainingBytes = disk.usedBytes;
-    this.#heldEpoch = heldEpoch;
-    this.#ownEpoch = outgoing.epoch - 1;
-    this.#serverPath = serverPath;
-    const { transferId, epoch, profile, link, migrationId } = outgoing;
-    this.#bitmaps = new DirtyBitmaps(qmp, disk.nodeName, migrationId);
-    this.#region = createScratchRegion(Math.ceil(disk.sizeBytes / PAGE_BYTES) * PAGE_BYTES);
-    this.#sender = link.sendPages(
-      { transferId: diskTransferId(transferId, index), epoch, profile, region: this.#region },
-      (event) => this.#sent(event),
-    );
-  }
-
-  /** What the other host lacks, as far as that is known. */
-  get remainingBytes(): number {
-    return this.#remainingBytes;
-  }
-
-  /** All of it was sent once. */
-  get isWhole(): boolean {
-    return this.#isWhole;
-  }
-
-  counters(): PageSendCounters {
-    return this.#sender.counters();
-  }
-
-  /**
-   * The first reads all that the other host lacks, each later one what was written since the one before began. An image
-   * that the VM left there when it came here lacks only what was written since.
-   */
-  async pass(): Promise<DiskPass> {
-    const isReturn = this.#heldEpoch !== 0 && this.#heldEpoch === this.#ownEpoch;
-    if (!this.#isWhole) await this.#bitmaps.begin(isReturn ? this.#ownEpoch : null);
-    const frozen = await this.#bitmaps.next();
-    if (frozen !== null) this.#remainingBytes = await this.#bitmaps.dirtyBytes(frozen);
-    const sentPages = await this.#bitmaps.exported(frozen, (name) => this.#send(name, frozen));
-    if (frozen !== null) await this.#bitmaps.remove(frozen);
-    this.#isWhole = true;
-    this.#remainingBytes = await this.#bitmaps.dirtyBytes();
-    return { sentPages, dirtyBytes: this.#remainingBytes };
-  }
-
-  /** QEMU may be frozen or gone: what it keeps for us is left to {@link forget}. */
-  close(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#reader?.close();
-    this.#sender.close();
-    this.#region.close();
-    this.#wake();
-  }
-
-  /** QEMU keeps nothing for us any more. */
-  forget(): Promise<void> {
-    return this.#bitmaps.forget();
-  }
-
-  async #send(exportName: string, bitmap: string | null): Promise<number> {
-    // What is in an older image must be written over, with zeros too.
-    const whole = this.#heldEpoch === 0 ? 'allocated' : 'all';
-    const wanted = bitmap === null ? whole : { bitmap };
-    const region = this.#region;
-    const reader = openDiskReader({ region, socketPath: this.#serverPath, exportName, wanted });
-    this.#reader = reader;
-    const bytes = Math.max(BATCH_BYTES, this.disk.sizeBytes / BATCHES_PER_DISK);
-    let sentPages = 0;
+    this.offer = offer;
+    this.#parts = parts;
+    this.#secret = Buffer.from(offer.secret, 'hex');
+    this.#unreadBytes = disk.usedBytes;
+    this.#bitmaps = new DirtyBitmaps(qmp, disk);
+    this.#contents = indexDisk(this.#secret, pagesOf(disk));
+    this.#batches = new PageBatches(lane, pagesOf(disk));
     try {
-      for (let hasMore = true; hasMore; ) {
-        await this.#until(() => this.#batches.length < BATCHES_MAX);
-        const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
-        hasMore = await reader.next(pages, bytes);
-        this.#check();
-        const count = pages.size();
-        if (count === 0) continue;
-        sentPages += count;
-        this.#batches.push(pages);
-        this.#sender.send(pages);
+      this.#survey = offer.isSurveyed ? new SurveyReceiver(lane, pagesOf(disk)) : null;
+    } catch (error) {
+      this.#batches.close();
+      throw error;
+    }
+  }
+
+  /** What is yet to be looked at or to land, as far as that is known. */
+  get remainingBytes(): number {
+    return this.#unreadBytes + this.#batches.counters().pendingPages * PAGE_BYTES;
+  }
+
+  /** Of all passes. */
+  get sentPages(): number {
+    return this.#sentPages;
+  }
+
+  /** The survey counts among the bytes on the wire. */
+  counters(): PageSendCounters {
+    const counters = this.#batches.counters();
+    return { ...counters, wireBytes: counters.wireBytes + (this.#survey?.receivedBytes ?? 0) };
+  }
+
+  /** Sends all that the target lacks, and waits until that has landed. */
+  async firstPass(): Promise<void> {
+    if (this.offer.holds === 'departure') await this.#sendSinceDeparture();
+    else await this.#sendDifferent();
+    await this.landed();
+  }
+
+  /** Sends what was written since the pass before began. Done once that is read; the next pass needs `landed` first. */
+  async pass(): Promise<void> {
+    await this.measure();
+    if (this.#unreadBytes === 0) return;
+    await this.#bitmaps.exportDirty((name, bitmap) => this.#read(name, { bitmap }));
+  }
+
+  landed(): Promise<void> {
+    return this.#batches.landed();
+  }
+
+  /** Brings `remainingBytes` up to date, between passes. */
+  async measure(): Promise<void> {
+    this.#unreadBytes = await this.#bitmaps.dirtyBytes();
+  }
+
+  /** After the last pass. A write that QEMU took since, from whomever, would be lost with the move. */
+  async checkAllSent(): Promise<void> {
+    if ((await this.#bitmaps.dirtyBytes()) === 0) return;
+    const what = `disk "${this.disk.name}" was written after its guest had stopped`;
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move the VM again.' });
+  }
+
+  /** After the first pass: pages of memory that lie on this disk go by name. */
+  startNaming(): void {
+    this.#parts.lane.link.shareDisk?.(this.#contents);
+  }
+
+  stopNaming(): void {
+    this.#contents.close();
+  }
+
+  /** Asks nothing of QEMU, which may be frozen or gone. */
+  close(): void {
+    this.#reader?.close();
+    this.#survey?.close();
+    this.#contents.close();
+    this.#batches.close();
+  }
+
+  async #sendDifferent(): Promise<void> {
+    const hashes = await this.#survey?.whole();
+    const survey = hashes === undefined ? {} : { survey: { secret: this.#secret, hashes } };
+    await this.#bitmaps.begin(null);
+    await this.#bitmaps.export((name) => this.#read(name, { ...survey, contents: this.#contents }));
+    this.#survey?.drop();
+  }
+
+  async #sendSinceDeparture(): Promise<void> {
+    // The time in which the destination reads its image is enough to index the disk here.
+    if (this.#survey !== null && this.#parts.lane.link.codecPolicy().kind !== 'raw') {
+      const drop = (pages: NativePageSet): void => dropPages(this.#batches.region, pages);
+      await this.#bitmaps.export((name) => this.#read(name, { contents: this.#contents }, drop));
+    }
+    await this.#survey?.whole();
+    await this.#bitmaps.begin(this.#parts.lane.epoch - 1);
+    await this.pass();
+  }
+
+  async #read(
+    exportName: string,
+    wanted: WantedPages,
+    take = (pages: NativePageSet): void => this.#send(pages),
+  ): Promise<void> {
+    this.#batches.check();
+    const { region } = this.#batches;
+    const { min, max, perDiskByte } = BATCH_BYTES;
+    const batchBytes = Math.min(max, Math.max(min, Math.floor(this.disk.sizeBytes * perDiskByte)));
+    const reader = openDiskReader({
+      region,
+      socketPath: this.#parts.socketPath,
+      exportName,
+      ...wanted,
+    });
+    this.#reader = reader;
+    try {
+      for (let seenBytes = batchBytes; seenBytes >= batchBytes; ) {
+        const pages = await this.#batches.begin();
+        seenBytes = await reader.next(pages, batchBytes);
+        this.#unreadBytes = Math.max(0, this.#unreadBytes - seenBytes);
+        take(pages);
       }
-      await this.#until(() => this.#batches.length === 0);
-      return sentPages;
+      this.#unreadBytes = 0;
     } finally {
-      this.#reader = null;
       reader.close();
     }
   }
 
-  #sent(event: SendEvent): void {
-    if (this.#isClosed) return;
-    if (event.type === 'failed') this.#error = event.error;
-    else {
-      const landed = this.#batches.shift();
-      if (landed !== undefined) {
-        dropPages(this.#region, landed);
-        const leftBytes = this.#remainingBytes - landed.size() * PAGE_BYTES;
-        this.#remainingBytes = Math.max(0, leftBytes);
-      }
-    }
-    this.#wake();
-  }
-
-  async #until(holds: () => boolean): Promise<void> {
-    for (this.#check(); !holds(); this.#check()) {
-      await new Promise<void>((wake) => {
-        this.#wake = wake;
+  #send(pages: NativePageSet): void {
+    const { name, file } = this.disk;
+    if (this.offer.holds === 'medium' && pages.size() > 0) {
+      throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${file} differs between the two hosts`, {
+        hint: `Mend the file there, or send the VM's own: --disk ${name}=PATH.`,
       });
     }
-  }
-
-  #check(): void {
-    if (this.#error !== null) throw this.#error;
-    if (!this.#isClosed) return;
-    throw new DwcpError('ERR_DWCP_CANCELLED', `disk "${this.disk.name}" is not sent any more`);
+    this.#sentPages += pages.size();
+    this.#batches.send(pages);
   }
 }

@@ -1,9 +1,12 @@
-/** QEMU's one server of exports, at a socket that only this host's agent finds. */
+/** The one server of exports that a guest's QEMU can have, at a socket that only this host's agent finds. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import type { Qmp } from '../qmp.ts';
-import { isOurs } from './dirty-bitmaps.ts';
+import { isOurs, removePassBitmaps } from './dirty-bitmaps.ts';
 
-export async function startDiskServer(qmp: Qmp, path: string): Promise<void> {
+/** Answers the path of the socket. */
+export async function startDiskServer(qmp: Qmp, runDirectory: string): Promise<string> {
   const exports = await qmp.ask<readonly { readonly id: string }[]>('query-block-exports');
   const other = exports.find(({ id }) => !isOurs(id));
   if (other !== undefined) {
@@ -12,14 +15,21 @@ export async function startDiskServer(qmp: Qmp, path: string): Promise<void> {
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  // One that an earlier agent started.
-  await stopDiskServer(qmp);
+  await stopDiskServer(qmp, runDirectory);
+  await removePassBitmaps(qmp);
+  const path = socketIn(runDirectory);
   await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
+  return path;
 }
 
-/** Also when none runs. */
-export async function stopDiskServer(qmp: Qmp): Promise<void> {
-  await qmp.ask('nbd-server-stop').catch((error: unknown) => {
-    if (!(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP')) throw error;
-  });
+/** Takes away what a move left in QEMU, also the move of an earlier agent. Somebody else's server stays. */
+export async function stopDiskServer(qmp: Qmp, runDirectory: string): Promise<void> {
+  if (!existsSync(socketIn(runDirectory))) return;
+  await qmp.ask('nbd-server-stop');
+  await removePassBitmaps(qmp);
+}
+
+/** QEMU removes the socket when the server stops. */
+function socketIn(runDirectory: string): string {
+  return join(runDirectory, 'nbd');
 }

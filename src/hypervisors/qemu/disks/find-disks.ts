@@ -1,46 +1,149 @@
-/** The disks of a VM that are nowhere but on this host. */
-import { statSync } from 'node:fs';
+/** Which disks of a VM move along, by the operator's wishes. A disk that cannot be copied is refused by name. */
+import { resolve } from 'node:path';
+import type { DiskWishes } from '../../../ports/hypervisor.ts';
 import { DISKS_MAX } from '../../../protocols/migration/page-space.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
-import type { LocalDisk } from './local-disk.ts';
+import type { Qmp } from '../qmp.ts';
+import { recordedEpochOf } from './dirty-bitmaps.ts';
+import {
+  BASES_MAX,
+  type Base,
+  COPIED_FORMATS,
+  type CopiedDisk,
+  DISK_BYTES_MAX,
+  type DiskTerms,
+  type SharedDisk,
+} from './disk-terms.ts';
+import { identityOf, isDevice, likenessOf } from './images/files.ts';
+import { chainOf, type ImageFacts, type NodeFacts, readNode } from './node-facts.ts';
+import { proposeShared } from './shared-storage.ts';
 
-/** Those that the guest writes and nobody declared shared. Refuses what cannot be copied, by name. */
-export function findDisks(
+/** `declared` are the files that were declared shared for the VM. */
+export async function findDisks(
+  qmp: Qmp,
   drives: readonly DriveDefinition[],
-  shared: ReadonlySet<string>,
-): readonly LocalDisk[] {
-  const disks: LocalDisk[] = [];
-  for (const { name, medium } of drives) {
-    if (medium === null || medium.isReadOnly || shared.has(medium.file)) continue;
-    const { file, format, sizeBytes, nodeName } = medium;
-    const whyNot = disks.length < DISKS_MAX ? whyNotCopied(medium) : TOO_MANY;
-    if (whyNot !== null) throw notCopied(idOf(name), whyNot);
-    const usedBytes = statSync(file).blocks * BLOCK_BYTES;
-    disks.push({ name: fileName(idOf(name)), format, sizeBytes, usedBytes, nodeName, file });
+  declared: ReadonlySet<string>,
+  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskWishes,
+): Promise<DiskTerms> {
+  const media = mediaOf(drives);
+  const choices = new Map(Object.entries(diskChoices));
+  for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
+  const copied: CopiedDisk[] = [];
+  const shared: SharedDisk[] = [];
+  for (const [name, medium] of media) {
+    const { file } = medium;
+    const choice = choices.get(name) ?? null;
+    if (choice === null && (policy === 'shared' || declared.has(file))) continue;
+    const proposed = choice === null && policy === 'auto' ? proposeShared(file) : null;
+    if (choice === 'shared' || proposed !== null) {
+      shared.push(proposed ?? { file, inode: null });
+      continue;
+    }
+    const node = await readNode(qmp, medium.nodeName);
+    const whyNot = whyNotCopied(medium, node.image) ?? whyNotBeside(copied, file);
+    // A read-only medium may still be found under its name at the destination.
+    if (whyNot !== null && medium.isReadOnly && choice === null) continue;
+    if (whyNot !== null) throw notCopied(name, whyNot);
+    const target = choice === null || choice === 'copy' ? null : resolve(choice);
+    const mayOverwrite = overwriteDisks && target !== null;
+    copied.push({ ...(await describeDisk(name, medium, node)), target, mayOverwrite });
   }
-  return disks;
+  return { copied, shared };
 }
 
-/** In which the kernel counts. */
-const BLOCK_BYTES = 512;
-const TOO_MANY = `a VM takes at most ${DISKS_MAX} along`;
+/** A snapshot that was taken during the move would stay behind unnoticed. */
+export async function checkStillCopied(qmp: Qmp, disk: CopiedDisk): Promise<void> {
+  const whyNot = whyNotCopied(disk, (await readNode(qmp, disk.nodeName)).image);
+  if (whyNot !== null) throw notCopied(disk.name, whyNot);
+}
 
-function whyNotCopied({ format, file }: MediumDefinition): string | null {
-  if (format !== 'raw') return `its format is ${format}, and only raw images are copied`;
-  if (!file.startsWith('/')) return `${file} is no file of this host`;
-  const isFile = statSync(file, { throwIfNoEntry: false })?.isFile() ?? false;
-  return isFile ? null : `${file} is a device, and only files are copied`;
+/** By the names that operators use, in letters that a file may have. */
+function mediaOf(drives: readonly DriveDefinition[]): ReadonlyMap<string, MediumDefinition> {
+  const media = new Map<string, MediumDefinition>();
+  for (const { name, medium } of drives) {
+    if (medium === null) continue;
+    // A device without an id is known by its node.
+    const id = idOf(name).startsWith('/') ? medium.nodeName : idOf(name);
+    let letters =
+      id
+        .replace(/[^\w.-]/g, '_')
+        .replace(/^[._-]+/, '')
+        .slice(0, 48) || 'disk';
+    while (media.has(letters)) letters += '_';
+    media.set(letters, medium);
+  }
+  return media;
+}
+
+async function describeDisk(
+  name: string,
+  { file, format, sizeBytes, nodeName, isReadOnly, backingFiles }: MediumDefinition,
+  node: NodeFacts,
+): Promise<Omit<CopiedDisk, 'target' | 'mayOverwrite'>> {
+  const chain = chainOf(node.image);
+  const bases: Base[] = [];
+  for (const [index, base] of backingFiles.slice(0, BASES_MAX).entries()) {
+    const baseFormat = chain[index + 1]?.format ?? '';
+    const likeness = isCopiedFormat(baseFormat) ? await likenessOf(base) : null;
+    if (likeness !== null) bases.push({ file: base, format: baseFormat, likeness });
+  }
+  const usedOf = (images: readonly ImageFacts[]): number => {
+    return Math.min(
+      sizeBytes,
+      images.reduce((sum, image) => sum + usedBytesOf(image), 0),
+    );
+  };
+  return {
+    ...{ name, format, sizeBytes, file, nodeName, bases },
+    usedBytes: usedOf(chain),
+    topBytes: usedOf([node.image]),
+    clusterBytes: format === 'qcow2' ? (node.image['cluster-size'] ?? null) : null,
+    likeness: isReadOnly ? ((await likenessOf(file)) ?? '') : null,
+    recordedEpoch: recordedEpochOf(node, name),
+  };
+}
+
+/** A device does not tell how much of it is used. */
+function usedBytesOf(image: ImageFacts): number {
+  return isDevice(image.filename) ? image['virtual-size'] : (image['actual-size'] ?? 0);
+}
+
+function isCopiedFormat(format: string): boolean {
+  return COPIED_FORMATS.some((each) => each === format);
+}
+
+function whyNotCopied(
+  { format, file, sizeBytes }: Pick<MediumDefinition, 'format' | 'file' | 'sizeBytes'>,
+  image: ImageFacts,
+): string | null {
+  if (chainOf(image).some(({ encrypted }) => encrypted)) return 'its copy would not be encrypted';
+  if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
+  if (identityOf(file) === null) return `${file} is no file or device of this host`;
+  if (sizeBytes === 0) return 'its size is 0';
+  if (sizeBytes > DISK_BYTES_MAX) return `its size is above ${formatBytes(DISK_BYTES_MAX)}`;
+  if (image['format-specific']?.data?.['data-file']) return 'its data are in a file of their own';
+  const snapshots = (image.snapshots ?? []).map(({ name }) => `"${name}"`).join(', ');
+  return snapshots === ''
+    ? null
+    : `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
+}
+
+function whyNotBeside(copied: readonly CopiedDisk[], file: string): string | null {
+  if (copied.length === DISKS_MAX) return `a VM takes at most ${DISKS_MAX} disks along`;
+  const twin = copied.find((disk) => identityOf(disk.file) === identityOf(file));
+  return twin === undefined ? null : `disk "${twin.name}" has the same file`;
 }
 
 function notCopied(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
-    hint: 'Put it on storage that both hosts see, and declare it shared.',
+    hint: `If both hosts see this disk, say --disk ${name}=shared.`,
   });
 }
 
-/** In letters that a file may have. */
-function fileName(name: string): string {
-  const letters = name.replace(/[^A-Za-z0-9._-]/g, '_').replace(/^[._-]+/, '');
-  return letters.slice(0, 64) || 'disk';
+function unknownDisk(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', `the VM has no disk "${name}"`, {
+    hint: `Its disks: ${[...media.keys()].join(', ') || 'none'}.`,
+  });
 }

@@ -1,4 +1,4 @@
-/** The destination's end of a VM that brings disks along: what arrives is its memory and they. */
+/** The destination's end of a VM that brings disks along. */
 import type {
   Guest,
   GuestReference,
@@ -9,64 +9,56 @@ import type {
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
+import type { QemuIncoming } from '../incoming.ts';
 import { readDrives } from '../inventory.ts';
-import type { Qmp } from '../qmp.ts';
 import { recordSinceArrival } from './dirty-bitmaps.ts';
-import { DiskReceiver } from './disk-receiver.ts';
-import type { ImageRecords } from './image-record.ts';
-import { type ImageTarget, removeTargets } from './image-target.ts';
+import type { DiskReceiver } from './disk-receiver.ts';
+import { keepForRetry } from './images/claims.ts';
+import type { Arrival } from './images/targets.ts';
+import { laneOf } from './page-batches.ts';
+import { SurveyReceiver } from './survey.ts';
 
 export interface IncomingWithDisksParts {
-  readonly memory: IncomingGuest;
-  /** Of the QEMU that waits now. */
-  readonly qmp: () => Qmp;
-  readonly targets: readonly ImageTarget[];
-  readonly records: ImageRecords;
+  readonly memory: QemuIncoming;
+  readonly receivers: readonly DiskReceiver[];
+  readonly arrival: Arrival;
   readonly options: IncomingOptions;
 }
 
 export class IncomingWithDisks implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly #parts: IncomingWithDisksParts;
-  readonly #receivers: readonly DiskReceiver[];
   readonly #stretches: readonly Stretch[];
+  readonly #cue: SurveyReceiver | null = null;
+  /** The images are the VM's, or were given up: their records are not this move's to write any more. */
+  #isDecided = false;
 
   constructor(parts: IncomingWithDisksParts) {
-    const { memory, targets, options } = parts;
+    const { memory, receivers, options } = parts;
     this.#parts = parts;
-    this.endpoint = { ...memory.endpoint, disks: targets.map(({ heldEpoch }) => heldEpoch) };
+    this.endpoint = { ...memory.endpoint, disks: receivers.map(({ offer }) => offer) };
     this.#stretches = stretchesOf(options.description);
-    const receivers: DiskReceiver[] = [];
-    try {
-      for (const [index, target] of targets.entries()) {
-        receivers.push(new DiskReceiver(target, index, options));
-      }
-    } catch (error) {
-      for (const receiver of receivers) receiver.close().catch(() => {});
-      throw error;
-    }
-    this.#receivers = receivers;
+    if (!receivers.some(({ offer }) => offer.isSurveyed)) return;
+    this.#cue = new SurveyReceiver(laneOf(options, receivers.length), 0);
+    const cue = this.#cue.whole();
+    for (const receiver of receivers) void receiver.survey(cue);
   }
 
   get reference(): GuestReference {
     return this.#parts.memory.reference;
   }
 
-  /** Nobody may be able to write to a disk that the guest runs with: the commit waits for this. */
+  /** The commit waits for this: QEMU itself keeps nobody from writing below a guest that runs. */
   loaded(done: Completion<void>): void {
-    const { memory, options } = this.#parts;
-    const isCompared = options.verify !== 'off';
     complete(async () => {
-      await Promise.all([
-        promised<void>((loaded) => memory.loaded(loaded)),
-        ...this.#receivers.map((receiver) => receiver.finish(isCompared)),
-      ]);
+      const memory = promised<void>((loaded) => this.#parts.memory.loaded(loaded));
+      await Promise.all([memory.then(() => this.#recordFromHere()), ...this.#close()]);
     }, done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const index = stretchAt(this.#stretches, firstPage);
-    const receiver = this.#receivers[index - 1];
+    const receiver = this.#parts.receivers[index - 1];
     const stretch = this.#stretches[index];
     if (receiver === undefined || stretch === undefined) {
       return this.#parts.memory.digests(firstPage, pageCount, done);
@@ -80,30 +72,56 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   resume(done: Completion<Guest>): void {
-    const { memory, records, options } = this.#parts;
-    complete(async () => {
-      records.settle(options.description.name);
-      await this.#recordFromHere();
-      return promised<Guest>((running) => memory.resume(running));
-    }, done);
+    this.#arrive((arrived) => this.#parts.memory.resume(arrived), done);
   }
 
-  /** Before its first instruction, so that nothing is missing on the way back. Without this the whole disk goes. */
-  async #recordFromHere(): Promise<void> {
-    const { qmp, targets, options } = this.#parts;
-    const drives = await readDrives(qmp(), '/');
-    for (const { file } of targets) {
-      const node = drives.find(({ medium }) => medium?.file === file)?.medium?.nodeName;
-      if (node !== undefined) await recordSinceArrival(qmp(), node, options.epoch).catch(() => {});
-    }
+  arriveHeld(done: Completion<Guest>): void {
+    this.#arrive((arrived) => this.#parts.memory.arriveHeld(arrived), done);
   }
 
   discard(done: Completion<void>): void {
-    const { memory, records, options, targets } = this.#parts;
+    const { memory, receivers, arrival } = this.#parts;
+    const targets = this.#isDecided ? [] : receivers.map(({ target }) => target);
+    this.#isDecided = true;
     complete(async () => {
+      const closed = Promise.allSettled(this.#close());
       await promised<void>((gone) => memory.discard(gone));
-      await Promise.allSettled(this.#receivers.map((receiver) => receiver.close()));
-      removeTargets(records, options.description.name, targets);
+      await closed;
+      // A full disk takes no record, and the record of the claim serves as well.
+      await Promise.allSettled(targets.map(async (target) => keepForRetry(target, arrival)));
     }, done);
+  }
+
+  /** The records say `here` before the guest writes: a later move may overwrite an image that is only arriving. */
+  #arrive(take: (done: Completion<Guest>) => void, done: Completion<Guest>): void {
+    const { receivers, arrival } = this.#parts;
+    this.#isDecided = true;
+    complete(async () => {
+      arrival.records.settle(
+        arrival.vm,
+        receivers.map(({ target }) => target.file),
+      );
+      return promised(take);
+    }, done);
+  }
+
+  /** Before the guest's first instruction. A disk without this bitmap is surveyed on its way back. */
+  async #recordFromHere(): Promise<void> {
+    const { memory, receivers, arrival } = this.#parts;
+    const media = (await readDrives(memory.qmp, '/')).flatMap(({ medium }) => medium ?? []);
+    for (const { target } of receivers) {
+      const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
+      if (medium === undefined) continue;
+      await recordSinceArrival(
+        memory.qmp,
+        { ...medium, name: target.disk.name },
+        arrival.epoch,
+      ).catch(() => {});
+    }
+  }
+
+  #close(): readonly Promise<void>[] {
+    this.#cue?.close();
+    return this.#parts.receivers.map((receiver) => receiver.close());
   }
 }

@@ -1,9 +1,8 @@
 /**
  * The source's end of a VM that takes disks along. Whole disks go first, since memory that waited would only be written
  * again; from then on a round is one of both. Once the guest stopped, QEMU waits with its hand-over until the last
- * block is at the other host.
+ * block is read.
  */
-import { statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
   MemoryRoad,
@@ -18,17 +17,19 @@ import { complete, promised } from '../../../util/promised.ts';
 import type { QemuGuest } from '../guest.ts';
 import { isOver, queryMigration } from '../migrate.ts';
 import type { Qmp } from '../qmp.ts';
-import type { DiskPass, DiskSender } from './disk-sender.ts';
+import { dataDirectoryOf } from '../run-directory.ts';
+import type { DiskSender } from './disk-sender.ts';
 import { stopDiskServer } from './disk-server.ts';
-import { digestImage } from './image-digests.ts';
-import type { ImageRecords } from './image-record.ts';
+import { checkStillCopied } from './find-disks.ts';
+import { Departure } from './images/departure.ts';
+import { laneOf } from './page-batches.ts';
+import { SurveySender } from './survey.ts';
 
 export interface OutgoingWithDisksParts {
   readonly memory: OutgoingMigration;
   readonly guest: QemuGuest;
   readonly qmp: Qmp;
   readonly senders: readonly DiskSender[];
-  readonly records: ImageRecords;
   readonly options: OutgoingOptions;
 }
 
@@ -39,28 +40,35 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly comparesBefore: boolean;
   readonly #parts: OutgoingWithDisksParts;
   readonly #stretches: readonly Stretch[];
+  readonly #departure: Departure;
+  #cue: SurveySender | null = null;
+  /** What the senders ask of QEMU now. Never rejects. */
+  #working: Promise<unknown> = Promise.resolve();
+  #hasBegun = false;
   #isClosed = false;
 
   constructor(parts: OutgoingWithDisksParts) {
+    const { memory, guest, senders, options } = parts;
     this.#parts = parts;
-    this.memory = parts.memory.memory ?? { road: 'direct', reason: null };
-    this.comparesBefore = parts.memory.comparesBefore ?? false;
-    const { memoryBytes, pageBytes } = parts.guest.description;
-    const disks = parts.senders.map(({ disk }) => disk);
-    this.#stretches = stretchesOf({ memoryBytes, pageBytes, disks });
+    this.memory = memory.memory ?? { road: 'direct', reason: null };
+    this.comparesBefore = memory.comparesBefore ?? false;
+    const disks = senders.map(({ disk }) => disk);
+    this.#stretches = stretchesOf({ ...guest.description, disks });
+    const host = { dataDir: dataDirectoryOf(guest.runDirectory), qemu: guest.qemu };
+    const { migrationId, epoch } = options;
+    this.#departure = new Departure(host, { vm: guest.reference.name, migrationId, epoch }, disks);
   }
 
   round(done: Completion<RoundReport>): void {
-    const { senders } = this.#parts;
-    const startedMs = performance.now();
-    complete(async () => {
-      const whole = await passes(senders.filter(({ isWhole }) => !isWhole));
-      const [memory, later] = await Promise.all([
+    const work = async (): Promise<RoundReport> => {
+      const [memory] = await Promise.all([
         promised<RoundReport>((reported) => this.#parts.memory.round(reported)),
-        passes(senders),
+        this.#each((sender) => sender.pass().then(() => sender.landed())),
       ]);
-      return this.#report(memory, [...whole, ...later], later, startedMs);
-    }, done);
+      await this.#each((sender) => sender.measure());
+      return memory;
+    };
+    this.#report(() => (this.#hasBegun ? work() : this.#sendWholeDisks().then(work)), done);
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -68,38 +76,32 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    return this.#parts.senders.reduce(withDisk, this.#parts.memory.progress());
+    const { senders, memory } = this.#parts;
+    const disks = senders.map((sender) => {
+      return { file: sender.offer.file, wireBytes: sender.counters().wireBytes };
+    });
+    return senders.reduce(withDisk, { ...memory.progress(), disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    const { memory, senders } = this.#parts;
-    const startedMs = performance.now();
-    complete(async () => {
+    const { memory, senders, qmp } = this.#parts;
+    // A name that is refused costs a round trip, which a stopped guest does not have.
+    for (const sender of senders) sender.stopNaming();
+    this.#report(async () => {
       const stopped = await promised<RoundReport>((reported) => memory.stopAndCopy(reported));
-      const last = await passes(senders);
-      for (const sender of senders) await sender.forget();
-      await this.#handOver();
-      return this.#report(stopped, last, last, startedMs);
+      await this.#awaitSwitchover();
+      await this.#each((sender) => sender.pass().then(() => checkStillCopied(qmp, sender.disk)));
+      await qmp.ask('migrate-continue', { state: 'pre-switchover' });
+      await this.#each((sender) => sender.landed());
+      return stopped;
     }, done);
   }
 
-  /** From here on these images are older than the VM, unless the log gives it back. */
   fence(done: Completion<void>): void {
-    const { memory, guest, senders, records, options } = this.#parts;
-    const { migrationId, epoch } = options;
-    const vm = guest.reference.name;
     complete(async () => {
-      await promised<void>((fenced) => memory.fence(fenced));
-      for (const { disk } of senders) {
-        const { name, file, sizeBytes } = disk;
-        const left = {
-          state: 'left',
-          epoch,
-          migrationId,
-          writtenMs: statSync(file).mtimeMs,
-        } as const;
-        records.write({ vm, disk: name, file, sizeBytes, ...left });
-      }
+      await this.#each((sender) => sender.checkAllSent());
+      await promised<void>((fenced) => this.#parts.memory.fence(fenced));
+      if (!this.#isClosed) this.#departure.note();
     }, done);
   }
 
@@ -108,67 +110,85 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const sender = this.#parts.senders[index - 1];
     if (sender === undefined) return this.#parts.memory.digests(firstPage, pageCount, done);
     const first = firstPage - (this.#stretches[index]?.firstPage ?? 0);
-    complete(() => digestImage(sender.disk, first, pageCount), done);
+    complete(() => this.#departure.digests(sender.disk, first, pageCount), done);
   }
 
   abort(done: Completion<void>): void {
-    const { memory, guest, qmp, senders, records } = this.#parts;
-    this.#close();
+    const { memory, guest, qmp } = this.#parts;
+    const closed = this.#close();
     complete(async () => {
-      records.settle(guest.reference.name);
-      await promised<void>((runs) => memory.abort(runs));
-      for (const sender of senders) await sender.forget();
-      await stopDiskServer(qmp);
+      try {
+        this.#departure.revoke();
+      } finally {
+        await promised<void>((runs) => memory.abort(runs));
+      }
+      await Promise.all([closed, this.#working]);
+      // The guest runs, and the next move takes away what is left here.
+      await stopDiskServer(qmp, guest.runDirectory).catch(() => {});
     }, done);
   }
 
   release(done: Completion<void>): void {
-    this.#close();
-    this.#parts.memory.release(done);
+    void this.#close().then(() => this.#parts.memory.release(done));
   }
 
   writeReturn(bytes: Uint8Array): void {
     this.#parts.memory.writeReturn(bytes);
   }
 
-  /** QEMU stands before its switch, with its disks still its own. */
-  async #handOver(): Promise<void> {
+  async #sendWholeDisks(): Promise<void> {
+    const { senders, options } = this.#parts;
+    this.#hasBegun = true;
+    if (senders.some(({ offer }) => offer.isSurveyed)) {
+      this.#cue = new SurveySender(laneOf(options, senders.length), 0);
+      await this.#cue.end();
+    }
+    await this.#each((sender) => sender.firstPass());
+    for (const sender of senders) sender.startNaming();
+  }
+
+  /** Before its switch QEMU has drained its disks, still owns them, and lets nobody run the guest. */
+  async #awaitSwitchover(): Promise<void> {
     const { qmp } = this.#parts;
     for (;;) {
       const info = await queryMigration(qmp);
-      if (info.status === 'pre-switchover') break;
+      if (info.status === 'pre-switchover') return;
       if (isOver(info)) {
         const what = `QEMU's migration is ${info.status} before the last block was sent`;
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', what);
       }
       await delay(POLL_MS);
     }
-    await qmp.ask('migrate-continue', { state: 'pre-switchover' });
   }
 
-  #report(
-    memory: RoundReport,
-    sent: readonly DiskPass[],
-    last: readonly DiskPass[],
-    startedMs: number,
-  ): RoundReport {
-    return {
-      sentPages: sent.reduce((sum, pass) => sum + pass.sentPages, memory.sentPages),
-      remainingBytes: last.reduce((sum, pass) => sum + pass.dirtyBytes, memory.remainingBytes),
+  async #each(work: (sender: DiskSender) => Promise<void>): Promise<void> {
+    const all = this.#isClosed ? [] : this.#parts.senders.map(work);
+    if (all.length > 0) this.#working = Promise.allSettled(all);
+    await Promise.all(all);
+    if (this.#isClosed) throw new DwcpError('ERR_DWCP_CANCELLED', 'the move has ended');
+  }
+
+  /** Adds the disks to what `work` reports of memory. */
+  #report(work: () => Promise<RoundReport>, done: Completion<RoundReport>): void {
+    const sumOf = (key: 'sentPages' | 'remainingBytes'): number =>
+      this.#parts.senders.reduce((sum, sender) => sum + sender[key], 0);
+    const startedMs = performance.now();
+    const pagesBefore = sumOf('sentPages');
+    const report = (memory: RoundReport): RoundReport => ({
+      ...memory,
+      sentPages: memory.sentPages + sumOf('sentPages') - pagesBefore,
+      remainingBytes: memory.remainingBytes + sumOf('remainingBytes'),
       elapsedUs: Math.max(1, Math.round((performance.now() - startedMs) * 1000)),
-      stopped: memory.stopped,
-    };
+    });
+    complete(() => work().then(report), done);
   }
 
-  #close(): void {
-    if (this.#isClosed) return;
+  #close(): Promise<void> {
     this.#isClosed = true;
+    this.#cue?.close();
     for (const sender of this.#parts.senders) sender.close();
+    return this.#departure.close();
   }
-}
-
-function passes(senders: readonly DiskSender[]): Promise<readonly DiskPass[]> {
-  return Promise.all(senders.map((sender) => sender.pass()));
 }
 
 function withDisk(sum: TransferProgress, sender: DiskSender): TransferProgress {

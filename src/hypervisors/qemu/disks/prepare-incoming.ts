@@ -1,34 +1,74 @@
-/** Makes room for the disks that a VM brings along, and its twin with them. */
+/** Makes the targets of the disks that a VM brings along, and its twin with them. */
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
+import { DwcpError } from '../../../util/errors.ts';
 import { promised } from '../../../util/promised.ts';
 import type { QemuIncoming } from '../incoming.ts';
-import { ImageRecords } from './image-record.ts';
-import { makeTargets, removeTargets } from './image-target.ts';
+import { DiskReceiver } from './disk-receiver.ts';
+import { concernsDestination, readDiskTerms } from './disk-terms.ts';
+import { claim, unclaim } from './images/claims.ts';
+import { isDevice } from './images/files.ts';
+import { type OpenTarget, openTarget } from './images/open-image.ts';
+import type { ImageHost } from './images/qcow2-server.ts';
+import { ImageRecords } from './images/records.ts';
+import { chooseTargets, lookFor } from './images/targets.ts';
 import { IncomingWithDisks } from './incoming.ts';
-import { withFiles } from './local-disk.ts';
-
-type Prepare = (options: IncomingOptions) => Promise<QemuIncoming>;
+import { proveShared } from './shared-storage.ts';
+import { type PlacedImage, withImages } from './twin-images.ts';
 
 export async function prepareWithDisks(
-  dataDir: string,
+  host: ImageHost,
   options: IncomingOptions,
-  prepareTwin: Prepare,
+  prepareTwin: (options: IncomingOptions) => Promise<QemuIncoming>,
 ): Promise<IncomingGuest> {
-  const { description } = options;
-  if (description.disks === undefined) return prepareTwin(options);
-  const records = new ImageRecords(dataDir);
-  const targets = makeTargets(records, options);
-  let memory: QemuIncoming | null = null;
+  const { description, migrationId, epoch } = options;
+  const terms = readDiskTerms(description);
+  if (!concernsDestination(terms)) return prepareTwin(options);
+  const records = new ImageRecords(host.dataDir);
+  const arrival = { records, vm: description.name, migrationId, epoch };
+  const undo: (() => Promise<void>)[] = [];
   try {
-    const files = targets.map(({ file }) => file);
-    const launch = withFiles(description.launch, files);
-    const twin = await prepareTwin({ ...options, description: { ...description, launch } });
-    memory = twin;
-    return new IncomingWithDisks({ memory, qmp: () => twin.qmp, targets, records, options });
+    terms.shared.forEach(proveShared);
+    const coming = await Promise.all(terms.copied.map((disk) => lookFor(disk, records)));
+    // Choice and claim are one step, so that no other move takes the same target in between.
+    const targets = chooseTargets(coming, arrival);
+    for (const target of targets) {
+      undo.push(async () => unclaim(target, arrival));
+      claim(target, arrival);
+    }
+    const opened: OpenTarget[] = [];
+    for (const target of targets) {
+      const image = await openTarget(host, target);
+      undo.push(() => image.close());
+      opened.push(image);
+    }
+    const launch = withImages(description.launch, opened.map(placedImage));
+    const memory = await prepareTwin({ ...options, description: { ...description, launch } });
+    undo.push(() => promised((gone) => memory.discard(gone)));
+    const receivers = opened.map((image, index) => {
+      const receiver = new DiskReceiver(image, index, options);
+      undo.push(() => receiver.close());
+      return receiver;
+    });
+    return new IncomingWithDisks({ memory, receivers, arrival, options });
   } catch (error) {
-    const twin = memory;
-    if (twin !== null) await promised<void>((gone) => twin.discard(gone));
-    removeTargets(records, description.name, targets);
-    throw error;
+    for (const step of undo.reverse()) await step().catch(() => {});
+    throw error instanceof Error && 'syscall' in error ? unusable(error) : error;
   }
+}
+
+function placedImage({ target: { disk, file }, backingFiles }: OpenTarget): PlacedImage {
+  return {
+    sourceFile: disk.file,
+    file,
+    format: disk.format,
+    isDevice: isDevice(file),
+    backingFiles,
+  };
+}
+
+function unusable(cause: Error): DwcpError {
+  return new DwcpError('ERR_DWCP_STORAGE', `the target of a disk: ${cause.message}`, {
+    cause,
+    hint: "The destination's agent must be able to write there; --disk NAME=PATH names another place.",
+  });
 }

@@ -1,0 +1,66 @@
+#include "disk/disk_contents.h"
+
+#include <cstring>
+#include <utility>
+
+namespace dwcp::disk {
+namespace {
+
+// 128 MiB of slots, enough for some 50 GiB of different pages.
+constexpr uint64_t kSlotsMax = 1 << 24;
+constexpr uint64_t kProbes = 8;
+constexpr size_t kPageAt = 8, kHashAt = 16;
+static_assert(kHashAt + kPageHashBytes == kKnownBytes);
+
+// Both halves of a page must show in the tag and in the place: many pages are half zeros.
+uint32_t TagOf(PageDigest digest) {
+  return static_cast<uint32_t>(digest * 0xc2b2ae3d27d4eb4fu >> 32) | 1;
+}
+uint64_t PlaceOf(PageDigest digest) { return digest * 0x9e3779b97f4a7c15u >> 32; }
+
+}  // namespace
+
+DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
+    : secret_(secret), slots_(std::min(kSlotsMax, 2 * page_count)) {}
+
+DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image)
+    : secret_(secret), slots_(0), image_(std::move(image)) {}
+
+uint64_t DiskContents::Find(PageDigest digest) const {
+  for (uint64_t probe = 0; probe < std::min(kProbes, slots_.size()); probe++) {
+    const uint64_t at = (PlaceOf(digest) + probe) % slots_.size();
+    if (slots_[at].tag == 0 || slots_[at].tag == TagOf(digest)) return at;
+  }
+  return slots_.size();
+}
+
+void DiskContents::Note(uint64_t page, PageDigest digest) {
+  const uint64_t at = Find(digest);
+  if (at < slots_.size()) slots_[at] = {TagOf(digest), static_cast<uint32_t>(page)};
+}
+
+bool DiskContents::Name(const uint8_t* bytes, PageDigest digest, ContentHash* name) const {
+  const uint64_t at = Find(digest);
+  if (at == slots_.size() || slots_[at].tag == 0) return false;
+  *name = NameOf(slots_[at].page, bytes);
+  return true;
+}
+
+bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
+  if (image_ == nullptr || std::memcmp(name.data(), &secret_[kPageHashKeyBytes], kPageAt) != 0) {
+    return false;
+  }
+  uint64_t page;
+  std::memcpy(&page, &name[kPageAt], sizeof page);
+  return page < image_->page_count() && image_->Read(page, out) == 0 && NameOf(page, out) == name;
+}
+
+ContentHash DiskContents::NameOf(uint64_t page, const uint8_t* bytes) const {
+  ContentHash name;
+  std::memcpy(name.data(), &secret_[kPageHashKeyBytes], kPageAt);
+  std::memcpy(&name[kPageAt], &page, sizeof page);
+  PageHasher(secret_.data()).Hash(bytes, &name[kHashAt]);
+  return name;
+}
+
+}  // namespace dwcp::disk

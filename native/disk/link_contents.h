@@ -1,0 +1,43 @@
+// All that the pages of a link may be named by: the disks that move over the link, and behind them
+// the content cache.
+#pragma once
+#include <memory>
+#include <vector>
+
+#include "disk/disk_contents.h"
+#include "engine/content_exchange.h"
+
+namespace dwcp::disk {
+
+class LinkContents final : public ContentSource,
+                           public ContentFilter,
+                           public std::enable_shared_from_this<LinkContents> {
+ public:
+  // These three need the engine's lock. Install comes first, before the link has a stream.
+  static void Install(ContentExchange* exchange);
+  static void ShareCache(ContentExchange* exchange, std::shared_ptr<ContentStore> store);
+  // The disk counts until its last owner lets go.
+  static void ShareDisk(ContentExchange* exchange, std::weak_ptr<const DiskContents> disk);
+
+  bool Read(const ContentHash& hash, uint8_t* out) override;
+  void Landed(const uint8_t*, PageDigest) override {}
+  bool Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) override;
+  void Refused() override;
+
+ private:
+  struct Parts {
+    std::vector<std::weak_ptr<const DiskContents>> disks;
+    std::shared_ptr<ContentSource> cache;
+    std::shared_ptr<ContentFilter> peer_cache;
+  };
+  static std::shared_ptr<LinkContents> Of(ContentExchange* exchange);
+  std::shared_ptr<const Parts> parts() const { return std::atomic_load(&parts_); }
+  void set_parts(const Parts& parts) {
+    std::atomic_store(&parts_, std::make_shared<const Parts>(parts));
+  }
+
+  // Replaced whole: threads that encode and land read the parts without the engine's lock.
+  std::shared_ptr<const Parts> parts_ = std::make_shared<const Parts>();
+};
+
+}  // namespace dwcp::disk

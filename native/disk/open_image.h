@@ -1,0 +1,60 @@
+// An image while a move uses it. Two rules keep a guest's writes: a call that failed fails every
+// later call, and nothing touches the image once Close has returned.
+#pragma once
+#include <atomic>
+#include <memory>
+#include <shared_mutex>
+
+#include "disk/image.h"
+#include "memory/page_hash.h"
+#include "memory/page_kernels.h"
+#include "memory/page_set.h"
+#include "memory/page_table.h"
+
+namespace dwcp::disk {
+
+// A survey is a region with a keyed hash for each page of a disk. A page of zeros has a hash of
+// zeros, so that the survey of a sparse disk is sparse.
+constexpr uint64_t kHashesPerPage = kPageBytes / kPageHashBytes;
+
+struct Survey {
+  PageHasher hasher;
+  std::shared_ptr<Region> hashes;
+  uint8_t* HashOf(uint64_t page) const { return hashes->page(0) + page * kPageHashBytes; }
+};
+
+class OpenImage {
+ public:
+  explicit OpenImage(std::unique_ptr<Image> image);
+  // The region in which a transfer lands.
+  static std::shared_ptr<Region> RegionOf(std::shared_ptr<OpenImage> image);
+
+  uint64_t page_count() const { return digests_.size(); }
+  // Each of these answers 0 or an errno.
+  int Read(uint64_t page, uint8_t* to);
+  int Write(uint64_t page, const uint8_t* bytes);
+  // Reads pages for their digests, while none lands. With a survey, `filled` gains the pages of the
+  // survey that got a hash.
+  int Scan(uint64_t first, uint64_t end, Survey* survey, PageSet* filled);
+  int Flush();
+  // Waits for the calls under way.
+  int Close(bool flushes);
+
+  // As the page was last scanned or written, also after Close; that of zeros before.
+  PageDigest Digest(uint64_t page) const { return digests_[page] ^ zero_digest_; }
+  void ForgetDigests();
+
+ private:
+  template <typename Work>
+  int Attempt(Work work);
+  template <typename Work>
+  int Use(Work work);
+
+  std::shared_mutex mutex_;       // shared by all calls but Close
+  std::unique_ptr<Image> image_;  // null once closed
+  std::atomic<int> error_{0};
+  const PageDigest zero_digest_;
+  PageTable<PageDigest> digests_;
+};
+
+}  // namespace dwcp::disk

@@ -1,0 +1,35 @@
+// An image in a format that only QEMU knows, served by a QEMU on this host over NBD. Writes are
+// gathered: a request for each page would cost a round trip, and a copy of its cluster.
+#pragma once
+#include <map>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "disk/image.h"
+#include "disk/nbd_client.h"
+
+namespace dwcp::disk {
+
+class ServedImage final : public Image {
+ public:
+  ServedImage(const std::string& socket_path, const std::string& export_name, uint64_t size_bytes);
+  void Read(uint64_t first, uint64_t count, uint8_t* to) override;
+  void Write(uint64_t page, const uint8_t* bytes) override;
+  uint64_t SkipZeros(uint64_t first, uint64_t end) override;
+  void Flush() override;
+
+ private:
+  // With `mutex_` held.
+  void Drain();
+
+  std::mutex mutex_;
+  NbdClient client_;
+  std::map<uint64_t, std::vector<uint8_t>> gathered_;  // by page; empty bytes are zeros
+  // A flush has its own connection, so that pages land meanwhile. QEMU flushes the whole image,
+  // whichever connection asks.
+  std::mutex flush_mutex_;
+  NbdClient flusher_;
+};
+
+}  // namespace dwcp::disk

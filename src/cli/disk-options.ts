@@ -1,0 +1,50 @@
+/** The disks of a move on the command line: what is asked for, and what came of it. */
+import { type Command, Option } from 'commander';
+import type { MovedDisk } from '../api.ts';
+import { DISK_POLICIES, type DiskPolicy, type DiskWishes } from '../ports/hypervisor.ts';
+import { DwcpError } from '../util/errors.ts';
+import { isDiskChoice } from '../util/input/disk-choices.ts';
+import { formatBytes } from '../util/units.ts';
+
+export interface DiskOptions {
+  readonly disks: DiskPolicy;
+  readonly disk?: readonly string[];
+  readonly overwrite?: boolean;
+}
+
+export function addDiskOptions(command: Command): void {
+  const policy =
+    'disks that are not declared shared: copy takes all along, auto those that are not on network storage';
+  const choice =
+    'one disk: copy, shared, or its file or device at the destination; may be repeated';
+  command
+    .addOption(new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared'))
+    .option('--disk <name=choice>', choice, (word, before: string[] = []) => [...before, word])
+    .option('--overwrite', 'what is in the files and devices that --disk names may be lost');
+}
+
+export function diskWishes({ disks, disk = [], overwrite = false }: DiskOptions): DiskWishes {
+  const choices = new Map<string, string>();
+  for (const word of disk) {
+    const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(word) ?? [];
+    if (!isDiskChoice(choice)) throw wrong(`--disk cannot be "${word}"`);
+    if (choices.has(name)) throw wrong(`--disk names "${name}" twice`);
+    choices.set(name, choice);
+  }
+  if (overwrite && ![...choices.values()].some((choice) => choice.startsWith('/'))) {
+    throw wrong('--overwrite needs a target that --disk names');
+  }
+  return { disks, diskChoices: Object.fromEntries(choices), overwriteDisks: overwrite };
+}
+
+export function describeDisk({ name, usedBytes, file, wireBytes, verified }: MovedDisk): string {
+  const compared = verified ? 'every block is equal' : 'NOT EQUAL';
+  const sizes = `${formatBytes(usedBytes)} used, ${formatBytes(wireBytes)} on the wire`;
+  return `disk ${name} -> ${file}: ${sizes}, ${verified === null ? 'not compared' : compared}`;
+}
+
+function wrong(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', what, {
+    hint: 'Say --disk vda=copy, --disk vda=shared or --disk vda=/full/path, once for a disk.',
+  });
+}

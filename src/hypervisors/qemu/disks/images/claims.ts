@@ -1,0 +1,42 @@
+/** A target from the moment in which a move takes it, until the VM runs with the image or the move has failed. */
+import { appendFileSync, rmSync, statSync, truncateSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { isReadOnly } from '../disk-terms.ts';
+import { syncPath } from './files.ts';
+import type { Arrival, Target } from './targets.ts';
+
+/** The record is durable before the first block changes: from then on the image is neither old nor new. */
+export function claim(target: Target, arrival: Arrival): void {
+  const { disk, file, holds } = target;
+  if (holds === 'medium') return;
+  if (holds !== 'zeros') return noteArriving(target, arrival, 0);
+  arrival.records.makeFolder(arrival.vm);
+  appendFileSync(file, '', { mode: 0o600 });
+  syncPath(dirname(file));
+  noteArriving(target, arrival, 0);
+  truncateSync(file, 0);
+  if (disk.format === 'raw') truncateSync(file, disk.sizeBytes);
+}
+
+/** Of a failed move in which no block came: the host is as it was. */
+export function unclaim({ file, holds, record }: Target, { records }: Arrival): void {
+  if (holds === 'medium') return;
+  if (holds !== 'zeros' && record !== null) return records.write(record);
+  records.remove(file);
+  if (holds === 'zeros') rmSync(file, { force: true });
+}
+
+/** Of a failed move in which blocks came: the next move sends only what the image lacks. */
+export function keepForRetry(target: Target, arrival: Arrival): void {
+  if (target.holds !== 'medium') noteArriving(target, arrival, statSync(target.file).mtimeMs);
+}
+
+function noteArriving(
+  { disk, file }: Target,
+  { records, ...move }: Arrival,
+  writtenMs: number,
+): void {
+  const { name, format, sizeBytes } = disk;
+  const image = { disk: name, file, format, sizeBytes, isReadOnly: isReadOnly(disk) };
+  records.write({ ...move, ...image, state: 'arriving', writtenMs });
+}

@@ -1,0 +1,84 @@
+/** An image of either format, open for our native threads. */
+import { closeSync, openSync, truncateSync } from 'node:fs';
+import { DiskImage } from '../../../../native.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import type { CopiedDisk, Holding } from '../disk-terms.ts';
+import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
+import type { Target } from './targets.ts';
+
+export interface OpenImage {
+  readonly image: DiskImage;
+  readonly backingFiles: readonly string[];
+  /** Nothing of ours can write to the image afterwards. Resolves only if all that was written is durable. */
+  close(): Promise<void>;
+}
+
+export interface OpenTarget extends OpenImage {
+  readonly target: Target;
+  /** A new overlay holds what its base does. */
+  readonly holds: Holding;
+}
+
+export function openToRead(host: ImageHost, disk: CopiedDisk): Promise<OpenImage> {
+  return open(host, disk, disk.file, false);
+}
+
+/** Of a target that was claimed. */
+export async function openTarget(host: ImageHost, target: Target): Promise<OpenTarget> {
+  const { disk, file, holds, base } = target;
+  if (holds !== 'zeros' || disk.format === 'raw') {
+    return { ...(await open(host, disk, file, holds !== 'medium')), target, holds };
+  }
+  try {
+    const made = await open(host, disk, file, true, (server) => server.create(file, disk, base));
+    return { ...made, target, holds: base === null ? 'zeros' : 'unknown' };
+  } catch (error) {
+    if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
+      throw error;
+    // Somebody writes to the base, or its own backing file is missing here: the disk comes flat.
+    truncateSync(file, 0);
+    return openTarget(host, { ...target, base: null });
+  }
+}
+
+async function open(
+  host: ImageHost,
+  { format, sizeBytes }: CopiedDisk,
+  file: string,
+  isWritten: boolean,
+  prepare?: (server: Qcow2Server) => Promise<void>,
+): Promise<OpenImage> {
+  if (format === 'raw') return openRaw(file, sizeBytes, isWritten);
+  const server = await Qcow2Server.start(host);
+  try {
+    await prepare?.(server);
+    const { place, backingFiles } = await server.serve(file, isWritten);
+    const image = new DiskImage(sizeBytes, ...place);
+    return { image, backingFiles, close: () => closeServed(image, server, isWritten) };
+  } catch (error) {
+    await server.end();
+    throw error;
+  }
+}
+
+function openRaw(file: string, sizeBytes: number, isWritten: boolean): OpenImage {
+  const fd = openSync(file, isWritten ? 'r+' : 'r');
+  try {
+    const image = new DiskImage(sizeBytes, fd);
+    return { image, backingFiles: [], close: () => image.close({ flushes: isWritten }) };
+  } finally {
+    closeSync(fd);
+  }
+}
+
+async function closeServed(image: DiskImage, server: Qcow2Server, flushes: boolean): Promise<void> {
+  try {
+    await image.close({ flushes });
+    await server.letGo();
+  } catch (error) {
+    await server.end();
+    throw error;
+  }
+  // The guest stands still, and need not wait for a process that has no image any more.
+  server.end().catch(() => {});
+}

@@ -1,0 +1,119 @@
+/**
+ * A QEMU without a machine that makes and serves one qcow2 image: the format is QEMU's to write, and a host needs no
+ * further program. The waiting twin is left out of this, so that the twin may die and be replaced.
+ */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ImagePlace } from '../../../../native.ts';
+import type { QemuBinary } from '../../../../ports/hypervisor.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { promised } from '../../../../util/promised.ts';
+import { kill, type ProcessIdentity } from '../../../process-fence.ts';
+import { placed } from '../../inventory.ts';
+import { launchQemu, openQmp } from '../../launch.ts';
+import type { Qmp } from '../../qmp.ts';
+import { makeRunDirectory, removeRunDirectory } from '../../run-directory.ts';
+import type { Base, CopiedDisk } from '../disk-terms.ts';
+import { chainOf, readNode } from '../node-facts.ts';
+import { isDevice } from './files.ts';
+
+export interface ImageHost {
+  readonly dataDir: string;
+  readonly qemu: QemuBinary;
+}
+
+const ARGUMENTS = [
+  ...['-machine', 'none', '-nodefaults', '-display', 'none', '-name', 'dwcp-image'],
+  ...['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
+];
+const NODE = 'image';
+const CREATE_WITHIN_MS = 30_000;
+const POLL_MS = 5;
+
+export class Qcow2Server {
+  readonly #qmp: Qmp;
+  readonly #process: ProcessIdentity;
+  /** Among the folders of guests, where the next agent ends every QEMU that has no record. */
+  readonly #folder: string;
+
+  static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
+    const folder = makeRunDirectory(dataDir);
+    let started: ProcessIdentity | null = null;
+    try {
+      const { process, qmpPath } = await launchQemu(qemu, ARGUMENTS, folder);
+      started = process;
+      const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+      return new Qcow2Server(qmp, process, folder);
+    } catch (error) {
+      await remove(started, folder);
+      throw error;
+    }
+  }
+
+  private constructor(qmp: Qmp, process: ProcessIdentity, folder: string) {
+    this.#qmp = qmp;
+    this.#process = process;
+    this.#folder = folder;
+  }
+
+  /** Into an empty file. */
+  async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
+    const options = {
+      driver: 'qcow2',
+      file: { driver: 'file', filename },
+      size: disk.sizeBytes,
+      ...(disk.clusterBytes === null ? {} : { 'cluster-size': disk.clusterBytes }),
+      ...(base === null ? {} : { 'backing-file': base.file, 'backing-fmt': base.format }),
+    };
+    await this.#qmp.ask('blockdev-create', { 'job-id': 'create', options });
+    const error = await this.#jobError();
+    if (error !== null)
+      throw new DwcpError('ERR_DWCP_STORAGE', `cannot make ${filename}: ${error}`);
+  }
+
+  /** An image that is only read may belong to a frozen QEMU, whose locks are passed over. */
+  async serve(
+    filename: string,
+    writable: boolean,
+  ): Promise<{ readonly place: ImagePlace; readonly backingFiles: readonly string[] }> {
+    const qmp = this.#qmp;
+    const path = join(this.#folder, 'nbd');
+    const file = { driver: isDevice(filename) ? 'host_device' : 'file', filename };
+    const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
+    await qmp.ask('blockdev-add', { driver: 'qcow2', 'node-name': NODE, file, ...access });
+    await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
+    await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
+    const behind = chainOf((await readNode(qmp, NODE)).image).slice(1);
+    return {
+      place: [path, NODE],
+      backingFiles: behind.map((image) => placed(image.filename, '.')),
+    };
+  }
+
+  /** Closes the image in order, locks and all, which takes less time than the end of the process. */
+  async letGo(): Promise<void> {
+    await this.#qmp.ask('nbd-server-stop');
+    await this.#qmp.ask('blockdev-del', { 'node-name': NODE });
+  }
+
+  end(): Promise<void> {
+    this.#qmp.close();
+    return remove(this.#process, this.#folder);
+  }
+
+  async #jobError(): Promise<string | null> {
+    const deadlineMs = performance.now() + CREATE_WITHIN_MS;
+    while (performance.now() < deadlineMs) {
+      const [job] =
+        await this.#qmp.ask<readonly { status: string; error?: string }[]>('query-jobs');
+      if (job?.status === 'concluded') return job.error ?? null;
+      await delay(POLL_MS);
+    }
+    return `QEMU takes longer than ${CREATE_WITHIN_MS} ms`;
+  }
+}
+
+async function remove(process: ProcessIdentity | null, folder: string): Promise<void> {
+  if (process !== null) await promised<void>((done) => kill(process, done));
+  removeRunDirectory(folder);
+}

@@ -1,0 +1,144 @@
+/**
+ * What this host knows of the images of disks that moved: a record for each image in `disks/VM/` of its data directory,
+ * durable before the image is written or given up. Records tell an image that is ours to write from somebody's file,
+ * and a stale image from a disk that may be started.
+ */
+import { createHash } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { z } from 'zod';
+import { identityOf, isDevice, syncPath } from './files.ts';
+
+export interface ImageRecord {
+  readonly vm: string;
+  readonly disk: string;
+  readonly file: string;
+  readonly format: string;
+  readonly sizeBytes: number;
+  /**
+   * `arriving`: a migration writes the image, or did and failed. `here`: the VM runs with the image. `left`: the VM went
+   * on elsewhere under `epoch`.
+   */
+  readonly state: 'arriving' | 'here' | 'left';
+  /** Of the VM, from when on the state holds. */
+  readonly epoch: number;
+  readonly migrationId: string;
+  /** The file's time of change when we gave the image up, by which a later writer shows; 0 before that. */
+  readonly writtenMs: number;
+  /** The copy of a read-only medium never becomes stale. */
+  readonly isReadOnly?: boolean | undefined;
+}
+
+export interface StoredRecord extends ImageRecord {
+  /** Of the record itself. */
+  readonly path: string;
+  /** Of the image, as `identityOf` says. */
+  readonly identity: string | null;
+}
+
+const schema = z.object({
+  vm: z.string(),
+  disk: z.string(),
+  file: z.string(),
+  format: z.string().default('raw'),
+  sizeBytes: z.number(),
+  state: z.enum(['arriving', 'here', 'left']),
+  epoch: z.number(),
+  migrationId: z.string(),
+  writtenMs: z.number(),
+  isReadOnly: z.boolean().optional(),
+  identity: z.string().nullish(),
+});
+
+const SUFFIX = '.json';
+
+export class ImageRecords {
+  readonly #folder: string;
+
+  constructor(dataDir: string) {
+    this.#folder = resolve(dataDir, 'disks');
+  }
+
+  /** Where images of this VM are made; names of VMs and disks are fit for files. */
+  folderOf(vm: string): string {
+    return join(this.#folder, vm);
+  }
+
+  /** Durable on return. */
+  makeFolder(vm: string): void {
+    if (mkdirSync(this.folderOf(vm), { recursive: true, mode: 0o700 }) === undefined) return;
+    for (const above of [this.#folder, dirname(this.#folder)]) syncPath(above);
+  }
+
+  /** The latest first. */
+  of(vm: string): readonly StoredRecord[] {
+    const folder = this.folderOf(vm);
+    const files = names(folder).filter((name) => name.endsWith(SUFFIX));
+    return files
+      .flatMap((name) => read(join(folder, name)) ?? [])
+      .sort((a, b) => b.epoch - a.epoch);
+  }
+
+  /** The records of these images, under whichever name and VM. */
+  about(files: readonly string[]): readonly StoredRecord[] {
+    return among(
+      names(this.#folder).flatMap((vm) => this.of(vm)),
+      files,
+    );
+  }
+
+  /** Takes the place of all that was known of the image. Durable on return. */
+  write(record: ImageRecord): void {
+    const { vm, disk, file } = record;
+    const folder = this.folderOf(vm);
+    const mark = createHash('sha256').update(file).digest('hex').slice(0, 8);
+    const path = join(folder, `${disk}-${mark}${SUFFIX}`);
+    this.makeFolder(vm);
+    // The number of a device may change with a reboot, so a device is known by its path.
+    const identity = isDevice(file) ? null : identityOf(file);
+    writeFileSync(`${path}.new`, JSON.stringify(schema.parse({ ...record, identity })), {
+      mode: 0o600,
+    });
+    syncPath(`${path}.new`);
+    renameSync(`${path}.new`, path);
+    for (const older of this.about([file])) if (older.path !== path) rmSync(older.path);
+    syncPath(folder);
+  }
+
+  /** The VM runs here with these files. Its other images stay as stale as they are. */
+  settle(vm: string, files: readonly string[]): void {
+    for (const record of among(this.of(vm), files)) {
+      if (record.state !== 'here') this.write({ ...record, state: 'here' });
+    }
+  }
+
+  remove(file: string): void {
+    for (const { path } of this.about([file])) rmSync(path);
+  }
+}
+
+function among(
+  records: readonly StoredRecord[],
+  files: readonly string[],
+): readonly StoredRecord[] {
+  if (records.length === 0) return [];
+  const identities = new Set(files.map(identityOf));
+  return records.filter(({ identity }) => identity !== null && identities.has(identity));
+}
+
+function names(folder: string): readonly string[] {
+  try {
+    return readdirSync(folder);
+  } catch {
+    return [];
+  }
+}
+
+function read(path: string): StoredRecord | null {
+  try {
+    const record = schema.parse(JSON.parse(readFileSync(path, 'utf8')));
+    return { ...record, path, identity: record.identity ?? identityOf(record.file) };
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,94 @@
+/** Sends more pages than memory holds: a few batches are under way, and each gives its memory back once it has landed. */
+import {
+  createPageSet,
+  createSparseRegion,
+  dropPages,
+  type NativePageSet,
+  type NativeRegion,
+} from '../../../native.ts';
+import type {
+  BulkLink,
+  PageSendCounters,
+  PageSender,
+  PageSendOptions,
+  SendEvent,
+} from '../../../ports/transport.ts';
+import { diskTransferId } from '../../../protocols/migration/page-space.ts';
+import { DwcpError } from '../../../util/errors.ts';
+
+const BATCHES_MAX = 4;
+
+/** A transfer on a link. The blocks of a disk go one way under this name, and its survey the other way. */
+export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
+  readonly link: BulkLink;
+}
+
+/** Of the disk with this index in a move. The index behind the last disk is that of the cue for surveys. */
+export function laneOf({ link, transferId, epoch, profile = 'v3' }: Lane, index: number): Lane {
+  return { link, transferId: diskTransferId(transferId, index), epoch, profile };
+}
+
+export class PageBatches {
+  readonly region: NativeRegion;
+  readonly #pageCount: number;
+  readonly #sender: PageSender;
+  /** The oldest first. No page is in two of them. */
+  readonly #underWay: NativePageSet[] = [];
+  #wake: () => void = () => {};
+  #error: DwcpError | null = null;
+
+  constructor({ link, ...name }: Lane, pageCount: number) {
+    this.#pageCount = pageCount;
+    this.region = createSparseRegion(pageCount);
+    this.#sender = link.sendPages({ ...name, region: this.region }, (event) => this.#sent(event));
+  }
+
+  counters(): PageSendCounters {
+    return this.#sender.counters();
+  }
+
+  /** An empty batch, once there is room for it. */
+  async begin(): Promise<NativePageSet> {
+    await this.#atMost(BATCHES_MAX - 1);
+    return createPageSet(this.#pageCount);
+  }
+
+  send(pages: NativePageSet): void {
+    this.check();
+    if (pages.size() === 0) return;
+    this.#underWay.push(pages);
+    this.#sender.send(pages);
+  }
+
+  landed(): Promise<void> {
+    return this.#atMost(0);
+  }
+
+  /** Throws once the transfer has failed or was closed. */
+  check(): void {
+    if (this.#error !== null) throw this.#error;
+  }
+
+  close(): void {
+    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the move of the disk has ended');
+    // The region goes first: a content cache would read through all of its emptiness.
+    this.region.close();
+    this.#sender.close();
+    this.#wake();
+  }
+
+  #sent(event: SendEvent): void {
+    if (event.type === 'failed') this.#error ??= event.error;
+    const landed = this.#error === null ? this.#underWay.shift() : undefined;
+    if (landed !== undefined) dropPages(this.region, landed);
+    this.#wake();
+  }
+
+  async #atMost(batches: number): Promise<void> {
+    for (this.check(); this.#underWay.length > batches; this.check()) {
+      await new Promise<void>((wake) => {
+        this.#wake = wake;
+      });
+    }
+  }
+}

@@ -1,0 +1,83 @@
+/** The launch of a twin with this host's images in the place of the source's. */
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { nodeSettings, withoutUnusedNodes } from '../block-nodes.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  type Settings,
+  writeCommandLine,
+} from '../command-line.ts';
+import { asDefinition, type DriveDefinition } from '../definition.ts';
+import { driveSettings } from '../drive-names.ts';
+import { checkWords } from '../launch-arguments.ts';
+
+export interface PlacedImage {
+  readonly sourceFile: string;
+  readonly file: string;
+  readonly format: string;
+  readonly isDevice: boolean;
+  /** As the image's own header names them. */
+  readonly backingFiles: readonly string[];
+}
+
+type Launch = GuestDescription['launch'];
+
+const NAMES_BACKING = /^backing(?:\.|$)/;
+
+/** The definition changes too, and the twin is held against that: a file that the arguments missed is found there. */
+export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
+  const vm = asDefinition(launch['vm']);
+  if (vm === null) throw new DwcpError('ERR_DWCP_PROTOCOL', 'disks of a VM without a definition');
+  const before = readCommandLine(checkWords(launch['args']));
+  const options = before.map((option) => placedOption(option, before, images));
+  const drives = vm.drives.map((drive) => placedDrive(drive, images));
+  return { ...launch, args: writeCommandLine(withoutUnusedNodes(options)), vm: { ...vm, drives } };
+}
+
+function placedDrive(drive: DriveDefinition, images: readonly PlacedImage[]): DriveDefinition {
+  const { medium } = drive;
+  const image = images.find(({ sourceFile }) => sourceFile === medium?.file);
+  if (medium === null || image === undefined) return drive;
+  return { ...drive, medium: { ...medium, file: image.file, backingFiles: image.backingFiles } };
+}
+
+function placedOption(
+  option: CommandOption,
+  all: readonly CommandOption[],
+  images: readonly PlacedImage[],
+): CommandOption {
+  const drive = driveSettings(option);
+  const settings = drive ?? nodeSettings(option)?.flat();
+  if (settings === undefined) return option;
+  // A format node may name its file by another node.
+  const below = all
+    .map(nodeSettings)
+    .find((node) => node?.get('node-name') === settings.get('file'));
+  const file = fileOf(below?.flat() ?? settings);
+  const image = images.find(({ sourceFile }) => sourceFile === file);
+  if (image === undefined) return option;
+  const own = settings.without((key) => NAMES_BACKING.test(key));
+  const placed = below ? own : withFile(own, image);
+  if (drive === null) return { name: 'blockdev', value: String(placed) };
+  // QEMU would guess the format from what the target holds before the disk has come.
+  const format = placed.get('driver') === null ? { format: image.format } : {};
+  return { name: 'drive', value: String(placed.with(format)) };
+}
+
+function fileOf(settings: Settings): string | null {
+  return settings.get(fileKeyOf(settings));
+}
+
+function fileKeyOf(settings: Settings): string {
+  return ['file.filename', 'filename'].find((key) => settings.get(key) !== null) ?? 'file';
+}
+
+function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings {
+  const key = fileKeyOf(settings);
+  const driverKey = key === 'filename' ? 'driver' : 'file.driver';
+  // Under `file` alone QEMU finds the driver by itself.
+  const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
+  const driver = isDevice ? 'host_device' : 'file';
+  return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null });
+}

@@ -1,0 +1,16 @@
+/** What an operator says of single disks of a move. */
+import { type Form, record } from './form.ts';
+import { path } from './name.ts';
+
+export const diskChoices: Form<Readonly<Record<string, string>>> = {
+  allowed: 'for each disk by its name: copy, shared, or a full path at the destination',
+  read: (value) => {
+    const choices = record.read(value);
+    const isFit = choices !== null && Object.values(choices).every(isDiskChoice);
+    return isFit ? (choices as Readonly<Record<string, string>>) : null;
+  },
+};
+
+export function isDiskChoice(value: unknown): boolean {
+  return value === 'copy' || value === 'shared' || path.read(value)?.startsWith('/') === true;
+}

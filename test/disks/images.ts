@@ -1,0 +1,63 @@
+/** Images for tests, and what is in them as QEMU itself reads them. */
+import { execFileSync } from 'node:child_process';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { CopiedDisk } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
+import { Qcow2Server } from '../../src/hypervisors/qemu/disks/images/qcow2-server.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import { comesTo } from '../integration/operator.ts';
+
+export const MIB: number = 2 ** 20;
+
+let qemu: QemuBinary | null = null;
+
+export function testQemu(): QemuBinary {
+  qemu ??= JSON.parse(
+    execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' }),
+  ) as QemuBinary;
+  return qemu;
+}
+
+export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
+  return {
+    ...{ name: 'vda', format: 'raw', file: '/images/a.raw', nodeName: 'disk0' },
+    ...{ sizeBytes: 3 * MIB, usedBytes: MIB, topBytes: MIB, clusterBytes: null },
+    ...{ likeness: null, bases: [], recordedEpoch: null, target: null, mayOverwrite: false },
+    ...over,
+  };
+}
+
+/** Empty, or an overlay of a raw base. */
+export async function makeQcow2(file: string, sizeBytes: number, base?: string): Promise<string> {
+  writeFileSync(file, '');
+  const server = await Qcow2Server.start({ dataDir: dirname(file), qemu: testQemu() });
+  const below = base === undefined ? null : { file: base, format: 'raw', likeness: '' };
+  await server.create(file, copiedDisk({ sizeBytes }), below).finally(() => server.end());
+  return file;
+}
+
+/** A command of qemu-io, through the device as its guest would. */
+export async function asGuest(qmp: Qmp, device: string, command: string): Promise<void> {
+  const line = `qemu-io -d /machine/peripheral/${device}/virtio-backend "${command}"`;
+  const complaint = await qmp.ask<string>('human-monitor-command', { 'command-line': line });
+  if (complaint !== '') throw new Error(complaint);
+}
+
+/** Of a drive or node, by a backup job into `scratch`: no code of ours reads the disk. */
+export async function contentOf(qmp: Qmp, device: string, scratch: string): Promise<Buffer> {
+  await qmp.ask('drive-backup', {
+    'job-id': 'look',
+    device,
+    target: scratch,
+    format: 'raw',
+    sync: 'full',
+  });
+  await comesTo(
+    async () => (await qmp.ask<readonly object[]>('query-jobs')).length === 0,
+    'a backup ends',
+  );
+  const content = readFileSync(scratch);
+  rmSync(scratch);
+  return content;
+}

@@ -1,0 +1,173 @@
+/** A VM with disks of every kind between real agents. Its firmware writes and checks the first disk all the time. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { statSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { after, before, test } from 'node:test';
+import type { MigrateOptions, MovedDisk } from '../../src/api.ts';
+import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { comesTo } from '../integration/operator.ts';
+import { type Host, Hosts } from '../lives/hosts.ts';
+import { look, withMonitor } from '../lives/vm.ts';
+import { asGuest, contentOf, MIB, makeQcow2 } from './images.ts';
+
+/** The name becomes part of paths on QEMU's command line. */
+const VM = 'web "1", old';
+/** What each drive must hold. */
+const model = { data: randomBytes(4 * MIB), top: randomBytes(4 * MIB), disc: randomBytes(MIB) };
+let hosts: Hosts;
+let at: Host;
+let args: readonly string[];
+let turn = 0;
+
+const path = (name: string): string => join(dirname(hosts.firmware), name);
+const host = (id: string): Host => hosts.all.find((each) => each.id === id) as Host;
+const monitor = <T>(work: (qmp: Qmp) => Promise<T>): Promise<T> =>
+  withMonitor(at.dataDir, 'op', work);
+
+before(async () => {
+  hosts = await Hosts.start('internet');
+  at = host('a');
+  writeFileSync(path('data.raw'), model.data);
+  writeFileSync(path('base.raw'), model.top);
+  writeFileSync(path('disc.iso'), model.disc);
+  await makeQcow2(path('disk.qcow2'), MIB);
+  await makeQcow2(path('top.qcow2'), 4 * MIB, path('base.raw'));
+  const file = (name: string) => ({ driver: 'file', filename: path(name) });
+  const nodes = [
+    { 'node-name': 'base', driver: 'raw', 'read-only': true, file: file('base.raw') },
+    { 'node-name': 'top-file', ...file('top.qcow2') },
+    { 'node-name': 'top', driver: 'qcow2', file: 'top-file', backing: 'base' },
+  ];
+  args = [
+    ...['-machine', 'pc,memory-backend=ram', '-m', '8M', '-accel', 'tcg,tb-size=8'],
+    ...['-object', 'memory-backend-memfd,id=ram,size=8M,share=on'],
+    ...['-nodefaults', '-display', 'none', '-bios', hosts.firmware],
+    ...['-drive', `id=disk,index=0,file=${path('disk.qcow2')}`],
+    ...['-drive', `id=disc,index=2,media=cdrom,file=${path('disc.iso')}`],
+    ...['-drive', `id=san,if=virtio,format=raw,file=${hosts.image('san.raw')}`],
+    ...['-drive', `id=data,if=none,format=raw,file=${path('data.raw')}`],
+    ...nodes.flatMap((node) => ['-blockdev', JSON.stringify(node)]),
+    ...['data', 'top'].flatMap((id) => ['-device', `virtio-blk-pci,drive=${id},id=${id}`]),
+    ...['-chardev', 'socket,id=op,path=@RUN@/op,server=on,wait=off', '-mon', 'op,mode=control'],
+  ];
+  await at.client.startGuest('qemu', VM, { args, sharedDisks: [path('san.raw')] });
+});
+after(() => hosts?.stop());
+
+/** Writes to the disks, moves the VM, and holds every drive against its model there. */
+async function move(
+  to: string,
+  wishes: Partial<MigrateOptions> = {},
+): Promise<Record<string, MovedDisk>> {
+  turn += 1;
+  for (const name of ['data', 'top'] as const) {
+    model[name].fill(turn, turn * 70_144, turn * 70_144 + 5_120);
+    await monitor((qmp) => asGuest(qmp, name, `write -P ${turn} ${turn * 70_144} 5120`));
+  }
+  await calm();
+  const { disks, verified } = await at.client.migrate(
+    VM,
+    { to, disks: 'auto', ...wishes },
+    () => {},
+  );
+  at = host(to);
+  assert.ok(verified && disks.every((disk) => disk.verified), JSON.stringify(disks));
+  await monitor(async (qmp) => {
+    for (const [name, content] of Object.entries(model)) {
+      assert.ok(content.equals(await contentOf(qmp, name, path('look'))), `${name} is whole`);
+    }
+    await look(qmp);
+  });
+  return Object.fromEntries(disks.map((disk) => [disk.name, disk]));
+}
+
+/** A destination cleans up after its source has given the answer. */
+async function calm(): Promise<void> {
+  await hosts.linked();
+  await comesTo(async () => {
+    const moves = await Promise.all(hosts.all.map(({ client }) => client.migrations()));
+    return moves.flat().every(({ phase }) => ['completed', 'failed', 'cancelled'].includes(phase));
+  }, 'no move is under way');
+}
+
+function assertLittleSent(...disks: readonly (MovedDisk | undefined)[]): void {
+  for (const disk of disks) assert.ok(disk && disk.wireBytes < MIB / 8, JSON.stringify(disk));
+}
+
+async function basesOfTop(): Promise<readonly string[] | undefined> {
+  const drives = await monitor((qmp) => readDrives(qmp, '/'));
+  return drives.find(({ medium }) => medium?.nodeName === 'top')?.medium?.backingFiles;
+}
+
+test('local disks stay unless they are asked for, and never land in a file that is in use', async () => {
+  await assert.rejects(move('b', { disks: 'shared' }), {
+    code: 'ERR_DWCP_LOCAL_DISK',
+    hint: /--disks auto/,
+  });
+  const onItself = { diskChoices: { data: path('data.raw') }, overwriteDisks: true };
+  await assert.rejects(move('b', onItself), /a process uses it/);
+  assert.deepEqual(new ImageRecords(host('b').dataDir).of(VM), []);
+});
+
+test('raw and qcow2 move beside a shared disk; a base and a disc that are there do not travel', async () => {
+  const disks = await move('b');
+  assert.deepEqual(Object.keys(disks).sort(), ['data', 'disc', 'disk', 'top']);
+  assertLittleSent(disks['top'], disks['disc']);
+  assert.equal(disks['disc']?.file, path('disc.iso'));
+  assert.deepEqual(await basesOfTop(), [path('base.raw')]);
+  await assert.rejects(
+    host('a').client.startGuest('qemu', 'copy', { args }),
+    /went on elsewhere under epoch 2/,
+  );
+});
+
+test('the way back goes to the old images with what changed, and a paused VM stays paused', async () => {
+  await monitor((qmp) => qmp.ask('stop'));
+  const disks = await move('a');
+  assertLittleSent(...Object.values(disks));
+  assert.deepEqual(
+    [disks['data']?.file, disks['top']?.file],
+    [path('data.raw'), path('top.qcow2')],
+  );
+  assert.equal((await monitor(look)).status, 'paused');
+  await monitor((qmp) => qmp.ask('cont'));
+});
+
+test('a cancelled move goes on where it was; without its base a disk comes flat', async () => {
+  // All hosts of this test see all files: a record keeps c from building on the base.
+  const base = { vm: 'other', disk: 'base', file: path('base.raw'), format: 'raw', sizeBytes: 0 };
+  new ImageRecords(host('c').dataDir).write({
+    ...base,
+    state: 'here',
+    epoch: 1,
+    migrationId: '',
+    writtenMs: 0,
+  });
+  const diskChoices = { data: path('data-c.raw'), disc: path('disc-c.iso') };
+  const cancelled = assert.rejects(move('c', { diskChoices, maxBandwidth: MIB }), {
+    code: 'ERR_DWCP_CANCELLED',
+  });
+  const landedBytes = (): number =>
+    (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
+  await comesTo(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
+  await at.client.cancel((await at.client.guests())[0]?.migrationId ?? '');
+  await cancelled;
+  const { data, disc } = await move('c', { diskChoices });
+  assert.ok(data && data.wireBytes < 3.9 * MIB, JSON.stringify(data));
+  assert.equal(disc?.file, diskChoices.disc);
+  assert.deepEqual(await basesOfTop(), []);
+});
+
+test('images of an older visit get what differs, and the guest finds all that it wrote', async () => {
+  assertLittleSent(...Object.values(await move('b')));
+  const { count } = await monitor(look);
+  // The guest reads each of its 32 sectors before it writes that sector again.
+  await comesTo(
+    async () => (await monitor(look)).count > count + 32,
+    'the guest has checked its disk',
+    200,
+  );
+});

@@ -1,0 +1,205 @@
+/** The disk of a real QEMU goes over a real link into images of both formats, without agents. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { recordSinceArrival } from '../../src/hypervisors/qemu/disks/dirty-bitmaps.ts';
+import { DiskReceiver } from '../../src/hypervisors/qemu/disks/disk-receiver.ts';
+import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
+import { startDiskServer, stopDiskServer } from '../../src/hypervisors/qemu/disks/disk-server.ts';
+import type { Holding } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
+import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
+import { openTarget } from '../../src/hypervisors/qemu/disks/images/open-image.ts';
+import { laneOf } from '../../src/hypervisors/qemu/disks/page-batches.ts';
+import { proveShared } from '../../src/hypervisors/qemu/disks/shared-storage.ts';
+import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
+import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { createPageSet, createRegion } from '../../src/native.ts';
+import type { DiskWishes, IncomingOptions } from '../../src/ports/hypervisor.ts';
+import { kill } from '../hypervisors/waiting.ts';
+import { type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';
+
+/** Ends within a page. */
+const DISK_BYTES = 12 * MIB + 1536;
+const FILES = randomBytes(MIB);
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-passes-'));
+const source = join(folder, 'source.raw');
+let running: RunningQemu;
+let qmp: Qmp;
+let pair: Pair;
+let moves = 0;
+
+before(async () => {
+  writeFileSync(source, FILES);
+  truncateSync(source, DISK_BYTES);
+  const args = [
+    ...['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none', '-S'],
+    ...['-blockdev', `raw,node-name=disk0,discard=unmap,file.driver=file,file.filename=${source}`],
+    ...['-device', 'virtio-blk-pci,drive=disk0,id=vda'],
+    ...['-drive', `if=virtio,id=vdb,file=${await makeQcow2(join(folder, 'vdb'), MIB)}`],
+  ];
+  running = await launchQemu(testQemu(), args, folder);
+  qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
+  pair = await pairUp({ streams: 2 });
+  pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
+});
+
+after(async () => {
+  pair.close();
+  qmp.close();
+  await kill(running.process);
+  rmSync(folder, { recursive: true, force: true });
+});
+
+const write = (command: string): Promise<void> => asGuest(qmp, 'vda', command);
+
+/** The first pass, `meanwhile`, and a last pass. Answers how many pages were sent. */
+async function move(
+  format: string,
+  holds: Holding,
+  meanwhile = async (_: DiskSender) => {},
+): Promise<number> {
+  const disk = copiedDisk({ format, sizeBytes: DISK_BYTES });
+  const file = join(folder, `target.${format}`);
+  if (holds === 'zeros') writeFileSync(file, '');
+  if (holds === 'zeros' && format === 'raw') truncateSync(file, DISK_BYTES);
+  const target = { disk, file, holds, base: null, hasMedium: false, record: null };
+  const opened = await openTarget({ dataDir: folder, qemu: testQemu() }, target);
+  moves += 1;
+  const name = { transferId: moves, epoch: 3 };
+  const incoming: Partial<IncomingOptions> = { ...name, link: pair.target, onFailure: assert.fail };
+  const receiver = new DiskReceiver(opened, 0, incoming as IncomingOptions);
+  const socketPath = await startDiskServer(qmp, folder);
+  const lane = laneOf({ ...name, link: pair.source }, 0);
+  const sender = new DiskSender({ qmp, disk, offer: receiver.offer, socketPath, lane });
+  try {
+    await Promise.all([receiver.survey(Promise.resolve()), sender.firstPass()]);
+    await meanwhile(sender);
+    await sender.pass();
+    await sender.landed();
+  } finally {
+    sender.close();
+    await receiver.close();
+  }
+  await qmp.ask('blockdev-add', {
+    driver: format,
+    'node-name': 'copy',
+    file: { driver: 'file', filename: file },
+  });
+  const content = await contentOf(qmp, 'copy', join(folder, 'look'));
+  await qmp.ask('blockdev-del', { 'node-name': 'copy' });
+  assert.ok(content.equals(readFileSync(source)), 'the target holds what the source does');
+  return sender.sentPages;
+}
+
+for (const format of ['raw', 'qcow2']) {
+  test(`a disk lands in a sparse ${format} image, with what is written and discarded meanwhile`, async () => {
+    await write('write -P 7 2M 128k');
+    await move(format, 'zeros', async (sender) => {
+      await write(`write -P ${moves} ${DISK_BYTES - 512} 512`);
+      await write('discard 2M 68k');
+      await assert.rejects(sender.checkAllSent(), /written after its guest had stopped/);
+    });
+    assert.ok(statSync(join(folder, `target.${format}`)).blocks * 512 < 3 * MIB);
+  });
+
+  test(`a survey of a ${format} image finds the pages that differ, holes among them`, async () => {
+    await write(`write -P ${moves} 9M 4k`);
+    await write('write -z -u 2168k 8k');
+    assert.equal(await move(format, 'unknown'), 3);
+  });
+}
+
+test('the way back takes what was recorded since the arrival, also after a move that failed', async () => {
+  await recordSinceArrival(qmp, copiedDisk({ sizeBytes: DISK_BYTES }), 2);
+  await write('write -P 9 5M 4k');
+  await move('raw', 'unknown');
+  await write('write -P 9 6M 4k');
+  assert.equal(await move('qcow2', 'departure'), 2);
+  assert.equal(
+    (await find({ disks: 'copy' })).copied.find(({ name }) => name === 'vda')?.recordedEpoch,
+    2,
+  );
+});
+
+test("the destination's own medium is never written", async () => {
+  await assert.rejects(move('raw', 'medium'), /differs between the two hosts/);
+});
+
+test('memory that lies on the disk goes by name, and whole where the disk has changed', async () => {
+  await move('qcow2', 'unknown', async (disk) => {
+    disk.startNaming();
+    await write('write -P 1 0 8k');
+    await disk.pass();
+    await disk.landed();
+    const [from, to] = [
+      createRegion({ name: 'from', sizeBytes: MIB }),
+      createRegion({ name: 'to', sizeBytes: MIB }),
+    ];
+    writeFileSync(`/proc/self/fd/${from.fd}`, FILES, { flag: 'r+' });
+    const name = { transferId: 99, epoch: 3 };
+    const receiver = pair.target.receivePages({ ...name, region: to }, ({ error }) =>
+      assert.fail(error),
+    );
+    const pages = createPageSet(MIB / 4096);
+    pages.addAll();
+    const wireBytes = await new Promise<number>((resolve) => {
+      const sender = pair.source.sendPages({ ...name, region: from }, () =>
+        resolve(sender.counters().wireBytes),
+      );
+      sender.send(pages);
+    });
+    receiver.close();
+    assert.ok(readFileSync(`/proc/self/fd/${to.fd}`).equals(FILES));
+    assert.equal(receiver.counters().refusedPages, 2);
+    assert.ok(wireBytes < MIB / 20, `${wireBytes} bytes`);
+  });
+});
+
+async function find(wishes: DiskWishes, declared: readonly string[] = []) {
+  return findDisks(qmp, await readDrives(qmp, folder), new Set(declared), wishes);
+}
+
+test('the choice for a disk counts over the policy and over what was declared', async () => {
+  const names = async (...args: Parameters<typeof find>) =>
+    (await find(...args)).copied.map(({ name }) => name).sort();
+  assert.deepEqual(await names({}), []);
+  assert.deepEqual(await names({ disks: 'copy' }), ['vda', 'vdb']);
+  assert.deepEqual(await names({ disks: 'copy' }, [source]), ['vdb']);
+  assert.deepEqual(
+    await names({ disks: 'auto', diskChoices: { vda: 'copy', vdb: 'shared' } }, [source]),
+    ['vda'],
+  );
+  await assert.rejects(find({ diskChoices: { vdc: 'copy' } }), {
+    code: 'ERR_DWCP_USAGE',
+    hint: /vda/,
+  });
+});
+
+test('internal snapshots are refused by name', async () => {
+  await qmp.ask('blockdev-snapshot-internal-sync', { device: 'vdb', name: 'monday' });
+  await assert.rejects(find({ disks: 'copy' }), /"vdb" cannot be copied.*"monday"/);
+});
+
+test('a file counts as shared only with the inode and the lock that its QEMU has', () => {
+  const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
+  const replica = join(folder, 'target.raw');
+  proveShared({ file: source, inode: inodeOf(source) });
+  assert.throws(() => proveShared({ file: source, inode: inodeOf(replica) }), /does not see/);
+  assert.throws(() => proveShared({ file: replica, inode: inodeOf(replica) }), /does not see/);
+});
+
+test("a move leaves no bitmap of a pass behind, and somebody else's export alone", async () => {
+  await stopDiskServer(qmp, folder);
+  assert.doesNotMatch(JSON.stringify(await qmp.ask('query-named-block-nodes')), /"dwcp-pass/);
+  await qmp.ask('nbd-server-start', {
+    addr: { type: 'unix', data: { path: join(folder, 'theirs') } },
+  });
+  await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'disk0' });
+  await stopDiskServer(qmp, folder);
+  await assert.rejects(startDiskServer(qmp, folder), /export "backup"/);
+});

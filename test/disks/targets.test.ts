@@ -1,0 +1,234 @@
+import assert from 'node:assert/strict';
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { diskWishes } from '../../src/cli/disk-options.ts';
+import {
+  type CopiedDisk,
+  readDiskTerms,
+  readOffers,
+} from '../../src/hypervisors/qemu/disks/disk-terms.ts';
+import { claim, keepForRetry, unclaim } from '../../src/hypervisors/qemu/disks/images/claims.ts';
+import { Departure } from '../../src/hypervisors/qemu/disks/images/departure.ts';
+import { likenessOf } from '../../src/hypervisors/qemu/disks/images/files.ts';
+import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
+import {
+  type Arrival,
+  chooseTargets,
+  lookFor,
+  type Target,
+} from '../../src/hypervisors/qemu/disks/images/targets.ts';
+import { withImages } from '../../src/hypervisors/qemu/disks/twin-images.ts';
+import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/launch.ts';
+import { copiedDisk, MIB } from './images.ts';
+
+const OLD = Buffer.alloc(3 * MIB, 5);
+let folder: string;
+let arrival: Arrival;
+
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
+  arrival = { records: new ImageRecords(folder), vm: 'vm1', migrationId: 'm', epoch: 3 };
+});
+afterEach(() => rmSync(folder, { recursive: true, force: true }));
+
+function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
+  const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
+  return chooseTargets(coming, arrival)[0] as Target;
+}
+
+function image(name = 'own.raw', content: Buffer = OLD): string {
+  writeFileSync(join(folder, name), content);
+  return join(folder, name);
+}
+
+/** The VM ran here with this image, and went on elsewhere. */
+function left(file: string, epoch = 2, vm = 'vm1'): string {
+  const host = { dataDir: folder, qemu: DEFAULT_QEMU };
+  new Departure(host, { vm, migrationId: 'm', epoch }, [copiedDisk({ file })]).note();
+  return file;
+}
+
+const start = (file: string) => () => refuseStaleArguments(folder, ['-drive', `file=${file}`]);
+
+describe('a target', () => {
+  it('is a new sparse image, which is gone again when no block came', () => {
+    const target = choose({});
+    claim(target, arrival);
+    const { size, blocks } = statSync(target.file);
+    assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
+    assert.throws(start(target.file), /did not arrive whole/);
+    unclaim(target, arrival);
+    assert.ok(!existsSync(target.file));
+    assert.deepEqual(arrival.records.of('vm1'), []);
+  });
+
+  it('is trusted to lack only what was recorded if it was left one epoch ago', () => {
+    const file = left(image());
+    assert.deepEqual([choose({}).file, choose({ recordedEpoch: 2 }).holds], [file, 'departure']);
+    assert.equal(choose({ recordedEpoch: null }).holds, 'unknown');
+    left(file, 1);
+    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown');
+    assert.equal(choose({ recordedEpoch: 1 }).holds, 'unknown');
+  });
+
+  it('is surveyed after a move that may have written it, and only then', () => {
+    left(image());
+    const target = choose({ recordedEpoch: 2 });
+    claim(target, arrival);
+    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
+    keepForRetry(target, arrival);
+    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
+    unclaim(target, arrival);
+    assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');
+    assert.ok(readFileSync(target.file).equals(OLD));
+  });
+
+  it('is made anew for a disk that grew, and beside the old image for another format', () => {
+    const file = left(image());
+    assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
+    claim(choose({ format: 'qcow2' }), arrival);
+    assert.ok(readFileSync(file).equals(OLD));
+    assert.throws(start(file), /went on elsewhere/);
+  });
+
+  it("is somebody's file only when the operator gives that file up", () => {
+    const target = image();
+    assert.throws(() => choose({ target }), {
+      message: /no copy that the VM left/,
+      hint: /--overwrite/,
+    });
+    assert.equal(choose({ target, mayOverwrite: true }).holds, 'unknown');
+  });
+
+  it('is not an image that was written after the VM left, nor one that the VM never left', () => {
+    const file = left(image());
+    utimesSync(file, 1, 1);
+    assert.throws(() => choose({}), /somebody wrote to it/);
+    arrival.records.settle('vm1', [file]);
+    assert.throws(() => choose({}), /writes that are nowhere else/);
+  });
+
+  const unfit: readonly (readonly [string, () => string])[] = [
+    ['too small', () => image('small', Buffer.alloc(MIB))],
+    ['too large', () => image('large', Buffer.alloc(4 * MIB))],
+    ['its format is qcow2', () => image('other', Buffer.from('514649fb', 'hex'))],
+    ['disk "vda" of "vm2"', () => left(image(), 2, 'vm2')],
+    ['no such folder', () => join(folder, 'none/a.raw')],
+    ['no file or block device', () => folder],
+  ];
+  for (const [why, make] of unfit) {
+    it(`is refused even then: ${why}`, () => {
+      const refusal = { code: 'ERR_DWCP_LOCAL_DISK', message: new RegExp(why) };
+      assert.throws(() => choose({ target: make(), mayOverwrite: true }), refusal);
+    });
+  }
+
+  it('takes one disk, under whichever name', () => {
+    symlinkSync(folder, join(folder, 'link'));
+    const disks = [
+      { target: join(folder, 'new') },
+      { name: 'vdb', target: join(folder, 'link/new') },
+    ];
+    assert.throws(() => choose(...disks), /another image of this VM/);
+  });
+
+  it('needs room, for all disks together', () => {
+    const { bavail, bsize } = statfsSync(folder);
+    const disks = [...'abcdefgh'].map((name) => ({ name, usedBytes: (bavail * bsize) / 3 }));
+    assert.throws(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
+  });
+
+  it('lies over a base only if this host has that base, and no move may write it', async () => {
+    const file = image();
+    const base = { file, format: 'raw', likeness: (await likenessOf(file)) ?? '' };
+    const found = async () => (await lookFor(copiedDisk({ bases: [base] }), arrival.records)).base;
+    assert.equal(await found(), base);
+    image('own.raw', Buffer.alloc(3 * MIB, 6));
+    assert.equal(await found(), null);
+    left(image());
+    assert.equal(await found(), null);
+  });
+});
+
+describe('a stale image', () => {
+  it('is refused under every name, and no other file is', () => {
+    const file = left(image());
+    symlinkSync(file, join(folder, 'link'));
+    for (const name of [file, join(folder, 'link'), relative('.', file)]) {
+      assert.throws(start(name), /went on elsewhere under epoch 2/);
+    }
+    assert.doesNotThrow(start(image('own.raw.copy')));
+  });
+
+  it('stays stale when its VM comes back to another image', () => {
+    const file = left(image());
+    const target = choose({ target: join(folder, 'new.raw') });
+    claim(target, arrival);
+    arrival.records.settle('vm1', [target.file]);
+    assert.doesNotThrow(start(target.file));
+    assert.throws(start(file), /went on elsewhere/);
+  });
+});
+
+describe('the arguments of a twin', () => {
+  const vm = { machine: 'pc', cpuModel: '', cpuCount: 1, memoryBytes: 1, devices: [], drives: [] };
+  const placed = {
+    sourceFile: '/a',
+    file: '/v,1',
+    format: 'raw',
+    isDevice: true,
+    backingFiles: [],
+  };
+  const cases = [
+    ['-hda /a -hdb /a.old', '-drive index=0,media=disk,file=/v,,1,format=raw -hdb /a.old'],
+    [
+      '-blockdev {"node-name":"n","read-only":false,"file":{"driver":"file","filename":"/a"}} -device d,drive=n',
+      '-blockdev node-name=n,read-only=off,file.filename=/v,,1,file.driver=host_device -device d,drive=n',
+    ],
+    [
+      '-blockdev node-name=b,filename=/b -blockdev file,node-name=f,filename=/a -blockdev node-name=n,file=f,backing=b -device d,drive=n',
+      '-blockdev node-name=f,filename=/v,,1,driver=host_device -blockdev node-name=n,file=f -device d,drive=n',
+    ],
+  ] as const;
+  for (const [before, after] of cases) {
+    it(`name its own image: ${before}`, () => {
+      assert.deepEqual(
+        withImages({ vm, args: before.split(' ') }, [placed])['args'],
+        after.split(' '),
+      );
+    });
+  }
+});
+
+describe('what is said of disks', () => {
+  it('is refused from a source that contradicts itself, and from a destination that knows no disks', () => {
+    const terms = { copied: [copiedDisk({ name: '../x' })], shared: [] };
+    assert.throws(() => readDiskTerms({ launch: { disks: terms }, disks: [copiedDisk()] }), {
+      code: 'ERR_DWCP_PROTOCOL',
+    });
+    for (const each of [terms, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
+      assert.throws(() => readOffers({}, each), { code: 'ERR_DWCP_FEATURE' });
+    }
+  });
+
+  it('is read from the command line, or refused there', () => {
+    const wishes = (...disk: string[]) => diskWishes({ disks: 'auto', disk, overwrite: true });
+    assert.deepEqual(wishes('a=shared', 'b=/x=y').diskChoices, { a: 'shared', b: '/x=y' });
+    for (const words of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {
+      assert.throws(() => wishes(...words), { code: 'ERR_DWCP_USAGE' });
+    }
+  });
+});
