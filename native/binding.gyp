@@ -38,9 +38,13 @@
         'cache/segment_index.cc',
         # disk
         'binding/disk_binding.cc',
+        'disk/disk_contents.cc',
         'disk/disk_reader.cc',
         'disk/image_file.cc',
+        'disk/link_contents.cc',
         'disk/nbd_client.cc',
+        'disk/open_image.cc',
+        'disk/served_image.cc',
         # engine
         'binding/crypto_wrap.cc',
         'binding/engine_binding.cc',

@@ -5,7 +5,7 @@ import type { ContentCacheCounters, ContentCacheOptions } from './ports/content-
 import type { Cipher } from './ports/encryption.ts';
 import type { GroupChange, GroupMember, HostHealth } from './ports/group.ts';
 import type {
-  DiskPolicy,
+  DiskWishes,
   GuestHandle,
   GuestKind,
   MemoryRoad,
@@ -249,7 +249,7 @@ export interface DwcpNode extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-export interface MigrateOptions {
+export interface MigrateOptions extends DiskWishes {
   readonly to: string;
   /** Default 300. */
   readonly maxDowntimeMs?: number;
@@ -270,11 +270,6 @@ export interface MigrateOptions {
   readonly maxBandwidth?: number;
   /** When memory is compared. Default `after` the resume; `strict` compares before, which costs downtime. */
   readonly verify?: 'after' | 'strict' | 'off';
-  /**
-   * What becomes of disks that the guest writes and nobody declared shared: `copy` takes them along, `shared` refuses
-   * to move the guest. Default `shared`.
-   */
-  readonly disks?: DiskPolicy;
   /** How its pages travel; `v1` is the baseline that others are measured against. Default `v3`. */
   readonly profile?: TransferProfile;
 }
@@ -354,8 +349,12 @@ export interface MovedDisk {
   readonly name: string;
   /** As the guest sees it. */
   readonly sizeBytes: number;
-  /** Of its image at the source. */
+  /** Of its image at the source, backing files included. */
   readonly usedBytes: number;
+  /** Its image at the destination. */
+  readonly file: string;
+  /** Its part of the move's `wireBytes`. */
+  readonly wireBytes: number;
   /** Every block was compared, and is equal; null when not all were compared. */
   readonly verified: boolean | null;
 }

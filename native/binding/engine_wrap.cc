@@ -12,8 +12,10 @@
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
 #include "binding/digest_buffer.h"
+#include "binding/disk_binding.h"
 #include "binding/page_set_wrap.h"
 #include "binding/region_wrap.h"
+#include "disk/link_contents.h"
 #include "engine/local_socket.h"
 
 namespace dwcp {
@@ -116,6 +118,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SetMaxBandwidth>("setMaxBandwidth"),
                       InstanceMethod<&EngineWrap::SetCodecPolicy>("setCodecPolicy"),
                       InstanceMethod<&EngineWrap::ShareContent>("shareContent"),
+                      InstanceMethod<&EngineWrap::ShareDisk>("shareDisk"),
                       InstanceMethod<&EngineWrap::TuneLink>("tuneLink"),
                       InstanceMethod<&EngineWrap::LinkTuning>("linkTuning"),
                       InstanceMethod<&EngineWrap::PathFacts>("pathFacts"),
@@ -236,7 +239,9 @@ Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   const uint64_t window_bytes = Wide(info, 0);
   const uint32_t chunk_bytes = info[1].As<Napi::Number>().Uint32Value();
-  return Napi::Number::New(info.Env(), engine_->OpenLink(window_bytes, chunk_bytes)->id());
+  Link* link = engine_->OpenLink(window_bytes, chunk_bytes);
+  disk::LinkContents::Install(&link->content());
+  return Napi::Number::New(info.Env(), link->id());
 }
 
 // (link, keyBytes, sendSecret, receiveSecret, bytesPerKey): 0 key bytes mean frames with a CRC.
@@ -283,7 +288,15 @@ void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
 void EngineWrap::ShareContent(const Napi::CallbackInfo& info) {
   std::shared_ptr<ContentStore> store = ContentCacheWrap::From(info[1]).store();
   Engine::Guard guard(engine_.get());
-  if (Link* link = engine_->link(Int(info, 0))) link->content().Share(std::move(store));
+  Link* link = engine_->link(Int(info, 0));
+  if (link != nullptr) disk::LinkContents::ShareCache(&link->content(), std::move(store));
+}
+
+void EngineWrap::ShareDisk(const Napi::CallbackInfo& info) {
+  const auto contents = DiskContentsFrom(info[1]);
+  Engine::Guard guard(engine_.get());
+  Link* link = engine_->link(Int(info, 0));
+  if (link != nullptr) disk::LinkContents::ShareDisk(&link->content(), contents);
 }
 
 Napi::Value EngineWrap::TuneLink(const Napi::CallbackInfo& info) {

@@ -272,7 +272,8 @@ function streamMigration(
 /** As they were said: the node takes what it knows, and refuses the rest. */
 function migrateOptions(request: dwcp.AdminMigrateRequest): MigrateOptions {
   const { to, maxDowntimeMs, maxDowntimeCeilingMs, throttlePercentMax } = request;
-  const { maxBandwidth, verify, profile, allowPostcopy, disks } = request;
+  const { maxBandwidth, verify, profile, allowPostcopy, disks, diskChoices, overwriteDisks } =
+    request;
   return {
     to,
     ...(maxDowntimeMs === 0 ? {} : { maxDowntimeMs }),
@@ -283,5 +284,6 @@ function migrateOptions(request: dwcp.AdminMigrateRequest): MigrateOptions {
     ...(verify === '' ? {} : { verify: verify as NonNullable<MigrateOptions['verify']> }),
     ...(profile === '' ? {} : { profile: profile as TransferProfile }),
     ...(disks === '' ? {} : { disks: disks as DiskPolicy }),
+    ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
   };
 }

@@ -300,10 +300,12 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     memory: (wire.memory || null) as MigrationReceipt['memory'],
     memoryReason: wire.memoryReason || null,
     verified: wire.verified ?? null,
-    disks: (wire.disks ?? []).map(({ name, sizeBytes, usedBytes, verified }) => ({
+    disks: (wire.disks ?? []).map(({ name, sizeBytes, usedBytes, file, wireBytes, verified }) => ({
       name: name ?? '',
       sizeBytes: sizeBytes ?? 0,
       usedBytes: usedBytes ?? 0,
+      file: file ?? '',
+      wireBytes: wireBytes ?? 0,
       verified: verified ?? null,
     })),
   };

@@ -20,13 +20,13 @@ import { readCommandLine } from './qemu/command-line.ts';
 import { goesDirect } from './qemu/direct/arriving.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { findRam } from './qemu/direct/ram-files.ts';
-import { refuseOldImages } from './qemu/disks/image-record.ts';
-import { prepareWithDisks } from './qemu/disks/prepare-incoming.ts';
+import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
+import { checkTargets, prepareWithDisks } from './qemu/disks/prepare-incoming.ts';
 import { commandLine, folderOf, processesWith, socketOwner } from './qemu/find-process.ts';
 import { QemuGuest } from './qemu/guest.ts';
 import { QemuIncoming, type WaitingQemu } from './qemu/incoming.ts';
 import { readDefinition } from './qemu/inventory.ts';
-import { endedBy, launchQemu, openQmp, qmpArgument } from './qemu/launch.ts';
+import { DEFAULT_QEMU, endedBy, launchQemu, openQmp, qmpArgument } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { prepareMigration } from './qemu/migrate.ts';
 import { type Monitor, monitorWords, readMonitors } from './qemu/monitors.ts';
@@ -48,8 +48,7 @@ import { connectTaps } from './qemu/tap-links.ts';
 import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
 
-/** The one on the PATH. */
-export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
+export { DEFAULT_QEMU };
 
 export type QemuGuestOptions = {
   readonly name: string;
@@ -70,24 +69,28 @@ export type QemuGuestOptions = {
 
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
-  const open = async ({ dataDir, directUnderKvm = false }: GuestHost): Promise<Guest> => {
+  const open = async (host: GuestHost): Promise<Guest> => {
+    const { dataDir, directUnderKvm = false } = host;
     const runDirectory = makeRunDirectory(dataDir);
     const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
       if ('qmpPath' in options) {
         const found = running(dataDir, options.qmpPath);
-        const guest = await manage({ ...declared, ...found });
+        refuseStaleProcess(dataDir, found.process.pid);
+        const guest = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
       const { args, qemu = DEFAULT_QEMU } = options;
-      refuseOldImages(dataDir, args);
+      refuseStaleArguments(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const started = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors).finally(
         () => ram.close(),
       );
       const monitors = readMonitors(readCommandLine(args), '/', '');
-      return await manage({ ...declared, args, monitors, ...started });
+      const guest = await manage({ ...declared, args, monitors, qemu, ...started });
+      refuseStaleProcess(dataDir, started.process.pid);
+      return guest;
     } catch (error) {
       await killAll(runDirectory);
       removeRunDirectory(runDirectory);
@@ -148,6 +151,7 @@ class QemuHypervisor implements Hypervisor {
         reference,
         ...found,
         qmp: null,
+        qemu: this.#qemu,
         directUnderKvm: this.#directUnderKvm,
       });
     }, done);
@@ -156,7 +160,10 @@ class QemuHypervisor implements Hypervisor {
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const twin = (placed: IncomingOptions): Promise<QemuIncoming> =>
       promised((ready) => this.#prepareTwin(placed, ready));
-    complete(() => prepareWithDisks(this.#dataDir, options, twin), done);
+    complete(
+      () => prepareWithDisks({ dataDir: this.#dataDir, qemu: this.#qemu }, options, twin),
+      done,
+    );
   }
 
   #prepareTwin(options: IncomingOptions, done: Completion<QemuIncoming>): void {
@@ -226,6 +233,7 @@ class QemuHypervisor implements Hypervisor {
       args,
       monitors,
       directUnderKvm: this.#directUnderKvm,
+      qemu: this.#qemu,
       ...started,
     });
     noteStanding(runDirectory, 'stopped');
@@ -242,6 +250,7 @@ class QemuHypervisor implements Hypervisor {
       const terms = readTwinTerms(description.launch);
       const refusal = lacksRoom(description.name, ramParts(terms.args, null));
       if (refusal !== null) throw refusal;
+      await checkTargets(this.#dataDir, description);
       // A twin opens the images of the disks that come along, and a dry run makes none.
       if (description.disks !== undefined) return;
       const ram = new OwnRam(terms.args, { isTwin: true });
@@ -274,6 +283,7 @@ class QemuHypervisor implements Hypervisor {
 }
 
 interface Managed {
+  readonly qemu: QemuBinary;
   readonly name: string;
   readonly runDirectory: string;
   readonly qmpPath: string;
@@ -299,8 +309,8 @@ async function manage(managed: Managed): Promise<QemuGuest> {
   writeRecord(runDirectory, record);
   noteStanding(runDirectory, 'own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
-  const { directUnderKvm } = managed;
-  return new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm });
+  const { directUnderKvm, qemu } = managed;
+  return new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
 }
 
 function running(

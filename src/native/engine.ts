@@ -73,6 +73,7 @@ export interface NativeEngine {
   ): void;
   /** Pages may be known by what this cache and the peer's hold, in transfers that open from now on. */
   shareContent(link: number, cache: NativeContentCache): void;
+  shareDisk(link: number, contents: object): void;
   /** Null, or the errno name of the first socket that refused. */
   tuneLink(
     link: number,

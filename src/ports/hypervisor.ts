@@ -70,13 +70,23 @@ export interface DiskDescription {
   readonly usedBytes: number;
 }
 
-/** Which disks move along: none, `shared`; all that are not declared shared, `copy`. */
-export const DISK_POLICIES = ['shared', 'copy'] as const;
+export const DISK_POLICIES = ['auto', 'shared', 'copy'] as const;
 export type DiskPolicy = (typeof DISK_POLICIES)[number];
 
+export interface DiskWishes {
+  /**
+   * What becomes of disks that nobody declared shared. `copy` takes them along. `auto` does too, but for those on a network
+   * file system that the destination proves to see. `shared`, the default, refuses a guest that writes to such a disk.
+   */
+  readonly disks?: DiskPolicy;
+  /** By the name of a disk, over `disks`: `copy`, `shared`, or the full path of its file or device at the destination. */
+  readonly diskChoices?: Readonly<Record<string, string>>;
+  /** What is in the files and devices that `diskChoices` names may be lost. Default false. */
+  readonly overwriteDisks?: boolean;
+}
+
 /** The options of a move that decide what its guest takes along, and by which road. */
-export interface MoveWishes {
-  readonly disks: DiskPolicy;
+export interface MoveWishes extends DiskWishes {
   readonly mayThrottle: boolean;
   /** The flag `direct-memory`; asked only where nothing else speaks against the direct road. */
   readonly mayGoDirect?: () => boolean;
@@ -123,6 +133,7 @@ export interface Guest {
 
 /** What a host tells the guests that it opens. */
 export interface GuestHost {
+  readonly qemu?: QemuBinary | undefined;
   readonly dataDir: string;
   /** Guests under KVM may take the direct road; default false. */
   readonly directUnderKvm?: boolean;
@@ -170,6 +181,8 @@ export interface PreflightOptions {
   readonly verify: 'after' | 'strict' | 'off';
   /** Those of the guest's description, which need not be shared. */
   readonly disks?: readonly DiskDescription[];
+  /** The description's `launch`. */
+  readonly launchJson?: string;
 }
 
 export interface OutgoingOptions extends TransferName {
@@ -275,6 +288,8 @@ export interface TransferProgress extends PageClasses {
   readonly ackedBytes: number;
   readonly remainingBytes: number;
   readonly dirtyBytesPerSec: number;
+  /** Of each disk that moves along: its image at the destination, and its part of `wireBytes`. */
+  readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
 
 export interface IncomingOptions extends TransferName {

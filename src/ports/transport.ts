@@ -173,6 +173,8 @@ export interface BulkLink {
    * cache holds, and a sender whose policy encodes names such pages by their hash.
    */
   shareContent(): void;
+  /** Pages that lie on this disk go by name until `contents`, a native handle, is closed. Absent where none do. */
+  shareDisk?(contents: object): void;
   /**
    * Keys of a new session. Its streams of the old one end; what they carried is sealed anew when a
    * stream that is attached from now on takes it over. A link does not change between sealed and not

@@ -329,6 +329,10 @@ class NativeBulkLink implements BulkLink {
     return this.#policy;
   }
 
+  shareDisk(contents: object): void {
+    this.#engine.shareDisk(this.id, contents);
+  }
+
   shareContent(): void {
     if (this.#cache !== null) this.#engine.shareContent(this.id, this.#cache);
   }

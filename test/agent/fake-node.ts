@@ -57,7 +57,16 @@ export const RECEIPT: MigrationReceipt = {
   memory: 'stream',
   memoryReason: 'its RAM is private to QEMU',
   verified: true,
-  disks: [{ name: 'vda', sizeBytes: 8192, usedBytes: 4096, verified: true }],
+  disks: [
+    {
+      name: 'vda',
+      sizeBytes: 8192,
+      usedBytes: 4096,
+      file: '/images/vda.raw',
+      wireBytes: 512,
+      verified: true,
+    },
+  ],
 };
 
 export const STATUS: MigrationStatus = {

@@ -109,6 +109,11 @@ test('local disks stay unless they are asked for, and never land in a file that 
   });
   const onItself = { diskChoices: { data: path('data.raw') }, overwriteDisks: true };
   await assert.rejects(move('b', onItself), /a process uses it/);
+  await calm();
+  await assert.rejects(
+    at.client.checkMove(VM, { to: 'b', disks: 'auto', ...onItself }),
+    /a process uses it/,
+  );
   assert.deepEqual(new ImageRecords(host('b').dataDir).of(VM), []);
 });
 

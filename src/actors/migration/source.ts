@@ -178,9 +178,9 @@ export class SourceSession {
   }
 
   #preflight(guest: Guest, context: ActorContext<SourceMessage>): void {
-    const { verify, disks = [] } = this.#options.terms;
+    const { verify, disks = [], launchJson } = this.#options.terms;
     const done = context.completion<void>((outcome) => ({ type: 'checked', outcome }));
-    context.effect(() => guest.preflight({ verify, disks }, done));
+    context.effect(() => guest.preflight({ verify, disks, launchJson }, done));
   }
 
   #checked(outcome: Outcome<void>, context: ActorContext<SourceMessage>): void {
@@ -464,7 +464,7 @@ export class SourceSession {
       restarts: this.#machine.restarts,
       heldPages: this.#machine.heldEqualPages,
       ...transportOf(this.#shell.link?.bulk.counters()),
-      disks: movedDisks(terms, verification),
+      disks: movedDisks(terms, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
       verified:
@@ -524,10 +524,12 @@ function sizeOf({ memoryBytes, disks = [] }: MigrationTerms): number {
 function movedDisks(
   { disks = [] }: MigrationTerms,
   verification: Verification | null,
+  transfer: TransferProgress,
 ): readonly MovedDisk[] {
-  return disks.map(({ name, sizeBytes, usedBytes }) => {
+  return disks.map(({ name, sizeBytes, usedBytes }, index) => {
+    const { file = '', wireBytes = 0 } = transfer.disks?.[index] ?? {};
     const compared = verification?.disks.find((each) => each.name === name);
-    return { name, sizeBytes, usedBytes, verified: compared?.isEqual ?? null };
+    return { name, sizeBytes, usedBytes, file, wireBytes, verified: compared?.isEqual ?? null };
   });
 }
 

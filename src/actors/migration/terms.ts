@@ -16,8 +16,8 @@ export function describeFor(
   mayGoDirect = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
-  const { disks = 'shared', throttlePercentMax = 0 } = options;
-  guest.describe({ disks, mayThrottle: throttlePercentMax > 0, mayGoDirect }, done);
+  const { throttlePercentMax = 0 } = options;
+  guest.describe({ ...options, mayThrottle: throttlePercentMax > 0, mayGoDirect }, done);
 }
 
 export function termsOf(

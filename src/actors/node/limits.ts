@@ -17,6 +17,7 @@ import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type Address, host, port } from '../../util/input/address.ts';
+import { diskChoices } from '../../util/input/disk-choices.ts';
 import { accept, type Form, list, record } from '../../util/input/form.ts';
 import { nodeId, path } from '../../util/input/name.ts';
 import { amount, either, flag, real, whole, word } from '../../util/input/number.ts';
@@ -79,6 +80,8 @@ const MIGRATION: Forms<MigrateOptions> = {
   verify: word(['after', 'strict', 'off']),
   profile: word(TRANSFER_PROFILES),
   disks: word(DISK_POLICIES),
+  diskChoices,
+  overwriteDisks: flag,
 };
 
 const LISTEN: Forms<Address> = { host, port };

@@ -278,13 +278,13 @@ class RunningNode implements DwcpNode {
   }
 
   adopt(handle: GuestHandle, options: CallOptions = {}): Promise<string> {
-    const { dataDir, directUnderKvm = false } = this.#options;
+    const { dataDir, qemu, directUnderKvm = false } = this.#options;
     const managed = this.#node.view.guests.get(handle.name);
     if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
       return Promise.resolve(handle.name);
     }
     const open = (done: Completion<Guest>): void =>
-      complete(() => handle.open({ dataDir, directUnderKvm }), done);
+      complete(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
     return this.#calls.begin<string>((done) => {
       const name = accept(guestNameForm, 'the name of a guest', handle.name);
       handle.check?.();

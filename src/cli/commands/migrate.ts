@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander';
-import type { MigrateOptions, MigrationReceipt, MovedDisk } from '../../api.ts';
-import { DISK_POLICIES } from '../../ports/hypervisor.ts';
+import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { addDiskOptions, type DiskOptions, describeDisk, diskWishes } from '../disk-options.ts';
 import { describeCheck, showMigration } from '../migration-display.ts';
 import { addCommand, printResult } from '../output.ts';
 
-interface MigrateCommandOptions extends ConnectionOptions {
+interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly to: string;
   readonly check?: true;
   readonly maxDowntime?: string;
@@ -18,7 +18,6 @@ interface MigrateCommandOptions extends ConnectionOptions {
   readonly maxBandwidth?: string;
   readonly verify?: string;
   readonly profile?: string;
-  readonly disks?: string;
 }
 
 export function addMigrateCommand(program: Command): void {
@@ -36,8 +35,8 @@ export function addMigrateCommand(program: Command): void {
     .addOption(postcopyOption())
     .option('--max-bandwidth <rate>', 'such as 100MiB/s; "dwcp limit" changes it while it runs')
     .option('--verify <mode>', 'after, strict or off')
-    .addOption(disksOption())
     .addOption(profileOption());
+  addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
     if (options.check) {
       const check = await withAgent(options, (client) =>
@@ -64,11 +63,6 @@ export function addMigrateCommand(program: Command): void {
       display?.stop();
     }
   });
-}
-
-function disksOption(): Option {
-  const text = 'what becomes of disks that are not declared shared: copy takes them along';
-  return new Option('--disks <policy>', text).choices([...DISK_POLICIES]).default('shared');
 }
 
 export function profileOption(): Option {
@@ -103,10 +97,9 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
   const percent = 'Give whole per cent, such as 60.';
   const throttlePercentMax = whole('--throttle', throttle, percent);
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
-  const disks = DISK_POLICIES.find((each) => each === options.disks) ?? 'shared';
   return {
     to,
-    disks,
+    ...diskWishes(options),
     ...(profile === undefined ? {} : { profile }),
     ...(maxDowntime === undefined ? {} : { maxDowntimeMs }),
     ...(maxDowntimeCeiling === undefined ? {} : { maxDowntimeCeilingMs }),
@@ -132,13 +125,6 @@ function whole(option: string, text: string | undefined, hint: string): number {
 function fallback({ transport, transportFallback }: MigrationReceipt): readonly string[] {
   if (transportFallback !== null) return [`carried by TCP: ${transportFallback}`];
   return transport === 'rdma' ? ['carried by RDMA'] : [];
-}
-
-function describeDisk({ name, usedBytes, verified }: MovedDisk): string {
-  const verdict = { true: 'every block is equal', false: 'NOT EQUAL', null: 'not compared' }[
-    `${verified}` as 'true' | 'false' | 'null'
-  ];
-  return `disk ${name}, ${formatBytes(usedBytes)}: ${verdict}`;
 }
 
 function whyUnverified({ postcopy }: MigrationReceipt, { verify }: MigrateCommandOptions): string {

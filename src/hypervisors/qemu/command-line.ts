@@ -90,6 +90,11 @@ export class Settings {
     );
   }
 
+  /** As `key=value` pairs with dotted keys, which `-blockdev` takes as it takes JSON. */
+  flat(): Settings {
+    return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
+  }
+
   /** Every text in there, however deep. */
   texts(): readonly string[] {
     return this.#pairs.flatMap(([, value]) => textsIn(value));
@@ -108,6 +113,12 @@ export class Settings {
 /** A comma in a value is written twice. */
 function splitAtCommas(text: string): readonly string[] {
   return text.match(/(?:[^,]|,,)+/g) ?? [];
+}
+
+function flatPairs([key, value]: Pair): readonly Pair[] {
+  if (typeof value === 'boolean') return [[key, value ? 'on' : 'off']];
+  if (typeof value !== 'object' || value === null) return [[key, value ?? '']];
+  return Object.entries(value).flatMap(([inner, each]) => flatPairs([`${key}.${inner}`, each]));
 }
 
 function textsIn(value: unknown): readonly string[] {

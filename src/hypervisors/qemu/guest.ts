@@ -10,6 +10,7 @@ import type {
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
+  QemuBinary,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
@@ -18,13 +19,15 @@ import * as fence from '../process-fence.ts';
 import { asDefinition, differenceBetween } from './definition.ts';
 import { findRam, sizeOfAll } from './direct/ram-files.ts';
 import { memoryRoad } from './direct/road.ts';
+import { stopDiskServer } from './disks/disk-server.ts';
+import { readDiskTerms, toldDisk } from './disks/disk-terms.ts';
 import { findDisks } from './disks/find-disks.ts';
-import { ImageRecords } from './disks/image-record.ts';
-import { toldDisk, withPlaceholders } from './disks/local-disk.ts';
+import { filesOpenIn } from './disks/images/files.ts';
+import { ImageRecords } from './disks/images/records.ts';
 import { openOutgoing } from './disks/open-outgoing.ts';
 import { folderOf } from './find-process.ts';
 import { placed, readDefinition, readDrives } from './inventory.ts';
-import { asSaid, openQmp } from './launch.ts';
+import { asSaid, DEFAULT_QEMU, openQmp } from './launch.ts';
 import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
@@ -55,12 +58,15 @@ export interface QemuGuestParts {
   readonly qmp: Qmp | null;
   /** As the host is configured; default false. */
   readonly directUnderKvm?: boolean;
+  /** Of this host; reads the qcow2 images that the guest leaves behind. */
+  readonly qemu?: QemuBinary;
 }
 
 export class QemuGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   readonly runDirectory: string;
+  readonly qemu: QemuBinary;
   memory: MemoryRoad | null = null;
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
@@ -75,7 +81,9 @@ export class QemuGuest implements Guest {
   #isDetached = false;
   #hasExited = false;
 
-  constructor({ reference, record, runDirectory, qmp, directUnderKvm = false }: QemuGuestParts) {
+  constructor(parts: QemuGuestParts) {
+    const { reference, record, runDirectory, qmp, directUnderKvm = false } = parts;
+    this.qemu = parts.qemu ?? DEFAULT_QEMU;
     this.reference = reference;
     this.runDirectory = runDirectory;
     this.#record = record;
@@ -93,7 +101,7 @@ export class QemuGuest implements Guest {
   }
 
   describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
-    const { disks: policy, mayThrottle, mayGoDirect } = wishes;
+    const { mayThrottle, mayGoDirect } = wishes;
     complete(async () => {
       const qmp = await this.qmp();
       const { args: words, sharedDisks, monitors = [] } = this.#recordNow();
@@ -105,12 +113,11 @@ export class QemuGuest implements Guest {
       const args = portableArguments(twin, null);
       const disks = sharedDisks.map((disk) => placed(disk, folder));
       const taps = tapLinks(networks, pid);
-      const launch = { args, sharedDisks: disks, folder, vm, monitors, taps };
-      const copied = policy === 'copy' ? findDisks(vm.drives, new Set(disks)) : [];
-      if (copied.length > 0) {
+      const terms = await findDisks(qmp, vm.drives, new Set(disks), wishes);
+      const launch = { args, sharedDisks: disks, folder, vm, monitors, taps, disks: terms };
+      if (terms.copied.length > 0) {
         this.memory = { road: 'stream', reason: 'its local disks go along' };
-        const told = copied.map(toldDisk);
-        return { ...this.description, launch: withPlaceholders(launch, copied), disks: told };
+        return { ...this.description, launch, disks: terms.copied.map(toldDisk) };
       }
       const { road, ramBytes } = await this.#lookAtMemory();
       const isOff = road === 'direct' && !mayThrottle && mayGoDirect?.() === false;
@@ -168,15 +175,18 @@ export class QemuGuest implements Guest {
     complete(async () => measureDirtyRate(await this.qmp()), done);
   }
 
-  preflight({ verify, disks = [] }: PreflightOptions, done: Completion<void>): void {
+  preflight(
+    { verify, disks = [], launchJson = '{}' }: PreflightOptions,
+    done: Completion<void>,
+  ): void {
     complete(async () => {
       if (verify !== 'off') this.#requireComparableMemory();
       const qmp = await this.qmp();
       const folder = folderOf(this.reference.pid);
       const drives = await readDrives(qmp, folder);
-      const shared = this.sharedDisks();
-      const copied = disks.length === 0 ? [] : findDisks(drives, shared).map(({ file }) => file);
-      checkDisks(drives, new Set([...shared, ...copied]), this.reference.pid);
+      const { copied, shared } = readDiskTerms({ disks, launch: JSON.parse(launchJson) });
+      const settled = [...copied, ...shared].map(({ file }) => file);
+      checkDisks(drives, new Set([...this.sharedDisks(), ...settled]), this.reference.pid);
       await checkNames(qmp, this.reference.pid);
       await checkJobs(qmp);
     }, done);
@@ -208,6 +218,7 @@ export class QemuGuest implements Guest {
       fence.thaw(this.reference);
       await this.giveBack();
       this.settle();
+      await stopDiskServer(await this.qmp(), this.runDirectory).catch(() => {});
     }, done);
   }
 
@@ -222,7 +233,8 @@ export class QemuGuest implements Guest {
   /** It is here, and from now on whatever it does is its own affair. */
   settle(): void {
     noteStanding(this.runDirectory, 'own');
-    new ImageRecords(dataDirectoryOf(this.runDirectory)).settle(this.reference.name);
+    const { name, pid } = this.reference;
+    new ImageRecords(dataDirectoryOf(this.runDirectory)).settle(name, filesOpenIn(pid) ?? []);
     placeMonitors(this.#record.monitors ?? [], this.runDirectory);
   }
 

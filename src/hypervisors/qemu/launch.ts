@@ -16,6 +16,9 @@ export interface RunningQemu {
   readonly qmpPath: string;
 }
 
+/** The one on the PATH. */
+export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
+
 const START_WITHIN_MS = 10_000;
 /** After it closed its socket. */
 const END_WITHIN_MS = 2_000;

@@ -19,7 +19,7 @@ export function checkDisks(
       'ERR_DWCP_LOCAL_DISK',
       `disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared`,
       {
-        hint: 'Put it on storage that both hosts see and declare it shared, or make it read-only.',
+        hint: 'Take it along with --disks auto, or put it on storage that both hosts see and declare it shared.',
       },
     );
   }

@@ -53,6 +53,6 @@ export function isComparedAfterwards({
 }
 
 export function diskTransferId(transferId: number, index: number): number {
-  assert(index < DISKS_MAX, 'as many disks as may move');
+  assert(index <= DISKS_MAX, 'as many disks as may move, and the cue for their surveys');
   return transferId + FIRST_DISK_TRANSFER + index * 2 ** 48;
 }

@@ -1,5 +1,9 @@
 /** Makes the targets of the disks that a VM brings along, and its twin with them. */
-import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
+import type {
+  GuestDescription,
+  IncomingGuest,
+  IncomingOptions,
+} from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { promised } from '../../../util/promised.ts';
 import type { QemuIncoming } from '../incoming.ts';
@@ -54,6 +58,16 @@ export async function prepareWithDisks(
     for (const step of undo.reverse()) await step().catch(() => {});
     throw error instanceof Error && 'syscall' in error ? unusable(error) : error;
   }
+}
+
+/** The refusals of a move, for a dry run: nothing is changed. */
+export async function checkTargets(dataDir: string, description: GuestDescription): Promise<void> {
+  const { copied, shared } = readDiskTerms(description);
+  const records = new ImageRecords(dataDir);
+  shared.forEach(proveShared);
+  const coming = await Promise.all(copied.map((disk) => lookFor(disk, records)));
+  // The epoch decides what is sent, never whether a target is fit.
+  chooseTargets(coming, { records, vm: description.name, migrationId: '', epoch: 0 });
 }
 
 function placedImage({ target: { disk, file }, backingFiles }: OpenTarget): PlacedImage {
