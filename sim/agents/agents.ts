@@ -298,6 +298,7 @@ export class SimAgents {
       readonly kind: GuestKind;
       readonly vm: string;
       readonly pageCount: number;
+      readonly diskPages?: number;
       readonly epoch: number;
     },
   ): void {

@@ -1,6 +1,6 @@
 /**
  * A copy that begins to run goes on exactly where the one before it stood: its memory is equal, page by
- * page, and no operation of the workload is missing or was undone.
+ * page, and no operation of the workload is missing or was undone. Its disk is equal too, flushed, and has no other writer.
  */
 import type { GuestLog } from '../hypervisor/guest-log.ts';
 import type { Finding } from '../world/violation.ts';
@@ -18,10 +18,13 @@ export class GuestWrites {
     for (; this.#seen < starts.length; this.#seen += 1) {
       const start = starts[this.#seen];
       if (start === undefined) continue;
-      const { vm, host, counter, doneBefore, differentPage } = start;
+      const { vm, host, counter, doneBefore, differentPage, diskFlaw } = start;
       if (counter !== doneBefore) {
         const message = `${vm} goes on at ${host} from operation ${counter}, it had done ${doneBefore}`;
         return { message, details: start };
+      }
+      if (diskFlaw !== null) {
+        return { message: `${vm} runs at ${host} on a disk that ${diskFlaw}`, details: start };
       }
       if (differentPage !== null) {
         const message = `${vm} runs at ${host} with another page ${differentPage} than it had before`;

@@ -6,6 +6,7 @@
  */
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import type { SimHost } from '../world/host.ts';
+import { SimImage } from './disk/image.ts';
 import type { GuestInstance, GuestLog } from './guest-log.ts';
 import { SimMemory } from './memory.ts';
 
@@ -16,6 +17,8 @@ export interface GuestProcessOptions {
   readonly log: GuestLog;
   readonly instance: number;
   readonly pageCount: number;
+  /** Of a local disk; default none. */
+  readonly diskPages?: number;
   readonly epoch: number;
   /** Between two operations of the workload. */
   readonly operationUs: number;
@@ -28,6 +31,7 @@ const COUNTER_WORD = 0;
 const LOG_WORD = 2;
 const LOG_ENTRIES = 64;
 const WORDS_PER_OPERATION = 4;
+const OPERATIONS_PER_DISK_WRITE = 4;
 
 export class GuestProcess implements GuestInstance {
   readonly kind: GuestKind;
@@ -36,6 +40,7 @@ export class GuestProcess implements GuestInstance {
   readonly epoch: number;
   readonly pid: number;
   readonly memory: SimMemory;
+  readonly disk: SimImage | null;
   readonly operationUs: number;
   readonly #host: SimHost;
   readonly #log: GuestLog;
@@ -59,6 +64,7 @@ export class GuestProcess implements GuestInstance {
     this.epoch = options.epoch;
     this.operationUs = options.operationUs;
     this.memory = new SimMemory(options.pageCount);
+    this.disk = options.diskPages ? new SimImage(options.diskPages) : null;
   }
 
   get host(): string {
@@ -148,6 +154,7 @@ export class GuestProcess implements GuestInstance {
   /** Who listened is gone. */
   forgetAgent(): void {
     this.#exitListeners.clear();
+    if (this.disk !== null) this.disk.hasWriter = false;
   }
 
   /** Does what the workload would have done by now. */
@@ -175,6 +182,8 @@ export class GuestProcess implements GuestInstance {
     for (let word = 0; word < WORDS_PER_OPERATION; word += 1) {
       memory.write(page, first + word, mix(counter, word));
     }
+    if (counter % OPERATIONS_PER_DISK_WRITE === 0)
+      this.disk?.write(page % this.disk.pageCount, first, counter);
     memory.write(0, COUNTER_WORD, counter);
     const entry = LOG_WORD + (counter % LOG_ENTRIES) * 2;
     memory.write(0, entry, counter);

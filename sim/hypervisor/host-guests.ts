@@ -46,7 +46,9 @@ export class HostGuests {
     });
   }
 
-  start(options: Pick<GuestProcessOptions, 'kind' | 'vm' | 'pageCount' | 'epoch'>): GuestProcess {
+  start(
+    options: Pick<GuestProcessOptions, 'kind' | 'vm' | 'pageCount' | 'diskPages' | 'epoch'>,
+  ): GuestProcess {
     const { world, host } = this;
     const instance = world.nextInstance;
     world.nextInstance += 1;

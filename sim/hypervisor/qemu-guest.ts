@@ -10,6 +10,7 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { DiskOutgoing } from './disk/outgoing.ts';
 import { gone, type HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { QemuOutgoing } from './qemu-outgoing.ts';
@@ -33,6 +34,8 @@ export class QemuGuestModel implements Guest {
     this.guests = guests;
     this.process = process;
     this.reference = process.reference;
+    const sizeBytes = (process.disk?.pageCount ?? 0) * PAGE_BYTES;
+    const disks = [{ name: 'vda', format: 'raw', sizeBytes, usedBytes: sizeBytes }];
     this.description = {
       kind: 'qemu',
       name: process.vm,
@@ -40,6 +43,7 @@ export class QemuGuestModel implements Guest {
       memoryBytes: process.memory.pageCount * PAGE_BYTES,
       machine: { type: 'simulated' },
       launch: { args: [], sharedDisks: [] },
+      ...(process.disk === null ? {} : { disks }),
     };
     process.onEvent((event) => guests.later(EVENT_US, () => this.#onEvent(event)));
   }
@@ -120,7 +124,9 @@ export class QemuGuestModel implements Guest {
       (outcome) => {
         if (!outcome.ok) return done(outcome);
         try {
-          done(succeeded(new QemuOutgoing(this, outcome.value, options)));
+          const parts = [this, outcome.value, options] as const;
+          const { disk } = process;
+          done(succeeded(disk ? new DiskOutgoing(...parts, disk) : new QemuOutgoing(...parts)));
         } catch (error) {
           if (!(error instanceof DwcpError)) throw error;
           done(failed(error));

@@ -11,6 +11,7 @@ import type {
 } from '../../src/ports/hypervisor.ts';
 import { assert } from '../../src/util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { DiskIncoming } from './disk/incoming.ts';
 import { gone, type HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { QemuGuestModel } from './qemu-guest.ts';
@@ -36,12 +37,15 @@ export class QemuHypervisorModel implements Hypervisor {
     const { description, epoch } = options;
     this.#guests.afterStart(() => {
       const pageCount = description.memoryBytes / PAGE_BYTES;
+      const diskPages = (description.disks?.[0]?.sizeBytes ?? 0) / PAGE_BYTES;
       const vm = description.name;
-      const process = this.#guests.start({ kind: 'qemu', vm, pageCount, epoch });
+      const process = this.#guests.start({ kind: 'qemu', vm, pageCount, diskPages, epoch });
       assert(process instanceof QemuProcess, 'a QEMU was started');
       process.listen();
       try {
-        done(succeeded(new QemuIncoming(new QemuGuestModel(this.#guests, process), options)));
+        const parts = [new QemuGuestModel(this.#guests, process), options] as const;
+        const { disk } = process;
+        done(succeeded(disk ? new DiskIncoming(...parts, disk) : new QemuIncoming(...parts)));
       } catch (error) {
         process.kill();
         if (!(error instanceof DwcpError)) throw error;

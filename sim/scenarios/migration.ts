@@ -28,6 +28,7 @@ const SLOTS: readonly {
   { name: 'vm-m', kind: 'memory', pages: 64 },
   { name: 'vm-q', kind: 'qemu', pages: 64 },
 ];
+const DISK_PAGES = 16;
 const HOSTS = [3, 3, 3, 4, 5];
 /** As many for each of 3, 4 and 5 hosts. */
 const TARGETS = 60;
@@ -64,6 +65,12 @@ export interface MigrationInput {
   readonly maxDowntimeMs: number;
 }
 
+export interface MigrationOptions extends Partial<AgentOptions> {
+  readonly name?: string;
+  /** The QEMU guest has a local disk, which moves along. Drawn for each world when absent. */
+  readonly hasDisk?: boolean;
+}
+
 /** What is left of a scenario between its hooks: one per world. */
 class MigrationRun {
   readonly agents: SimAgents;
@@ -72,6 +79,7 @@ class MigrationRun {
   /** The names of the VMs of now, by slot. */
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly #world: World;
+  readonly #hasDisk: boolean;
   #generation = 1;
   #settledSinceUs: number | null = null;
   #healedUs: number | null = null;
@@ -79,7 +87,8 @@ class MigrationRun {
   /** When each slot was last given a new VM. */
   readonly #replacedUs: number[] = SLOTS.map(() => 0);
 
-  constructor(world: World, options: Partial<AgentOptions>) {
+  constructor(world: World, options: MigrationOptions) {
+    this.#hasDisk = options.hasDisk ?? world.random('local disk').below(2) === 0;
     this.#world = world;
     this.agents = new SimAgents(world, options);
     this.oneRunner = new OneRunner(this.agents.log);
@@ -266,6 +275,7 @@ class MigrationRun {
     const isAnew = regained && outcome.value.guest.startsWith('vm-q');
     this.#world.sometimes('a QEMU was sent anew after an agent died', isAnew);
     this.#world.sometimes('memory was compared', outcome.ok && outcome.value.verified === true);
+    this.#world.sometimes('a disk was compared', outcome.ok && !!outcome.value.disks[0]?.verified);
     if (outcome.ok && outcome.value.differentPages > 0) {
       this.#world.violate('verification', `${outcome.value.guest} was moved and differs`);
     }
@@ -288,7 +298,8 @@ class MigrationRun {
   #launch(slot: number, host: SimHost, epoch: number = 1): void {
     const { kind, pages: pageCount } = SLOTS[slot] as (typeof SLOTS)[number];
     if (this.agents.node(host) === null) return;
-    this.agents.launch(host, { kind, vm: this.vms[slot] as string, pageCount, epoch });
+    const diskPages = kind === 'qemu' && this.#hasDisk ? DISK_PAGES : 0;
+    this.agents.launch(host, { kind, vm: this.vms[slot] as string, pageCount, diskPages, epoch });
   }
 
   #replace(slot: number, to: number): void {
@@ -368,9 +379,7 @@ class MigrationRun {
   }
 }
 
-export function migrationScenario(
-  change: Partial<AgentOptions> & { readonly name?: string } = {},
-): Scenario<MigrationInput> {
+export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
   const runs = new WeakMap<World, MigrationRun>();
   const runOf = (world: World): MigrationRun => {
     const known = runs.get(world);
@@ -433,7 +442,7 @@ export function migrationScenario(
       ...['the cache had lost a content', 'the cache found a content rotten'],
       ...['a refused page was sent whole', 'a link got the keys of a later session'],
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
-      'a replayed frame ended its stream',
+      ...['a replayed frame ended its stream', 'a disk was compared'],
     ],
   };
 }
