@@ -26,6 +26,15 @@ class DiskWork {
     if (pthread_create(&thread, nullptr, run, work) != 0) give_up("no thread for the disk");
   }
 
+  /// Reads a part of the disk into the page cache, which lasts as long as the device is open.
+  static void cache(uint64_t from, uint64_t bytes) {
+    const int file = open("/dev/vda", O_RDONLY | O_CLOEXEC);
+    std::vector<char> buffer(1 << 16);
+    for (uint64_t at = from; at < from + bytes; at += buffer.size()) {
+      if (pread(file, buffer.data(), buffer.size(), static_cast<off_t>(at)) < 0) give_up("no disk");
+    }
+  }
+
  private:
   static constexpr uint64_t kBlockBytes = 4096;
   static constexpr uint64_t kWords = kBlockBytes / sizeof(uint64_t);

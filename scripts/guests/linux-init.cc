@@ -7,7 +7,7 @@
 // printed when memory is not what was written: a page lost or stale after a migration shows here,
 // not only in a checksum outside. Kernel command line: dwcp.fill=PERCENT of RAM,
 // dwcp.dirty=BYTES_PER_SEC of distinct pages, dwcp.seed=NUMBER; to work on a disk as well,
-// dwcp.disk=BYTES of it and dwcp.disk-dirty=BYTES_PER_SEC.
+// dwcp.disk=BYTES of it, dwcp.disk-dirty=BYTES_PER_SEC and dwcp.disk-cached=BYTES.
 #include <sys/mman.h>
 
 #include <cstring>
@@ -211,6 +211,7 @@ int main() {
   const uint64_t disk_bytes = number_after(asked, "dwcp.disk=", 0);
   if (disk_bytes > 0) {
     DiskWork::start(number_after(asked, "dwcp.disk-dirty=", 1 << 20), disk_bytes);
+    DiskWork::cache(disk_bytes, number_after(asked, "dwcp.disk-cached=", 0));
   }
   const uint64_t ram = ram_bytes();
   const uint64_t percent = std::min<uint64_t>(number_after(asked, "dwcp.fill=", 78), 100);

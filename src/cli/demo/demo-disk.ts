@@ -1,19 +1,26 @@
 /** The disk of the demo's Linux guest: an image that only its first host has. */
-import { closeSync, ftruncateSync, openSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const DISK_BYTES = 64 * 2 ** 20;
-const USED_BYTES = 16 * 2 ** 20;
+const MIB = 2 ** 20;
+const DISK_BYTES = 256 * MIB;
+/** Random, so that nothing but the way back can spare them. */
+const USED_BYTES = 64 * MIB;
 
-/** Of the guest's kernel: how much of the disk to work on. */
-export const DISK_WORKLOAD: string = `dwcp.disk=${USED_BYTES}`;
+/** Of the guest's kernel: how much of the disk to write and check, and how much to keep in the page cache. */
+export const DISK_WORKLOAD: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
-/** Makes the image, and says to QEMU what it is. */
+/** Makes the image, and tells QEMU of it. */
 export function diskArguments(folder: string): readonly string[] {
   const filename = join(folder, 'disk.raw');
-  const fd = openSync(filename, 'wx', 0o600);
-  ftruncateSync(fd, DISK_BYTES);
-  closeSync(fd);
+  writeFileSync(filename, randomBytes(USED_BYTES), { flag: 'wx', mode: 0o600 });
+  truncateSync(filename, DISK_BYTES);
+  return rawDiskArguments(filename);
+}
+
+/** The node is `disk0`, and its device `vda`. */
+export function rawDiskArguments(filename: string): readonly string[] {
   const file = { driver: 'file', filename, discard: 'unmap' };
   const node = { driver: 'raw', 'node-name': 'disk0', discard: 'unmap', file };
   return ['-blockdev', JSON.stringify(node), '-device', 'virtio-blk-pci,drive=disk0,id=vda'];

@@ -27,7 +27,7 @@ export interface LinuxGuestOptions {
 /** Fetches what is missing once; `args` are for StartGuest. */
 export async function linuxGuest(options: LinuxGuestOptions): Promise<LinuxGuest> {
   // Beside a disk the kernel needs memory that it does not tell of.
-  const fillPercent = options.disk ? 25 : 80;
+  const fillPercent = options.disk ? 10 : 80;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
   if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload);
   return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`);

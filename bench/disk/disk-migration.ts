@@ -1,0 +1,169 @@
+/**
+ * A Linux guest with a local disk over a WAN. The disk holds files of this machine, the guest has some of them in its page
+ * cache, and writes and checks scattered blocks. Our figures include the comparison of every page; QEMU compares nothing.
+ */
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { accept } from '../../src/util/input/form.ts';
+import { whole, word } from '../../src/util/input/number.ts';
+import { formatBytes, parseBytes } from '../../src/util/units.ts';
+import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, formatFigure, sideResult } from '../harness.ts';
+import { cleanedUp } from '../interruption.ts';
+import { PROFILES, type WanProfile } from '../lab/profiles.ts';
+import { withWan } from '../lab/wan.ts';
+import { chosen } from '../settings.ts';
+import { atMost, median, pairwise } from '../statistics.ts';
+import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, writeImage } from './guest.ts';
+
+const COMMON = { profile: 'wan', writes: '50', peers: 'libvirt,tuned' };
+const DEFAULTS = {
+  quick: {
+    ...COMMON,
+    size: '160MiB',
+    disk: '128MiB',
+    used: '32MiB',
+    cached: '16MiB',
+    hot: '256KiB',
+    repetitions: '1',
+  },
+  whole: {
+    ...COMMON,
+    size: '1GiB',
+    disk: '4GiB',
+    used: '1536MiB',
+    cached: '512MiB',
+    hot: '4MiB',
+    repetitions: '5',
+  },
+};
+type Settings = typeof DEFAULTS.whole;
+
+const PEERS = {
+  libvirt: { name: "QEMU's mirror as libvirt's --copy-storage-all sets it", ratioMax: 0.6 },
+  tuned: {
+    name: "QEMU's mirror with granularity 4096 and discard, multifd 4 with zstd 3",
+    ratioMax: 0.8,
+  },
+};
+type Peer = keyof typeof PEERS;
+/** For each repetition the moves of its run. */
+type Runs = ReadonlyMap<Arm, (readonly DiskMove[])[]>;
+
+const BACK_RATIO_MAX = 0.1;
+const BLOCK_BYTES = 4096;
+/** Of the guest's memory: random bytes, which nothing can spare. */
+const RANDOM_PERCENT = 5;
+const run = promisify(execFile);
+
+export const diskMigrationBench: Bench = {
+  name: 'disk-migration',
+  describe: "a Linux guest with a local disk over a WAN, and back: ours, QEMU's mirror",
+  takesSettings: true,
+  run: runDiskMigration,
+};
+
+async function runDiskMigration(options: BenchRunOptions): Promise<BenchDocument> {
+  const settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
+  const { size, disk, used, cached, writes, profile } = settings;
+  const known = word(Object.keys(PEERS) as Peer[]);
+  const peers = settings.peers
+    .split(',')
+    .filter(Boolean)
+    .map((peer) => accept(known, 'peers', peer));
+  const runs: Runs = new Map(['ours' as const, ...peers].map((arm) => [arm, []]));
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
+  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  await cleanedUp(remove, () => runAll(settings, folder, runs, options));
+  const name = `guest ${size} with ${cached} cached, disk ${disk} with ${used} used, ${writes} writes/s, ${profile}`;
+  return benchDocument('disk-migration', resultsOf(name, runs, peers));
+}
+
+async function runAll(
+  settings: Settings,
+  root: string,
+  runs: Runs,
+  { onProgress }: BenchRunOptions,
+): Promise<void> {
+  const profile = accept(word(Object.keys(PROFILES) as WanProfile[]), 'profile', settings.profile);
+  const repetitions = accept(
+    whole({ min: 1, max: 100 }),
+    'repetitions',
+    Number(settings.repetitions),
+  );
+  const writes = accept(whole({ min: 1, max: 10_000 }), 'writes', Number(settings.writes));
+  const [sizeBytes, workBytes] = [parseBytes(settings.disk), parseBytes(settings.hot)];
+  const usedBytes = accept(
+    whole({ min: workBytes, max: sizeBytes }),
+    'used',
+    parseBytes(settings.used),
+  );
+  const workload = [
+    `dwcp.fill=${RANDOM_PERCENT} dwcp.dirty=${writes * BLOCK_BYTES} dwcp.disk=${workBytes}`,
+    `dwcp.disk-dirty=${writes * BLOCK_BYTES} dwcp.disk-cached=${parseBytes(settings.cached)}`,
+  ];
+  const guest = await linuxMachine('disk', parseBytes(settings.size), workload.join(' '));
+  const checkMs = (1000 * workBytes) / BLOCK_BYTES / writes;
+  const [template, folder] = [join(root, 'template.raw'), join(root, 'run')];
+  writeImage(template, { workBytes, usedBytes, sizeBytes });
+  await withWan({ profile }, async ({ addresses, enter }) => {
+    for (let turn = 1; turn <= repetitions; turn += 1) {
+      for (const [arm, done] of runs) {
+        const image = join(folder, 'disk.raw');
+        const moves = await runOnce(
+          { arm, guest, folder, image, checkMs, addresses, enter },
+          template,
+        );
+        onProgress(`run ${turn}, ${arm}: ${moves.map(describeMove).join('; back: ')}`);
+        done.push(moves);
+      }
+    }
+  });
+}
+
+/** What a failed run leaves running ends with the lab's hosts. */
+async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMove[]> {
+  mkdirSync(plan.folder);
+  await run('cp', ['--sparse=always', template, plan.image]);
+  // The guest's first flush would wait for the whole copy.
+  await run('sync', [plan.image]);
+  const script = fileURLToPath(new URL('./source-host.js', import.meta.url));
+  const [first = '', ...rest] = [...plan.enter.a, process.execPath, script, JSON.stringify(plan)];
+  const { stdout } = await run(first, rest, { env: { ...process.env, TMPDIR: plan.folder } });
+  rmSync(plan.folder, { recursive: true });
+  return JSON.parse(stdout) as readonly DiskMove[];
+}
+
+function describeMove({ totalMs, wireBytes, downtimeMs }: DiskMove): string {
+  return `${formatFigure(totalMs / 1000)} s, ${formatBytes(wireBytes)}, downtime ${formatFigure(downtimeMs)} ms`;
+}
+
+function resultsOf(name: string, runs: Runs, peers: readonly Peer[]): readonly BenchResult[] {
+  const samples = (arm: Arm, figure: keyof DiskMove, move = 0): readonly number[] =>
+    (runs.get(arm) ?? []).flatMap((moves) => moves[move]?.[figure] ?? []);
+  const beside = (what: string, unit: string, figure: keyof DiskMove): BenchResult => {
+    const ours = samples('ours', figure);
+    const paired = (peer: Peer) => pairwise(PEERS[peer].name, ours, samples(peer, figure));
+    const targets =
+      figure === 'downtimeMs'
+        ? [atMost('downtime in ms', MAX_DOWNTIME_MS, median(ours))]
+        : peers.map((peer) =>
+            atMost(`ratio to ${peer}`, PEERS[peer].ratioMax, paired(peer).ratio.median),
+          );
+    return { ...sideResult(`${name}: ${what}`, unit, false, ours, peers.map(paired)), targets };
+  };
+  const back = samples('ours', 'wireBytes', 1);
+  const there = pairwise('dwcp, the way there', back, samples('ours', 'wireBytes'));
+  const targets = [atMost('ratio to the way there', BACK_RATIO_MAX, there.ratio.median)];
+  return [
+    beside('total', 'ms', 'totalMs'),
+    beside('on the link', 'bytes', 'wireBytes'),
+    beside('downtime', 'ms', 'downtimeMs'),
+    { ...sideResult(`${name}: on the link, the way back`, 'bytes', false, back, [there]), targets },
+  ];
+}

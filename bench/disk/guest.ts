@@ -1,0 +1,81 @@
+/** The VM of `bench disk-migration`, and what is seen of its moves from the source's host. */
+import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
+import type { LinuxGuest } from '../../src/cli/demo/linux-guest.ts';
+import type { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { assert } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { formatBytes } from '../../src/util/units.ts';
+import type { Wan } from '../lab/wan.ts';
+import { realFiles } from '../wan-guest-content.ts';
+
+export type Arm = 'ours' | 'libvirt' | 'tuned';
+
+export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
+  readonly arm: Arm;
+  readonly guest: LinuxGuest;
+  /** Of this move alone, as `image` is. */
+  readonly folder: string;
+  readonly image: string;
+  /** In which the guest reads back every block that it writes. */
+  readonly checkMs: number;
+}
+
+export interface DiskMove {
+  readonly totalMs: number;
+  /** The longest gap on the guest's serial port. */
+  readonly downtimeMs: number;
+  /** IP packets in both directions, as the source's kernel counts them. */
+  readonly wireBytes: number;
+}
+
+export const MAX_DOWNTIME_MS = 300;
+const BLOCK_BYTES = 4096;
+
+/** Behind the blocks that the guest works on come files of this machine, each from the start of a block. */
+export function writeImage(
+  image: string,
+  { workBytes, usedBytes, sizeBytes }: Record<'workBytes' | 'usedBytes' | 'sizeBytes', number>,
+): void {
+  writeFileSync(image, '');
+  let endBytes = workBytes;
+  for (const file of realFiles(1)) {
+    truncateSync(image, endBytes);
+    appendFileSync(image, readFileSync(file).subarray(0, usedBytes - endBytes));
+    endBytes = Math.ceil(statSync(image).size / BLOCK_BYTES) * BLOCK_BYTES;
+    if (endBytes >= usedBytes) return truncateSync(image, sizeBytes);
+  }
+  throw new DwcpError('ERR_DWCP_USAGE', `this machine has only ${formatBytes(endBytes)} of files`, {
+    hint: 'Ask for less with --set used=SIZE.',
+  });
+}
+
+export function argumentsWith({ guest }: DiskPlan, filename: string): readonly string[] {
+  return [...guest.args, ...rawDiskArguments(filename)];
+}
+
+export async function measure(
+  { checkMs }: DiskPlan,
+  watch: TickWatch,
+  move: () => Promise<void>,
+): Promise<DiskMove> {
+  await watch.ready();
+  watch.reset();
+  const [bytesBefore, startedMs] = [linkBytes(), performance.now()];
+  await move();
+  const [wireBytes, totalMs] = [linkBytes() - bytesBefore, performance.now() - startedMs];
+  const { operations } = watch.report();
+  await delay(checkMs);
+  const after = watch.report();
+  assert(after.invariantHeld, `the guest finds its memory and its disk: ${watch.fault}`);
+  assert(after.operations > operations, 'the guest works after its move');
+  return { totalMs, wireBytes, downtimeMs: after.longestGapMs };
+}
+
+/** The namespace of a lab's host has the link and loopback. */
+function linkBytes(): number {
+  const rows = readFileSync('/proc/self/net/dev', 'utf8').trim().split('\n').slice(2);
+  const devices = rows.map((row) => row.trim().split(/[:\s]+/)).filter(([name]) => name !== 'lo');
+  return devices.reduce((sum, fields) => sum + Number(fields[1]) + Number(fields[9]), 0);
+}

@@ -1,0 +1,44 @@
+/** One run of `bench disk-migration`, as a process on the source's host. Prints its moves as JSON. */
+import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { assert } from '../../src/util/assert.ts';
+import { clientOf, until } from '../migration-qemu-run.ts';
+import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
+import { moveByMirror } from './mirror.ts';
+
+/** There, and back. */
+async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
+  const { guest, addresses, enter, image } = plan;
+  const cluster = await startDemoCluster({
+    settings: { qemu: guest.qemu, link: { mode: 'internet' } },
+    hosts: { ...addresses, c: addresses.a },
+    prefix: (node) => (node === 'b' ? enter.b : []),
+  });
+  const watch = new TickWatch(cluster.dataDirs);
+  const move = (from: string, to: string): Promise<DiskMove> =>
+    measure(plan, watch, async () => {
+      const wishes = {
+        to,
+        disks: 'copy',
+        verify: 'after',
+        maxDowntimeMs: MAX_DOWNTIME_MS,
+      } as const;
+      const { disks } = await clientOf(cluster, from).migrate('vm', wishes, () => {});
+      assert(disks[0]?.verified === true, 'every block is equal');
+    });
+  try {
+    await until('the hosts did not find each other', async () => {
+      const { peers, group } = await clientOf(cluster, 'a').status();
+      return group.leader !== null && peers.every(({ connected }) => connected);
+    });
+    await clientOf(cluster, 'a').startGuest('qemu', 'vm', { args: argumentsWith(plan, image) });
+    return [await move('a', 'b'), await move('b', 'a')];
+  } finally {
+    watch.close();
+    await cluster.stop();
+  }
+}
+
+const plan = JSON.parse(process.argv[2] ?? '') as DiskPlan;
+const moves = plan.arm === 'ours' ? await moveByAgents(plan) : [await moveByMirror(plan)];
+process.stdout.write(JSON.stringify(moves));
