@@ -1,0 +1,148 @@
+/**
+ * `npm run kills:disks -- 1 100`: for each seed a Linux guest moves with its disk while something is killed or cut. The
+ * guest checks each block before it writes that block again, and reads all of its blocks twice a second. Its image is
+ * qcow2, or raw with a third argument `raw`.
+ */
+import assert from 'node:assert/strict';
+import { truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { clientOf } from '../../bench/migration-qemu-run.ts';
+import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import type { DwcpError } from '../../src/util/errors.ts';
+import { Draw } from '../integration/faults/draw.ts';
+import { armFailPoint, isArmed } from '../integration/faults/fail-point.ts';
+import { guestProcesses, isFrozen } from '../integration/faults/processes.ts';
+import { comesTo } from '../integration/operator.ts';
+import { MIB, makeQcow2 } from './images.ts';
+
+const NODES = ['a', 'b', 'c'];
+/** The death of a twin that has loaded may be the death of the VM, so QEMUs die at these steps only. */
+const EARLY_STEPS = ['before openOutgoing', 'before round', 'after round', 'before stopAndCopy'];
+const SOURCE_STEPS = [
+  ...EARLY_STEPS,
+  ...['after stopAndCopy', 'before fence', 'after fence', 'after put fence', 'after send fenced'],
+  ...['before outgoing.digests', 'before release'],
+];
+const DESTINATION_STEPS = [
+  ...['before prepareIncoming', 'after prepareIncoming', 'before load', 'after load'],
+  ...['after put arrival', 'before resume', 'after resume', 'before incoming.digests'],
+];
+const VICTIMS = ['source', 'destination', 'both agents', 'link', 'twin', 'image server'] as const;
+/** At 50 a second: the guest has read each of its 64 blocks since. */
+const CHECKED_AFTER_TICKS = 40;
+const LOOK_EVERY_MS = 100;
+
+const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
+const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dirty=${MIB / 2}`;
+const { qemu, args } = await linuxMachine('disk', 128 * MIB, workload);
+const cluster = await startDemoCluster({
+  settings: { qemu, log: { level: 'fatal' } },
+  program: fileURLToPath(new URL('../integration/faults/faulty-agent.js', import.meta.url)),
+  environment: (directory, node) => ({ DWCP_FAIL_POINT: join(directory, `${node}.fail`) }),
+});
+const watch = new TickWatch(cluster.dataDirs);
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, () => void cluster.stop().then(() => process.exit(1)));
+}
+try {
+  let home = await startGuest();
+  for (let seed = Number(first); seed <= Number(last); seed += 1) {
+    const story = await moveWithFault(home, new Draw(seed));
+    home = await settled();
+    console.log(`seed ${seed}: ${story}; whole on ${home}`);
+  }
+  console.log(`seeds ${first} to ${last}, ${format}: no bad block`);
+} finally {
+  watch.close();
+  await cluster.stop();
+}
+
+async function startGuest(): Promise<string> {
+  const file = join(cluster.directory, 'disk');
+  writeFileSync(file, '');
+  if (format === 'raw') truncateSync(file, 8 * MIB);
+  else await makeQcow2(file, 8 * MIB);
+  await comesTo(isCalm, 'the group stands', LOOK_EVERY_MS);
+  const drive = ['-drive', `id=vda,if=virtio,format=${format},file=${file}`];
+  await clientOf(cluster, 'a').startGuest('qemu', 'vm', { args: [...args, ...drive] });
+  await watch.ready();
+  return 'a';
+}
+
+async function moveWithFault(home: string, draw: Draw): Promise<string> {
+  const pick = <T>(items: readonly T[]): T => items[draw.below(items.length)] as T;
+  const to = pick(NODES.filter((node) => node !== home));
+  const victim = pick(VICTIMS.filter((each) => each !== 'image server' || format !== 'raw'));
+  const isQemu = victim === 'twin' || victim === 'image server';
+  const step = pick(isQemu ? EARLY_STEPS : [...SOURCE_STEPS, ...DESTINATION_STEPS]);
+  const witness = SOURCE_STEPS.includes(step) ? home : to;
+  const path = join(cluster.directory, `${witness}.fail`);
+  const delayMs = step === 'before round' ? draw.below(60) : 0;
+  // The witness stands still at its step while the victim dies.
+  armFailPoint(path, { step, action: victim === 'link' ? 'cutLink' : 'stop', skip: 0, delayMs });
+  const moving = clientOf(cluster, home)
+    .migrate('vm', { to, disks: 'copy', maxDowntimeMs: 5_000 }, () => {})
+    .then(
+      ({ differentPages }) => `moved, ${differentPages} pages differ`,
+      ({ code, message }: DwcpError) => `${code} ${message.slice(0, 100)}`,
+    );
+  const hasFailed = (): boolean =>
+    !isArmed(path) && (victim === 'link' || isFrozen(cluster.pid(witness)));
+  await comesTo(hasFailed, step).catch(async () => assert.fail(`never ${step}: ${await moving}`));
+  for (const { pid, words } of isQemu ? qemusOf(to) : []) {
+    if (words.includes('dwcp-image') === (victim === 'image server')) process.kill(pid, 'SIGKILL');
+  }
+  const agents: Record<string, string[]> = {
+    source: [home],
+    destination: [to],
+    'both agents': [home, to],
+  };
+  const dead = agents[victim] ?? [];
+  await Promise.all(dead.map((node) => cluster.crash(node)));
+  if (!dead.includes(witness)) process.kill(cluster.pid(witness), 'SIGCONT');
+  await Promise.all(dead.map((node) => cluster.restart(node)));
+  const ending = await moving;
+  assert.doesNotMatch(ending, /^moved, [1-9]/);
+  return `${home} -> ${to}, ${victim} lost ${step}: ${ending}`;
+}
+
+/** Answers the one host with a QEMU. The guest finds its blocks there, and only that host would start its image. */
+async function settled(): Promise<string> {
+  const hosts = (): readonly string[] => NODES.flatMap((node) => qemusOf(node).map(() => node));
+  await comesTo(
+    async () => (await isCalm()) && hosts().length === 1,
+    'one QEMU is left',
+    LOOK_EVERY_MS,
+  );
+  const until = watch.report().operations + CHECKED_AFTER_TICKS;
+  await comesTo(() => watch.report().operations > until, 'the guest works', LOOK_EVERY_MS);
+  assert.equal(watch.fault, null);
+  const current = NODES.filter((node, index) => {
+    const [record] = new ImageRecords(cluster.dataDirs[index] ?? '').of('vm');
+    return record === undefined ? node === 'a' : record.state === 'here';
+  });
+  assert.deepEqual(current, hosts());
+  return current[0] ?? '';
+}
+
+async function isCalm(): Promise<boolean> {
+  const each = [...cluster.clients.values()].map(async (client) => {
+    const [{ peers, group }, moves] = await Promise.all([client.status(), client.migrations()]);
+    const isOver = moves.every(
+      ({ phase }) => phase === 'completed' || phase === 'failed' || phase === 'cancelled',
+    );
+    return isOver && group.leader !== null && peers.every(({ connected }) => connected);
+  });
+  return (await Promise.all(each).catch(() => [false])).every(Boolean);
+}
+
+function qemusOf(node: string): ReturnType<typeof guestProcesses> {
+  const socket = `unix:${join(cluster.directory, node)}/`;
+  return guestProcesses('qemu-system').filter(({ words }) =>
+    words.some((word) => word.startsWith(socket)),
+  );
+}
