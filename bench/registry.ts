@@ -1,5 +1,6 @@
 import { actorsBench } from './actors.ts';
 import { dirtyTrackingBench } from './dirty-tracking.ts';
+import { diskMigrationBench } from './disk/disk-migration.ts';
 import type { Bench } from './document.ts';
 import { encodingBench } from './encoding.ts';
 import { encryptionBench } from './encryption.ts';
@@ -25,6 +26,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
   [
     actorsBench,
     dirtyTrackingBench,
+    diskMigrationBench,
     encodingBench,
     encryptionBench,
     enduranceBench,
