@@ -44,7 +44,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #cue: SurveySender | null = null;
   /** What the senders ask of QEMU now. Never rejects. */
   #working: Promise<unknown> = Promise.resolve();
-  #hasBegun = false;
+  #areDisksWhole = false;
   #isClosed = false;
 
   constructor(parts: OutgoingWithDisksParts) {
@@ -68,7 +68,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
       await this.#each((sender) => sender.measure());
       return memory;
     };
-    this.#report(() => (this.#hasBegun ? work() : this.#sendWholeDisks().then(work)), done);
+    this.#report(() => (this.#areDisksWhole ? work() : this.#sendWholeDisks().then(work)), done);
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -76,11 +76,13 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const { senders, memory } = this.#parts;
+    const { senders, memory, guest } = this.#parts;
     const disks = senders.map((sender) => {
       return { file: sender.offer.file, wireBytes: sender.counters().wireBytes };
     });
-    return senders.reduce(withDisk, { ...memory.progress(), disks });
+    // QEMU counts its memory only once that moves.
+    const waiting = this.#areDisksWhole ? {} : { remainingBytes: guest.description.memoryBytes };
+    return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -138,13 +140,13 @@ export class OutgoingWithDisks implements OutgoingMigration {
 
   async #sendWholeDisks(): Promise<void> {
     const { senders, options } = this.#parts;
-    this.#hasBegun = true;
     if (senders.some(({ offer }) => offer.isSurveyed)) {
       this.#cue = new SurveySender(laneOf(options, senders.length), 0);
       await this.#cue.end();
     }
     await this.#each((sender) => sender.firstPass());
     for (const sender of senders) sender.startNaming();
+    this.#areDisksWhole = true;
   }
 
   /** Before its switch QEMU has drained its disks, still owns them, and lets nobody run the guest. */
