@@ -21,10 +21,11 @@ import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, writeImage } from './guest.ts';
 
-const COMMON = { profile: 'wan', writes: '50', peers: 'libvirt,tuned' };
+const COMMON = { writes: '50', peers: 'libvirt,tuned' };
 const DEFAULTS = {
   quick: {
     ...COMMON,
+    profile: 'metro',
     size: '160MiB',
     disk: '128MiB',
     used: '32MiB',
@@ -34,6 +35,7 @@ const DEFAULTS = {
   },
   whole: {
     ...COMMON,
+    profile: 'wan',
     size: '1GiB',
     disk: '4GiB',
     used: '1536MiB',
