@@ -7,6 +7,7 @@ import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import { foldDigests, unfoldDigests } from '../../protocols/migration/equal-digests.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   DIGEST_BLOCK_PAGES,
@@ -104,7 +105,8 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { abort: { migrationId, errorCode: message.errorCode, reason: message.reason } };
     case 'digestBlock': {
       const { firstPage, digests, last } = message;
-      return { digestBlock: { migrationId, firstPage, digests, last } };
+      const told = message.isOfDisk ? foldDigests(digests) : { digests };
+      return { digestBlock: { migrationId, firstPage, ...told, last } };
     }
     case 'verifyResult':
       return {
@@ -269,7 +271,7 @@ function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
 }
 
 function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {
-  const digests = block.digests ?? new Uint8Array();
+  const digests = unfoldDigests(block.digests ?? new Uint8Array(), block.equalPages ?? 0);
   check(
     digests.length > 0 &&
       digests.length % PAGE_DIGEST_BYTES === 0 &&

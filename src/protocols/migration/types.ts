@@ -94,6 +94,8 @@ export type MigrationMessage =
       readonly firstPage: number;
       readonly digests: Uint8Array;
       readonly last: boolean;
+      /** A peer that takes disks knows the short form for holes. */
+      readonly isOfDisk?: true;
     }
   /** The counts are cumulative. The message that covers every page is the final result. */
   | {

@@ -77,7 +77,8 @@ export function digested(
   if (!outcome.ok) return verificationFailed(state, outcome.error);
   state.nextDigestPage = firstPage + blockAt(state, firstPage);
   const last = state.nextDigestPage >= state.pageCount;
-  state.send({ type: 'digestBlock', firstPage, digests: outcome.value, last });
+  const ofDisk = stretchAt(state.stretches, firstPage) > 0 ? ({ isOfDisk: true } as const) : {};
+  state.send({ type: 'digestBlock', firstPage, digests: outcome.value, last, ...ofDisk });
   nextDigests(state);
 }
 
