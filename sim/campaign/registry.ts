@@ -21,7 +21,7 @@ export const scenarios: ReadonlyMap<string, AnyScenario> = new Map<string, AnySc
     registerScenario(correctRegister),
     raftScenario(),
     clusterScenario(),
-    migrationScenario(),
+    migrationScenario({ hasDisk: 'drawn' }),
     rdmaScenario(),
     byzantineScenario(),
     erasScenario(),

@@ -67,8 +67,8 @@ export interface MigrationInput {
 
 export interface MigrationOptions extends Partial<AgentOptions> {
   readonly name?: string;
-  /** The QEMU guest has a local disk, which moves along. Drawn for each world when absent. */
-  readonly hasDisk?: boolean;
+  /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
+  readonly hasDisk?: boolean | 'drawn';
 }
 
 /** What is left of a scenario between its hooks: one per world. */
@@ -88,7 +88,8 @@ class MigrationRun {
   readonly #replacedUs: number[] = SLOTS.map(() => 0);
 
   constructor(world: World, options: MigrationOptions) {
-    this.#hasDisk = options.hasDisk ?? world.random('local disk').below(2) === 0;
+    const { hasDisk = false } = options;
+    this.#hasDisk = hasDisk === 'drawn' ? world.random('local disk').below(2) === 0 : hasDisk;
     this.#world = world;
     this.agents = new SimAgents(world, options);
     this.oneRunner = new OneRunner(this.agents.log);
@@ -442,7 +443,8 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['the cache had lost a content', 'the cache found a content rotten'],
       ...['a refused page was sent whole', 'a link got the keys of a later session'],
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
-      ...['a replayed frame ended its stream', 'a disk was compared'],
+      'a replayed frame ended its stream',
+      ...(change.hasDisk ? ['a disk was compared'] : []),
     ],
   };
 }

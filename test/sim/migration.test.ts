@@ -35,8 +35,7 @@ test('a seed is the same run twice', () => {
  */
 test('seeds of campaigns that failed once find nothing any more', () => {
   for (const seed of [703, 1672, 3954, 4052]) {
-    const { violation } = simulate(migrationScenario({ hasDisk: false }), { seed });
-    assert.equal(violation, null, `seed ${seed}`);
+    assert.equal(simulate(migrationScenario(), { seed }).violation, null, `seed ${seed}`);
   }
 });
 
