@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { accept } from '../../src/util/input/form.ts';
 import { whole, word } from '../../src/util/input/number.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
@@ -136,7 +137,11 @@ async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskM
   await run('sync', [plan.image]);
   const script = fileURLToPath(new URL('./source-host.js', import.meta.url));
   const [first = '', ...rest] = [...plan.enter.a, process.execPath, script, JSON.stringify(plan)];
-  const { stdout } = await run(first, rest, { env: { ...process.env, TMPDIR: plan.folder } });
+  const env = { ...process.env, TMPDIR: plan.folder };
+  const { stdout } = await run(first, rest, { env }).catch((cause: { stderr?: string }) => {
+    const why = /^\w*Error.*/m.exec(cause.stderr ?? '')?.[0] ?? 'its process was ended';
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the run "${plan.arm}" failed: ${why}`, { cause });
+  });
   rmSync(plan.folder, { recursive: true });
   return JSON.parse(stdout) as readonly DiskMove[];
 }
