@@ -12,18 +12,20 @@ const flag = 'encoding-v3';
 const terms = { soakMs: 15_000, minMoves: 5, tolerancePercent: 200 };
 
 class Group {
-  readonly world = new World({ seed: 1, plan: calmPlan, hosts: ['a', 'b', 'c'], clients: [] });
+  readonly world: World;
   readonly #flags = new Map<SimHost, NodeFlags>();
-  readonly #agents = new SimAgents(this.world, {
-    protocols: (host) => {
-      const flags = new NodeFlags(host.name);
-      this.#flags.set(host, flags);
-      return [...PROTOCOLS, flags.protocol];
-    },
-  });
+  readonly #agents: SimAgents;
   #moves = 0;
 
-  constructor() {
+  constructor(hosts = ['a', 'b', 'c']) {
+    this.world = new World({ seed: 1, plan: calmPlan, hosts, clients: [] });
+    this.#agents = new SimAgents(this.world, {
+      protocols: (host) => {
+        const flags = new NodeFlags(host.name);
+        this.#flags.set(host, flags);
+        return [...PROTOCOLS, flags.protocol];
+      },
+    });
     for (const host of this.world.hosts) this.#agents.boot(host);
     this.pass(2);
     this.#agents.launch(this.world.hostAt(0), {
@@ -82,6 +84,13 @@ class Group {
       this.#ask((done) => this.#agents.node(from)?.actor.tell({ type: 'migrate', ...move, done }));
       this.pass(0.05);
     }
+  }
+
+  changeToPbft(): void {
+    const change = { type: 'consensus', engine: 'pbft' } as const;
+    const node = this.#agents.node(this.world.hostAt(0));
+    this.#ask((done) => node?.changes.tell({ type: 'change', change, done }));
+    this.pass(2);
   }
 
   restart(hosts: readonly SimHost[]): void {
@@ -149,4 +158,14 @@ test('without moves a roll-out pauses, and an abort needs no majority', () => {
   group.expect('aborted', 0, 0);
   group.order({ type: 'clear', flag });
   assert.deepEqual(group.status(), { flag, value: true, reason: 'DEFAULT', rollout: null });
+});
+
+test("after a change to PBFT no host takes another's word for a flag", () => {
+  const group = new Group(['a', 'b', 'c', 'd']);
+  group.changeToPbft();
+  assert.throws(() => group.order({ type: 'promote', flag }), { code: 'ERR_DWCP_UNSUPPORTED' });
+  group.order({ type: 'abort', flag });
+  group.pass(2);
+  const phases = group.world.hosts.map((host) => group.status(host).rollout?.phase);
+  assert.deepEqual(phases, ['aborted', 'soaking', 'soaking', 'soaking']);
 });

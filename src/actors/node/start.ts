@@ -128,7 +128,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   };
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
-    const flags = new NodeFlags(options.id, options.group?.consensus);
+    const flags = new NodeFlags(options.id);
     const protocols = [...PROTOCOLS, flags.protocol];
     const node = await promised<SpawnedNode>((done) => {
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>

@@ -53,19 +53,23 @@ export function rolloutActor(
   };
 }
 
-function inputsOf(
-  message: RolloutMessage,
-  { group, ownership }: ProtocolParts,
-): readonly RolloutInput[] {
+/** A roll-out takes every host at its word, and so stands still for as long as the group runs PBFT. */
+export function trustsPeers({ ownership }: ProtocolParts): boolean {
+  return ownership.group().consensus?.engine !== 'pbft';
+}
+
+function inputsOf(message: RolloutMessage, parts: ProtocolParts): readonly RolloutInput[] {
+  const { group, ownership } = parts;
   switch (message.type) {
     case 'order':
       return [{ ...message, hosts: group.hosts(), leader: ownership.group().leader }];
     case 'timer':
-      return [{ type: 'timer', leader: ownership.group().leader }];
+      return [{ type: 'timer', leader: trustsPeers(parts) ? ownership.group().leader : null }];
     case 'read':
       // Peers tell again what this disk has lost.
       return message.records.ok ? message.records.value.flatMap(({ value }) => heard(value)) : [];
     case 'envelope':
+      if (!trustsPeers(parts)) return [];
       return group.hosts().includes(message.peer) ? heard(message.envelope.body) : [];
     default:
       return [message];

@@ -19,8 +19,8 @@ import { operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
-import { nobody, type PeerNews } from '../router.ts';
-import { type RolloutMessage, rolloutActor } from './actor.ts';
+import type { PeerNews } from '../router.ts';
+import { type RolloutMessage, rolloutActor, trustsPeers } from './actor.ts';
 import { acceptOrder, acceptRules } from './forms.ts';
 
 export class NodeFlags {
@@ -30,16 +30,13 @@ export class NodeFlags {
   };
   readonly #self: string;
   readonly #core: RolloutCore;
-  /** A roll-out takes every host at its word, so hosts that distrust each other have none. */
-  readonly #trustsPeers: boolean;
   #rules: FlagRules = {};
   #parts: ProtocolParts | null = null;
   #actor: ActorRef<RolloutMessage> | null = null;
 
-  constructor(self: string, consensus: 'raft' | 'pbft' = 'raft') {
+  constructor(self: string) {
     this.#self = self;
     this.#core = new RolloutCore(self);
-    this.#trustsPeers = consensus === 'raft';
   }
 
   /** What an embedder holds; `calls` ends the open orders when the node stops. */
@@ -62,13 +59,14 @@ export class NodeFlags {
   }
 
   order(order: RolloutOrder, operator: string, done: Completion<void>): void {
-    if (this.#actor === null) {
+    const isRetreat = order.type === 'abort' || order.type === 'clear';
+    if (!isRetreat && this.#parts !== null && !trustsPeers(this.#parts)) {
       const hint = 'Set the flag on each host, in its flagsFile.';
       return done(
         failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'a pbft group has no roll-outs', { hint })),
       );
     }
-    if (this.#actor.tell({ type: 'order', order, operator, done }) === 'accepted') return;
+    if (this.#actor?.tell({ type: 'order', order, operator, done }) === 'accepted') return;
     done(failed(new DwcpError('ERR_DWCP_CLOSED', `node "${this.#self}" takes no order now`)));
   }
 
@@ -76,12 +74,12 @@ export class NodeFlags {
     const { flags: choices, events$ } = parts.view;
     this.#parts = parts;
     choices.isOn = (flag) => this.#valueOf(flag).value;
-    if (this.#trustsPeers) this.#actor = host.spawn(rolloutActor(this.#core, parts));
+    this.#actor = host.spawn(rolloutActor(this.#core, parts));
     events$.subscribe((event) => {
       if (event.type !== 'migration') return;
       for (const moved of choices.evidenceIn(event.status)) this.#actor?.tell(moved);
     });
-    return this.#actor ?? nobody();
+    return this.#actor;
   }
 
   #valueOf(flag: Flag): FlagValue {
