@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { NO_RULES } from '../src/ports/placement.ts';
-import type { Cluster } from '../src/protocols/placement/cluster.ts';
+import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../src/protocols/placement/cluster.ts';
 import { Evaluator } from '../src/protocols/placement/evaluator.ts';
 import { plan } from '../src/protocols/placement/planning.ts';
 import type { Problem } from '../src/protocols/placement/problem.ts';
@@ -141,12 +141,17 @@ function largeGroup(
       const group = `g${(host * count + at) % (vmCount / 10)}`;
       const ties = [{ type: 'apart', group, zone: 'host', count: 1 }] as const;
       if (at === 0) rules.set(name, { ...NO_RULES, ties });
-      return { name, memoryBytes: (1 + chance.below(8)) * gib, held: null, machine: {} };
+      return { ...EMPTY_VM, name, memoryBytes: (1 + chance.below(8)) * gib };
     });
     const taken = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-    const facts = { labels: {}, roundTripsMs: {}, machine: {}, plans: [] };
     const memoryBytes = host % 10 === 0 ? taken + gib : taken * 2;
-    return { name: `host${String(host).padStart(5, '0')}`, memoryBytes, vms, ...facts };
+    return {
+      ...EMPTY_HOST,
+      name: `host${String(host).padStart(5, '0')}`,
+      memoryBytes,
+      vms,
+      reserve: true,
+    };
   });
   const cluster: Cluster = { hosts, silent: [], rules };
   const size = `${hostCount} hosts, ${vmCount} VMs`;

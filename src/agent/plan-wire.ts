@@ -1,10 +1,13 @@
 /** Plans between the node's own types and the Admin messages. */
 import type { dwcp } from '#wire';
+import { groupMoveSchema } from '../actors/placement/schemas.ts';
 import type {
+  GroupMoves,
   HostRefusal,
   HostVerdict,
   Interval,
   LinkForecast,
+  MoveEstimate,
   PeerForecast,
   PlacementRule,
   Plan,
@@ -15,11 +18,29 @@ import type {
 } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
 
-export function goalFromWire({ type, subject }: dwcp.AdminPlanGoal): PlanGoal {
-  if (type === 'evacuate' || type === 'place' || type === 'rebalance') return { type, subject };
-  throw new DwcpError('ERR_DWCP_USAGE', `no plan aims at "${type}"`, {
-    hint: 'The agent may be older than this command: update it.',
-  });
+export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
+  const { withinMs = 0, assumedBytesPerSec = 0, usesReserve = false } = goal;
+  return { ...goal, withinMs, assumedBytesPerSec, usesReserve };
+}
+
+/** The node checks what the goal says. */
+export function goalFromWire(wire: dwcp.AdminPlanGoal.$Properties): PlanGoal {
+  const { withinMs, assumedBytesPerSec, usesReserve } = wire;
+  return {
+    type: wire.type as PlanGoal['type'],
+    subject: wire.subject ?? '',
+    ...(withinMs ? { withinMs } : {}),
+    ...(assumedBytesPerSec ? { assumedBytesPerSec } : {}),
+    ...(usesReserve ? { usesReserve } : {}),
+  };
+}
+
+export function movesToWire({ moves, silent }: GroupMoves): dwcp.AdminMoves.$Properties {
+  return { moves: [...moves], silent: [...silent] };
+}
+
+export function movesFromWire({ moves, silent }: dwcp.AdminMoves): GroupMoves {
+  return { moves: moves.map((move) => groupMoveSchema.parse(move)), silent: [...silent] };
 }
 
 /** Null takes them back; what they say is checked by the node. */
@@ -54,7 +75,7 @@ function intervalFromWire(
 }
 
 export function verdictToWire(verdict: HostVerdict): dwcp.AdminVerdict.$Properties {
-  return { ...verdict, refusals: [...verdict.refusals] };
+  return { ...verdict, refusals: verdict.refusals.map(refusalToWire) };
 }
 
 export function verdictFromWire(wire: dwcp.AdminVerdict.$Properties): HostVerdict {
@@ -70,13 +91,16 @@ export function verdictFromWire(wire: dwcp.AdminVerdict.$Properties): HostVerdic
 export function planToWire(plan: Plan): dwcp.AdminPlan.$Properties {
   return {
     ...plan,
+    goal: goalToWire(plan.goal),
     operator: plan.operator ?? '',
     moves: plan.moves.map((move) => ({
       ...move,
+      estimate: move.estimate ?? null,
+      retries: move.retries ?? 0,
       problem: move.problem && { ...move.problem, hint: move.problem.hint ?? '' },
     })),
     stays: plan.stays.map(({ vm, refusals, conflict }) => {
-      return { vm, refusals: [...refusals], conflict: [...conflict] };
+      return { vm, refusals: refusals.map(refusalToWire), conflict: [...conflict] };
     }),
   };
 }
@@ -84,7 +108,7 @@ export function planToWire(plan: Plan): dwcp.AdminPlan.$Properties {
 export function planFromWire(wire: dwcp.AdminPlan.$Properties): Plan {
   return {
     id: wire.id ?? '',
-    goal: { type: (wire.goal?.type ?? '') as PlanGoal['type'], subject: wire.goal?.subject ?? '' },
+    goal: goalFromWire(wire.goal ?? {}),
     state: (wire.state ?? 'ended') as Plan['state'],
     operator: wire.operator || null,
     moves: (wire.moves ?? []).map(moveFromWire),
@@ -105,17 +129,34 @@ function moveFromWire(wire: dwcp.AdminPlannedMove.$Properties): PlannedMove {
       message: problem.message ?? '',
       hint: problem.hint || null,
     },
+    ...(wire.estimate ? { estimate: estimateFromWire(wire.estimate) } : {}),
+    ...(wire.retries ? { retries: wire.retries } : {}),
   };
+}
+
+function estimateFromWire(wire: dwcp.AdminMoveEstimate.$Properties): MoveEstimate {
+  const { startMs = null, endMs = null, latestEndMs = null, lateMs = null } = wire;
+  return { basis: wire.basis as MoveEstimate['basis'], startMs, endMs, latestEndMs, lateMs };
 }
 
 function stayFromWire(wire: dwcp.AdminStayingVm.$Properties): StayingVm {
   return {
     vm: wire.vm ?? '',
     refusals: (wire.refusals ?? []).map(refusalFromWire),
-    conflict: (wire.conflict ?? []) as PlacementRule[],
+    conflict: wire.conflict ?? [],
   };
 }
 
-function refusalFromWire({ host, rule, reason }: dwcp.AdminHostRefusal.$Properties): HostRefusal {
-  return { host: host ?? '', rule: rule as PlacementRule, reason: reason ?? '' };
+function refusalToWire(refusal: HostRefusal): dwcp.AdminHostRefusal.$Properties {
+  return { ...refusal, name: refusal.name ?? '' };
+}
+
+function refusalFromWire(wire: dwcp.AdminHostRefusal.$Properties): HostRefusal {
+  const { host, rule, name, reason } = wire;
+  return {
+    host: host ?? '',
+    rule: rule as PlacementRule,
+    ...(name ? { name } : {}),
+    reason: reason ?? '',
+  };
 }

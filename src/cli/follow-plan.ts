@@ -1,4 +1,5 @@
 /** Runs a plan that was shown, and tells each step until the last is over. Hanging up does not stop it. */
+import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -6,6 +7,8 @@ import type { JsonOption } from './output.ts';
 import { describeStep } from './plan-display.ts';
 
 const LOOK_EVERY_MS = 200;
+/** An agent that restarts goes on with its plans. */
+const RESTART_WITHIN_MS = 60_000;
 
 /** Throws `ERR_DWCP_PLACEMENT` when VMs are left that were to go. */
 export async function runAndFollow(
@@ -18,9 +21,9 @@ export async function runAndFollow(
   for (;;) {
     tell(options, before, now);
     if (now.state === 'ended') break;
-    await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
+    await delay(LOOK_EVERY_MS);
     before = now;
-    now = (await client.plans()).find((plan) => plan.id === id) ?? gone(id);
+    now = await lookAt(client, id);
   }
   const left = [...now.moves.filter(({ state }) => state !== 'moved'), ...now.stays];
   if (left.length === 0) return;
@@ -39,8 +42,20 @@ function tell({ json }: JsonOption, before: Plan | null, now: Plan): void {
   if (json !== true) for (const line of news) process.stdout.write(`${line}\n`);
 }
 
-function gone(id: string): never {
-  throw new DwcpError('ERR_DWCP_PLACEMENT', `the agent knows no plan ${id} any more`, {
-    hint: 'It was restarted. See where the VMs are with: dwcp status',
+async function lookAt(client: AdminClient, id: string): Promise<Plan> {
+  const endMs = performance.now() + RESTART_WITHIN_MS;
+  for (let looks = 0; performance.now() < endMs; looks += 1) {
+    const plan = (await client.plans().catch(noneWhileAway)).find((each) => each.id === id);
+    if (plan !== undefined) return plan;
+    if (looks === 0) process.stderr.write('the agent does not answer; waiting for its restart\n');
+    await delay(LOOK_EVERY_MS);
+  }
+  throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the agent that runs plan ${id} is gone`, {
+    hint: 'The plan goes on when that agent starts again. Until then, ask another agent: dwcp moves',
   });
+}
+
+function noneWhileAway(error: unknown): readonly Plan[] {
+  if (error instanceof DwcpError && error.code === 'ERR_DWCP_PEER_UNREACHABLE') return [];
+  throw error;
 }

@@ -1,19 +1,73 @@
 /** A plan as people read it, and how it goes. */
-import type { Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
+import type { MoveEstimate, Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
 import { formatBytes } from '../util/units.ts';
+import { formatMoment, formatSpan } from './deadline.ts';
 import { formatTable } from './output.ts';
 
-export function describePlan({ id, goal, moves, stays }: Plan): string {
-  const rows = moves.map((move) => [
-    ...[move.vm, formatBytes(move.memoryBytes), `${move.from} -> ${move.to}`, move.state],
+const BASES: Readonly<Record<MoveEstimate['basis'], string>> = {
+  forecast: 'forecast',
+  moves: 'earlier moves',
+  limit: 'configured limit',
+  assumed: 'assumed',
+  none: 'never measured',
+};
+
+/** `now` is the moment of the proposal, from which the deadline counts. */
+export function describePlan(plan: Plan, now: Date): string {
+  const { id, goal, moves, stays } = plan;
+  const rows = moves.map(({ vm, memoryBytes, from, to, estimate }) => [
+    vm,
+    formatBytes(memoryBytes),
+    `${from} -> ${to}`,
+    describeTime(estimate?.startMs),
+    describeTime(estimate?.endMs),
+    BASES[estimate?.basis ?? 'none'],
   ]);
+  const header = ['VM', 'MEMORY', 'MOVE', 'BEGINS', 'ENDS', 'RATE OF THE LINK'];
   const count = moves.length === 1 ? '1 move' : `${moves.length} moves`;
   const staying = stays.length === 0 ? '' : `, ${stays.length} cannot go`;
   return [
-    `plan ${id} (${describeGoal(goal)}): ${count}${staying}`,
-    ...(rows.length === 0 ? [] : [formatTable(['VM', 'MEMORY', 'MOVE', 'STATE'], rows)]),
+    `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
+    ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
     ...stays.flatMap(describeStay),
+    ...moves.filter(outrunsLink).map(({ vm }) => `${vm} writes faster than its link carries`),
+    ...describeDeadline(plan, now),
   ].join('\n');
+}
+
+/** The moves that miss the deadline, or of which nobody can tell. */
+export function lateMoves({ moves }: Plan): readonly PlannedMove[] {
+  return moves.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
+}
+
+function describeDeadline(plan: Plan, now: Date): readonly string[] {
+  const { withinMs } = plan.goal;
+  if (withinMs === undefined || plan.moves.length === 0) return [];
+  const deadline = formatMoment(now, withinMs);
+  const lines = lateMoves(plan).map(({ vm, estimate }) => {
+    const { endMs = null, lateMs = null } = estimate ?? {};
+    if (endMs !== null && endMs > withinMs) {
+      return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
+    }
+    if (lateMs === null) return `${vm} may miss ${deadline}: its end cannot be estimated`;
+    return `${vm} may miss ${deadline} by ${formatSpan(lateMs)} if its link is slow`;
+  });
+  return lines.length > 0 ? lines : [`every move should end before ${deadline}`];
+}
+
+function describeLength(moves: readonly PlannedMove[]): string {
+  const last = (key: 'endMs' | 'latestEndMs'): number =>
+    Math.max(...moves.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
+  const spans = [last('endMs'), last('latestEndMs')].filter(Number.isFinite).map(formatSpan);
+  return spans.length === 0 ? '' : ` in ${[...new Set(spans)].join(' to ')}`;
+}
+
+function describeTime(ms: number | null = null): string {
+  return ms === null ? 'unknown' : `+${formatSpan(ms)}`;
+}
+
+function outrunsLink({ estimate }: PlannedMove): boolean {
+  return estimate?.endMs === null && estimate.startMs !== null && estimate.basis !== 'none';
 }
 
 export function describeGoal({ type, subject }: PlanGoal): string {
@@ -33,7 +87,7 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
 
 /** What became of a move, or null while nothing did since it looked like `before`. */
 export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
-  if ((before?.state ?? 'waiting') === now.state) return null;
+  if ((before?.state ?? 'waiting') === now.state && (before ?? now).to === now.to) return null;
   const { vm, from, to, state, problem } = now;
   const why = problem === null ? '' : `: ${problem.code}: ${problem.message}`;
   return `${vm} ${from} -> ${to} ${state}${why}`;

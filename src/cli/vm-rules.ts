@@ -1,5 +1,6 @@
 /** Rules of a VM as they are typed, and as they are read. */
 import { NO_RULES, type VmRules, type VmTie } from '../ports/placement.ts';
+import { tieName } from '../protocols/placement/ties.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export interface RuleOptions {
@@ -11,6 +12,7 @@ export interface RuleOptions {
   readonly spread?: readonly string[];
   readonly pinned?: boolean;
   readonly maxDowntime?: string;
+  readonly priority?: VmRules['priority'];
 }
 
 /** What is named takes the place of what was said of the same kind before. */
@@ -25,19 +27,20 @@ export function changedRules(before: VmRules, options: RuleOptions): VmRules {
     near: near === undefined ? rules.near : Object.fromEntries(near.map(nearness)),
     ties: [...kept, ...ties],
     isPinned: pinned ?? rules.isPinned,
-    maxDowntimeMs: maxDowntime === undefined ? rules.maxDowntimeMs : Number(maxDowntime),
+    maxDowntimeMs: maxDowntime === undefined ? rules.maxDowntimeMs : downtimeMs(maxDowntime),
+    priority: options.priority ?? rules.priority,
   };
 }
 
-export function describeRules({ requires, near, ties, isPinned, maxDowntimeMs }: VmRules): string {
+export function describeRules(rules: VmRules): string {
+  const { requires, near, ties, isPinned, maxDowntimeMs, priority } = rules;
   const said = [
     ...Object.entries(requires).map(([label, values]) => `${label} ${values.join(' or ')}`),
     ...Object.entries(near).map(([host, ms]) => `within ${ms} ms of ${host}`),
-    ...ties.map(({ type, group, zone, count }) => {
-      return `${type} ${group}@${zone}${type === 'together' ? '' : `=${count}`}`;
-    }),
+    ...ties.map(tieName),
     ...(isPinned ? ['pinned'] : []),
     ...(maxDowntimeMs === null ? [] : [`downtime at most ${maxDowntimeMs} ms`]),
+    ...(priority === 'normal' ? [] : [priority]),
   ];
   return said.join(', ') || 'no rules';
 }
@@ -46,6 +49,11 @@ function requirement(text: string): readonly [string, readonly string[]] {
   const [label = '', values = ''] = text.split('=', 2);
   if (label === '' || values === '') throw wrong('--require', text, 'region=de,fr');
   return [label, values.split(',')];
+}
+
+function downtimeMs(text: string): number {
+  if (!/^\d+(?:ms)?$/.test(text)) throw wrong('--max-downtime', text, '300');
+  return Number.parseInt(text, 10);
 }
 
 function nearness(text: string): readonly [string, number] {

@@ -16,6 +16,46 @@ export interface Placement {
   stop(planId: string): Promise<Plan>;
   /** Those of this agent, the latest last. */
   plans(): readonly Plan[];
+  /** The moves of the whole group, by hand and by plans, the oldest first; `silent` hosts did not tell theirs. */
+  moves(): Promise<GroupMoves>;
+  /** Names who asked for a migration from this host, for {@link Placement.moves}. */
+  attribute(migrationId: string, operator: string): void;
+}
+
+/** What plans may use of a host. A limit of 0 is no limit. */
+export interface HostLimits {
+  /** The memory of all guests together. Memory that the host does not have is never planned with. */
+  readonly memoryBytes: number;
+  /** The virtual CPUs of all guests together. */
+  readonly cpus: number;
+  /** What all links of the host carry together; plans leave a tenth of that to others. */
+  readonly uplinkBytesPerSec: number;
+  /** Plans keep room on other hosts for the VMs of this host, in case this host fails. */
+  readonly reserve: boolean;
+}
+
+export const NO_LIMITS: HostLimits = {
+  memoryBytes: 0,
+  cpus: 0,
+  uplinkBytesPerSec: 0,
+  reserve: false,
+};
+
+export interface GroupMoves {
+  readonly moves: readonly GroupMove[];
+  readonly silent: readonly string[];
+}
+
+export interface GroupMove
+  extends Pick<PlannedMove, 'vm' | 'from' | 'to' | 'memoryBytes' | 'state'> {
+  /** Null while the move waits in a plan. */
+  readonly migrationId: string | null;
+  /** Null for a move that was started by hand. */
+  readonly planId: string | null;
+  /** The name in the certificate that asked; null where the source was not told. */
+  readonly operator: string | null;
+  /** Since the source was asked; 0 while the move waits in a plan. */
+  readonly ageMs: number;
 }
 
 export interface PeerForecast {
@@ -59,16 +99,45 @@ export interface PlanGoal {
    */
   readonly type: 'evacuate' | 'place' | 'rebalance';
   readonly subject: string;
+  /** The deadline, counted from the proposal; see {@link MoveEstimate.lateMs}. */
+  readonly withinMs?: number | undefined;
+  /** The rate to assume for links that were never measured. */
+  readonly assumedBytesPerSec?: number | undefined;
+  /** The plan may use up the room that is kept for a host's failure. */
+  readonly usesReserve?: boolean | undefined;
 }
+
+export const MOVE_STATES = ['waiting', 'moving', 'moved', 'failed', 'stopped'] as const;
 
 export interface PlannedMove {
   readonly vm: string;
   readonly from: string;
   readonly to: string;
   readonly memoryBytes: number;
-  readonly state: 'waiting' | 'moving' | 'moved' | 'failed' | 'stopped';
-  /** Why it failed or was not begun, with what to do about it. */
+  readonly state: (typeof MOVE_STATES)[number];
+  /** Why the move failed, waits again or has another destination, with what to do about it. */
   readonly problem: PlacementProblem | null;
+  /** Made with the proposal; absent once the move has another destination. */
+  readonly estimate?: MoveEstimate | undefined;
+  /** Tries that failed because a host or the majority was away; absent: none. */
+  readonly retries?: number | undefined;
+}
+
+/** Where the rate of a link comes from: its forecast, earlier moves, a configured limit, the goal, or nowhere. */
+export const RATE_BASES = ['forecast', 'moves', 'limit', 'assumed', 'none'] as const;
+
+/**
+ * Times count from the start of the plan. Null is unknown: the link has no rate, rounds do not catch up with the guest, or
+ * the move waits behind such a move.
+ */
+export interface MoveEstimate {
+  readonly basis: (typeof RATE_BASES)[number];
+  readonly startMs: number | null;
+  readonly endMs: number | null;
+  /** With every link at the low end of its rate. */
+  readonly latestEndMs: number | null;
+  /** By how much `latestEndMs` misses the deadline; 0 without a deadline. */
+  readonly lateMs: number | null;
 }
 
 export interface PlacementProblem {
@@ -81,14 +150,16 @@ export interface StayingVm {
   readonly vm: string;
   /** All reasons of each host that it could have gone to. */
   readonly refusals: readonly HostRefusal[];
-  /** The fewest rules of which each host breaks one: mend any of them. */
-  readonly conflict: readonly PlacementRule[];
+  /** The names of the fewest rules that together forbid every host. */
+  readonly conflict: readonly string[];
 }
 
 /** Why a VM cannot run on a host. */
 export interface HostRefusal {
   readonly host: string;
   readonly rule: PlacementRule;
+  /** The rule as the operator said it, such as `apart web@rack=1`; absent where `rule` is the whole name. */
+  readonly name?: string | undefined;
   readonly reason: string;
 }
 
@@ -114,7 +185,11 @@ export interface VmRules {
   readonly isPinned: boolean;
   /** Of moves by plans; null: the agent's default. */
   readonly maxDowntimeMs: number | null;
+  /** Plans move urgent VMs first, and give them more of a shared uplink. */
+  readonly priority: keyof typeof PRIORITY_WEIGHTS;
 }
+
+export const PRIORITY_WEIGHTS = { urgent: 4, normal: 2, background: 1 } as const;
 
 /** Of all VMs that name the same type, group and zone. */
 export interface VmTie {
@@ -132,19 +207,23 @@ export const NO_RULES: VmRules = {
   ties: [],
   isPinned: false,
   maxDowntimeMs: null,
+  priority: 'normal',
 };
 
-/**
- * `state`: the VM is in no state to be moved. `answer`: the host says nothing of itself. `leaving`: it is being emptied.
- * `machine`: it cannot run that kind of machine. `room`: its memory is promised to others. The rest is what operators said.
- */
-export type PlacementRule =
-  | 'state'
-  | 'answer'
-  | 'leaving'
-  | 'machine'
-  | 'room'
-  | 'pinned'
-  | 'label'
-  | 'near'
-  | VmTie['type'];
+export const PLACEMENT_RULES = [
+  'state', // the VM is in no state to be moved
+  'answer', // the host says nothing of itself
+  'leaving', // a plan empties the host
+  'machine', // the host lacks the machine type or the processor
+  'room', // the host's memory is promised to others
+  'cpu', // the host has as many virtual CPUs as it may
+  'reserve', // the room for a host's failure would be used up
+  'pinned', // this rule and those below are said by operators
+  'label',
+  'near',
+  'apart',
+  'together',
+  'spread',
+] as const;
+
+export type PlacementRule = (typeof PLACEMENT_RULES)[number];

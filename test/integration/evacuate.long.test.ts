@@ -90,6 +90,21 @@ test('a host is emptied through the agent of another, and what was shown first i
   for (const { vm, to } of last.moves) assert.equal(owners.get(vm), to);
 });
 
+test('moves by plans and by hand stand in one list, with who asked', async () => {
+  const [vm = ''] = await guestsOf('a');
+  await clientOf('a').migrate(vm, { to: 'c' }, () => {});
+  const { moves } = await clientOf('c').moves();
+  const askers = moves.map(({ operator, planId }) => `${operator} ${planId ? 'plan' : 'hand'}`);
+  assert.deepEqual([...new Set(askers)].sort(), ['a plan', 'operator hand']);
+});
+
+test('a plan that would miss its deadline is not begun', async () => {
+  const before = (await clientOf('a').plans()).length;
+  const refused = dwcp('a', 'evacuate', 'c', '--by', '0.1s');
+  await assert.rejects(refused, /may end after the deadline; nothing was moved/);
+  assert.equal((await clientOf('a').plans()).length, before);
+});
+
 test('a plan that is stopped begins nothing more, and says what was left', async () => {
   const [host = ''] = (await guestsOf('a')).length > 0 ? ['a'] : ['c'];
   const client = clientOf('b');
@@ -142,7 +157,7 @@ test('what is said of a VM at one agent counts for the plans of every other', as
   const { stays } = await clientOf('c').proposePlan({ type: 'evacuate', subject: owner.owner });
   assert.deepEqual(
     stays.map(({ vm, conflict }) => [vm, ...conflict]),
-    [[owner.vm, 'label']],
+    [[owner.vm, 'pinned']],
   );
   const verdicts = await clientOf('b').explain(owner.vm);
   const there = verdicts.find(({ isThere }) => isThere);

@@ -1,5 +1,6 @@
 /** What an embedder and the agent's admin service hold of placement. */
 import type {
+  GroupMoves,
   HostVerdict,
   PeerForecast,
   Placement,
@@ -7,19 +8,29 @@ import type {
   PlanGoal,
   VmRules,
 } from '../../ports/placement.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { Judge } from '../../protocols/placement/judge.ts';
 import type { RuleBook } from '../../protocols/placement/rule-book.ts';
+import { verdicts } from '../../protocols/placement/verdicts.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { guestName, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
+import type { LinkRates } from './link-rates.ts';
+import type { MoveHistory } from './move-history.ts';
 import type { PlacementCommand, PlacementNews } from './placement.ts';
-import type { PlanTable } from './plans.ts';
+import { type PlanTable, unknownVm } from './plans.ts';
 import { parseRules } from './rules-json.ts';
+import { checked, goalSchema } from './schemas.ts';
 
 export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementNews>;
   readonly plans: PlanTable;
   readonly book: RuleBook;
+  readonly history: MoveHistory;
+  readonly rates: LinkRates;
 }
 
 export class PlacementFace implements Placement {
@@ -31,18 +42,44 @@ export class PlacementFace implements Placement {
     this.#placement = placement;
     this.#forecasts = forecasts;
     this.#calls = calls;
+    placement.rates.forecasts = () => forecasts.list();
   }
 
   propose(goal: PlanGoal): Promise<Plan> {
-    return this.#ask<Plan>((done) => ({ type: 'propose', goal, done }));
+    const hint = 'See what a plan may aim at with: dwcp evacuate --help';
+    return this.#ask<Plan>((done) => {
+      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
+    });
   }
 
-  explain(vm: string): Promise<readonly HostVerdict[]> {
-    return this.#ask<readonly HostVerdict[]>((done) => ({ type: 'explain', vm, done }));
+  async explain(vm: string): Promise<readonly HostVerdict[]> {
+    const cluster = await this.#survey();
+    const judge = new Judge(cluster);
+    const index = judge.vm(vm);
+    if (index === undefined) throw unknownVm(vm, cluster.silent);
+    return verdicts(index, judge, cluster);
+  }
+
+  async moves(): Promise<GroupMoves> {
+    const { hosts, silent } = await this.#survey();
+    const moves = hosts.flatMap((host) => host.moves).map(({ profile: _, ...move }) => move);
+    return { moves: moves.sort((a, b) => b.ageMs - a.ageMs), silent };
+  }
+
+  attribute(migrationId: string, operator: string): void {
+    const name = accept(operatorName, 'the operator', operator);
+    this.#placement.history.attribute(migrationId, { operator: name, planId: null });
   }
 
   run(planId: string, operator: string): Promise<Plan> {
-    return this.#ask<Plan>((done) => ({ type: 'run', planId, operator, done }));
+    return this.#ask<Plan>((done) => {
+      return {
+        type: 'run',
+        planId,
+        operator: accept(operatorName, 'the operator', operator),
+        done,
+      };
+    });
   }
 
   stop(planId: string): Promise<Plan> {
@@ -55,8 +92,13 @@ export class PlacementFace implements Placement {
 
   setRules(vm: string, rules: VmRules | null): Promise<void> {
     return this.#ask<void>((done) => {
-      const checked = rules === null ? null : parseRules(JSON.stringify(rules));
-      return { type: 'setRules', vm, rules: checked, done };
+      const parsed = rules === null ? null : parseRules(JSON.stringify(rules));
+      return {
+        type: 'setRules',
+        vm: accept(guestName, 'the name of a VM', vm),
+        rules: parsed,
+        done,
+      };
     });
   }
 
@@ -66,6 +108,10 @@ export class PlacementFace implements Placement {
 
   forecasts(): readonly PeerForecast[] {
     return this.#forecasts.list();
+  }
+
+  #survey(): Promise<Cluster> {
+    return this.#ask<Cluster>((done) => ({ type: 'survey', done }));
   }
 
   #ask<T>(command: (done: Completion<T>) => PlacementCommand): Promise<T> {

@@ -14,7 +14,7 @@ const AGE_MAX_US = 5_000_000;
 
 export interface HostTableParts {
   readonly peers: () => readonly string[];
-  readonly own: () => HostFacts;
+  readonly own: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
 }
@@ -61,7 +61,7 @@ export class HostTable implements HostReader {
   }
 
   cluster(nowUs: number): Cluster {
-    const hosts = [this.#parts.own()];
+    const hosts = [this.#parts.own(nowUs)];
     const silent: string[] = [];
     for (const peer of this.#parts.peers()) {
       const said = this.#said.get(peer);

@@ -1,10 +1,14 @@
 /** What this host says of itself to those who plan. */
 import type { GuestStatus } from '../../api.ts';
-import type { HostFacts, RunningPlan, VmFacts } from '../../protocols/placement/cluster.ts';
+import type { HostLimits } from '../../ports/placement.ts';
+import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../node/view.ts';
+import type { LinkRates } from './link-rates.ts';
+import type { MoveHistory } from './move-history.ts';
+import type { PlanTable } from './plans.ts';
 
 export interface HostCapacity {
-  /** That could still be promised to guests. */
+  /** Memory that could still be promised to guests. */
   readonly roomBytes: number;
   /** As in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
@@ -13,21 +17,31 @@ export interface HostCapacity {
 export interface OwnFactsParts {
   readonly self: string;
   readonly labels: Readonly<Record<string, string>>;
+  readonly limits: HostLimits;
+  readonly movesMax: number;
   readonly view: NodeView;
   readonly capacity: () => HostCapacity;
+  readonly plans: PlanTable;
+  readonly history: MoveHistory;
+  readonly rates: LinkRates;
 }
 
-export function ownFacts(parts: OwnFactsParts, plans: readonly RunningPlan[]): HostFacts {
-  const { self: name, labels, view } = parts;
+export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
+  const { self: name, labels, limits, movesMax, view, plans } = parts;
   const { roomBytes, machine } = parts.capacity();
   const guests = [...view.guests.values()];
   const taken = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+  const present = Math.max(0, roomBytes) + taken;
   return {
+    ...limits,
     name,
     labels,
     machine,
-    plans,
-    memoryBytes: Math.max(0, roomBytes) + taken,
+    movesMax,
+    memoryBytes: Math.min(present, limits.memoryBytes || present),
+    plans: plans.running(),
+    moves: [...parts.history.list(nowUs), ...plans.waitingMoves()],
+    links: parts.rates.list(nowUs),
     roundTripsMs: roundTrips(view),
     vms: guests.map((guest) => vmFacts(guest, machine, view.machines.get(guest.name) ?? {})),
   };
@@ -40,22 +54,34 @@ function roundTrips({ links }: NodeView): Readonly<Record<string, number>> {
 }
 
 function vmFacts(
-  { name, memoryBytes, state, migrationId }: GuestStatus,
+  { name, memoryBytes, state, migrationId, workload }: GuestStatus,
   host: HostCapacity['machine'],
   description: Readonly<Record<string, string>>,
 ): VmFacts {
   const isMovable = state === 'running' || state === 'paused';
-  const stands = isMovable ? null : `it is in the state ${state}`;
-  const held = migrationId === null ? stands : `it is in migration ${migrationId}`;
-  return { name, memoryBytes, held, machine: machineOf(description, host) };
+  const stands = isMovable ? null : `the VM is in the state ${state}`;
+  return {
+    name,
+    memoryBytes,
+    cpus: Number(/ x (\d+)$/.exec(description['cpu'] ?? '')?.[1] ?? 1),
+    dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
+    held: migrationId === null ? stands : `the VM is in migration ${migrationId}`,
+    machine: machineNeeds(description, host),
+  };
 }
 
-/** A CPU that is passed through as it is needs the same one; all others are models of QEMU. */
-function machineOf(
-  { cpu = '', ...machine }: Readonly<Record<string, string>>,
-  { processor = [] }: HostCapacity['machine'],
+/** What a guest of this description needs of a host, in the words in which hosts describe themselves. */
+export function machineNeeds(
+  { cpu = '', machine, ...rest }: Readonly<Record<string, string>>,
+  host: HostCapacity['machine'],
 ): Readonly<Record<string, string>> {
-  const [model] = processor;
-  const isPassedThrough = /^(?:host|max)-/.test(cpu);
-  return isPassedThrough && model !== undefined ? { ...machine, processor: model } : machine;
+  const processor = host['processor']?.[0];
+  // A CPU that is passed through needs the same processor; all other CPUs are models of QEMU.
+  const isPassedThrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
+  return {
+    ...rest,
+    // A running QEMU tells the name of the class, "-machine help" the name of the type.
+    ...(machine !== undefined && { machine: machine.replace(/-machine$/, '') }),
+    ...(isPassedThrough && { processor }),
+  };
 }

@@ -2,22 +2,21 @@
  * The actor of placement: answers what this host has and runs, plans over what all hosts say, runs plans, and moves the
  * VMs of this host that somebody's plan asks for.
  */
-import type { HostVerdict, Plan, PlanGoal, VmRules } from '../../ports/placement.ts';
+import type { Plan, PlanGoal, VmRules } from '../../ports/placement.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
-import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import { Judge } from '../../protocols/placement/judge.ts';
+import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import type { MoveReport } from '../../protocols/placement/plan-run.ts';
-import { verdicts } from '../../protocols/placement/planning.ts';
 import type { RuleBook } from '../../protocols/placement/rule-book.ts';
-import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
 import { HostTable } from './hosts.ts';
 import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
-import { PlanRecords, planIn } from './plan-records.ts';
-import { type PlanTable, unknownVm } from './plans.ts';
+import { PlanRecords } from './plan-records.ts';
+import type { PlanTable } from './plans.ts';
 import { type RuleNews, RuleTable, type RuleTableParts } from './rules.ts';
 import {
+  type Attempt,
   decodePlacement,
   encodePlacement,
   type OrderedMove,
@@ -27,20 +26,16 @@ import {
 /** Answered once the hosts have said how things are. */
 type Question =
   | { readonly type: 'propose'; readonly goal: PlanGoal; readonly done: Completion<Plan> }
-  | {
-      readonly type: 'explain';
-      readonly vm: string;
-      readonly done: Completion<readonly HostVerdict[]>;
-    };
-
-export type PlacementCommand =
-  | Question
+  | { readonly type: 'survey'; readonly done: Completion<Cluster> }
   | {
       readonly type: 'run';
       readonly planId: string;
       readonly operator: string;
       readonly done: Completion<Plan>;
-    }
+    };
+
+export type PlacementCommand =
+  | Question
   | { readonly type: 'stop'; readonly planId: string; readonly done: Completion<Plan> }
   | {
       readonly type: 'setRules';
@@ -67,7 +62,7 @@ export type PlacementNews =
 export interface PlacementOptions extends OrderedMovesParts, Omit<RuleTableParts, 'tell'> {
   /** Of the configuration. */
   readonly peers: () => readonly string[];
-  readonly ownFacts: () => HostFacts;
+  readonly ownFacts: (nowUs: number) => HostFacts;
   /** Lost while no link to `peer` stands. */
   readonly send: (peer: string, body: Uint8Array) => void;
   /** Of this host; read by others, changed here. */
@@ -134,6 +129,9 @@ class PlacementRoom {
       return { type: 'plansRead', outcome };
     });
     context.effect(() => this.#records.read(read));
+    options.view.events$.subscribe((event) => {
+      if (event.type === 'migration') options.history.add(event.status, context.nowUs());
+    });
   }
 
   receive(news: PlacementNews, context: Context): void {
@@ -150,21 +148,13 @@ class PlacementRoom {
       case 'moveEnded':
         return this.#report(news.planner, news.move, this.#moves.ended(news), context);
       case 'propose':
-      case 'explain': {
+      case 'survey':
+      case 'run': {
         const untilUs = context.nowUs() + ANSWER_WITHIN_US;
         this.#waiting = [...this.#waiting, { question: news, untilUs }];
         this.#hosts.ask();
         this.#answerWaiting(context);
         return this.#keepBeating(context);
-      }
-      case 'run': {
-        const { planId, operator, done } = news;
-        const begun = this.#plans.run(planId, operator, context.nowUs());
-        if (!begun.ok) return context.effect(() => done(begun));
-        const stored = context.completion<void>((outcome) => {
-          return { type: 'planStored', plan: begun.value, outcome, done };
-        });
-        return context.effect(() => this.#records.begin(begun.value, stored));
       }
       case 'planStored': {
         const { plan, outcome, done } = news;
@@ -184,7 +174,7 @@ class PlacementRoom {
         return this.#rules.receive(news, context);
       case 'plansRead': {
         const records = news.outcome.ok ? news.outcome.value : [];
-        for (const plan of records.map(planIn)) if (plan !== null) this.#plans.resume(plan);
+        for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
         return this.#keepBeating(context);
       }
       case 'beat':
@@ -196,7 +186,7 @@ class PlacementRoom {
   #heard(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        const facts = this.#options.ownFacts();
+        const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }
       case 'hostReply':
@@ -205,7 +195,7 @@ class PlacementRoom {
       case 'moveOrder':
         return this.#report(peer, message, this.#moves.order(message, peer, context), context);
       case 'moveReport':
-        return this.#plans.report(peer, message.planId, message.vm, message.report);
+        return this.#reported(peer, message, message.report, context);
       case 'ruleNews':
         return this.#rules.heard(message.entries, context);
     }
@@ -246,13 +236,14 @@ class PlacementRoom {
       const plan = this.#plans.propose(this.#newPlanId(), question.goal, cluster, nowUs);
       return context.effect(() => question.done(plan));
     }
-    const judge = new Judge(cluster);
-    const vm = judge.vm(question.vm);
-    const answer =
-      vm === undefined
-        ? failed<never>(unknownVm(question.vm, cluster.silent))
-        : succeeded(verdicts(vm, judge, cluster));
-    context.effect(() => question.done(answer));
+    if (question.type === 'survey') return context.effect(() => question.done(succeeded(cluster)));
+    const { planId, operator, done } = question;
+    const begun = this.#plans.run(planId, operator, cluster, nowUs);
+    if (!begun.ok) return context.effect(() => done(begun));
+    const stored = context.completion<void>((outcome) => {
+      return { type: 'planStored', plan: begun.value, outcome, done };
+    });
+    context.effect(() => this.#records.put(begun.value, stored));
   }
 
   #order(from: string, move: OrderedMove, context: Context): void {
@@ -263,10 +254,16 @@ class PlacementRoom {
   }
 
   #report(planner: string, move: OrderedMove, report: MoveReport, context: Context): void {
-    const { planId, vm } = move;
-    const { self } = this.#options;
-    if (planner === self) return this.#plans.report(self, planId, vm, report);
-    context.effect(() => this.#send(planner, { type: 'moveReport', planId, vm, report }));
+    if (planner === this.#options.self) return this.#reported(planner, move, report, context);
+    context.effect(() => this.#send(planner, { ...move, type: 'moveReport', report }));
+  }
+
+  #reported(source: string, attempt: Attempt, report: MoveReport, context: Context): void {
+    this.#plans.report(source, attempt, report);
+    if (report.type !== 'moved') return;
+    // The link is idle until the next beat.
+    this.#isBeating = true;
+    context.setTimer('beat', context.nowUs(), { type: 'beat' });
   }
 
   #send(peer: string, message: PlacementMessage): void {

@@ -1,28 +1,12 @@
-/** Plans that run, as records of this host: an agent that restarts goes on with them. */
-import { z } from 'zod';
+/** Plans as records of this host: an agent that restarts goes on with its plans, and still knows how the others ended. */
 import type { Plan } from '../../ports/placement.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Completion } from '../../util/errors.ts';
+import { planSchema, readJson } from './schemas.ts';
 
 const PREFIX = 'plans/';
-
-const problem = z.object({ code: z.string(), message: z.string(), hint: z.string().nullable() });
-const schema = z.object({
-  id: z.string(),
-  goal: z.object({ type: z.enum(['evacuate', 'place', 'rebalance']), subject: z.string() }),
-  state: z.enum(['running', 'stopping']),
-  operator: z.string().nullable(),
-  moves: z.array(
-    z.object({
-      vm: z.string(),
-      from: z.string(),
-      to: z.string(),
-      memoryBytes: z.number(),
-      state: z.enum(['waiting', 'moving', 'moved', 'failed', 'stopped']),
-      problem: problem.nullable(),
-    }),
-  ),
-});
+/** A VM has a refusal for each host, and a record must stay small. */
+const REFUSALS_KEPT = 4;
 
 export class PlanRecords {
   readonly #storage: Storage;
@@ -32,42 +16,35 @@ export class PlanRecords {
     this.#storage = storage;
   }
 
-  begin(plan: Plan, done: Completion<void>): void {
+  put(plan: Plan, done: Completion<void>): void {
     this.#saved.set(plan.id, plan);
-    this.#put(plan, done);
-  }
-
-  /** Writes what changed since the last call. What a plan left where it was need not outlive the agent. */
-  save(plans: readonly Plan[]): void {
-    for (const plan of plans) {
-      const { id, state } = plan;
-      if (this.#saved.get(id) === plan || (state === 'ended' && !this.#saved.has(id))) continue;
-      if (state === 'ended') {
-        this.#saved.delete(id);
-        this.#storage.remove(`${PREFIX}${id}`, () => {});
-        continue;
-      }
-      this.#saved.set(id, plan);
-      this.#put(plan, () => {});
-    }
-  }
-
-  #put(plan: Plan, done: Completion<void>): void {
-    const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays: [] }));
+    const stays = plan.stays.map((stay) => {
+      return { ...stay, refusals: stay.refusals.slice(0, REFUSALS_KEPT) };
+    });
+    const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays }));
     this.#storage.put(`${PREFIX}${plan.id}`, value, done);
   }
 
-  read(done: Parameters<Storage['list']>[1]): void {
+  /** Writes what changed. A failed write is harmless: a plan that resumes from an older record asks the sources again. */
+  save(plans: readonly Plan[]): void {
+    for (const plan of plans) if (this.#saved.get(plan.id) !== plan) this.put(plan, () => {});
+    for (const id of this.#saved.keys()) {
+      if (plans.some((plan) => plan.id === id)) continue;
+      this.#saved.delete(id);
+      this.#storage.remove(`${PREFIX}${id}`, () => {});
+    }
+  }
+
+  read(done: Completion<readonly StoredRecord[]>): void {
     this.#storage.list(PREFIX, done);
   }
-}
 
-/** Null for a record that is none of ours. */
-export function planIn({ value }: StoredRecord): Plan | null {
-  try {
-    const plan = schema.parse(JSON.parse(new TextDecoder().decode(value)));
-    return { ...plan, stays: [] };
-  } catch {
-    return null;
+  /** The plans in what `read` found; a damaged record is left out. */
+  restore(records: readonly StoredRecord[]): readonly Plan[] {
+    const plans = records.flatMap(({ value }) => {
+      return planSchema.safeParse(readJson(new TextDecoder().decode(value))).data ?? [];
+    });
+    for (const plan of plans) this.#saved.set(plan.id, plan);
+    return plans;
   }
 }

@@ -1,10 +1,11 @@
 /** The plans of this host: proposed, and for ten minutes free to be run; one that runs asks sources for its moves. */
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
-import type { Cluster, RunningPlan } from '../../protocols/placement/cluster.ts';
+import type { Cluster, MoveFacts, RunningPlan } from '../../protocols/placement/cluster.ts';
 import { type MoveReport, PlanRun } from '../../protocols/placement/plan-run.ts';
 import { plan as planFor } from '../../protocols/placement/planning.ts';
+import { isOpen } from '../../protocols/placement/step-check.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { OrderedMove } from './wire.ts';
+import type { Attempt, OrderedMove } from './wire.ts';
 
 const PROPOSAL_LASTS_US = 600_000_000;
 const PLANS_MAX = 64;
@@ -36,15 +37,26 @@ export class PlanTable {
     const open = this.list().filter(({ state }) => state !== 'ended');
     return open.map(({ id, goal, moves }) => {
       const leaving = goal.type === 'evacuate' ? [goal.subject] : [];
-      return { id, leaving, into: [...new Set(moves.map(({ to }) => to))] };
+      return { id, leaving, into: [...new Set(moves.filter(isOpen).map(({ to }) => to))] };
+    });
+  }
+
+  /** The moves that no source knows of yet. */
+  waitingMoves(): readonly MoveFacts[] {
+    return this.list().flatMap(({ id: planId, operator, moves }) => {
+      const waiting = moves.filter(({ state }) => state === 'waiting');
+      return waiting.map(({ vm, from, to, memoryBytes, state }) => {
+        const way = { vm, from, to, memoryBytes, state };
+        return { ...way, migrationId: null, planId, operator, ageMs: 0, profile: null };
+      });
     });
   }
 
   propose(id: string, goal: PlanGoal, cluster: Cluster, nowUs: number): Outcome<Plan> {
     const planned = planFor(goal, cluster);
     if (planned === null) return failed(absent(goal, cluster));
-    const taker = plansOf(cluster).find(({ into }) => into.includes(goal.subject));
-    if (taker !== undefined) return failed(taken(goal.subject, taker));
+    const clash = clashOf(goal, cluster);
+    if (clash !== null) return failed(clash);
     const { steps, stays } = planned;
     const plan: Plan = {
       id,
@@ -59,13 +71,15 @@ export class PlanTable {
     return succeeded(plan);
   }
 
-  run(id: string, operator: string, nowUs: number): Outcome<Plan> {
+  run(id: string, operator: string, cluster: Cluster, nowUs: number): Outcome<Plan> {
     const proposal = this.#proposals.get(id);
     this.#proposals.delete(id);
     if (proposal === undefined || proposal.untilUs < nowUs) {
       const hint = 'A plan may be run once, within ten minutes. Plan again.';
       return failed(new DwcpError('ERR_DWCP_PLACEMENT', `no plan ${id} waits to be run`, { hint }));
     }
+    const clash = clashOf(proposal.plan.goal, cluster);
+    if (clash !== null) return failed(clash);
     const run = PlanRun.begin(proposal.plan, operator);
     this.#runs.set(id, run);
     trim(this.#runs, ({ plan }) => plan.state === 'ended');
@@ -91,31 +105,37 @@ export class PlanTable {
     return [...this.#runs].flatMap(([planId, run]) => {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
-      return run.step({ type: 'beat', nowUs, cluster }).map(({ vm, from, to }) => {
-        const maxDowntimeMs = cluster.rules.get(vm)?.maxDowntimeMs ?? null;
-        return { from, move: { planId, vm, to, operator, maxDowntimeMs } };
+      return run.step({ type: 'beat', nowUs, cluster }).map(({ from, ...order }) => {
+        const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? 0;
+        return { from, move: { ...order, planId, operator, maxDowntimeMs } };
       });
     });
   }
 
-  report(from: string, planId: string, vm: string, report: MoveReport): void {
+  report(from: string, { planId, vm, retries }: Attempt, report: MoveReport): void {
     const run = this.#runs.get(planId);
-    // Only its source has a word in a move.
-    if (!run?.plan.moves.some((move) => move.vm === vm && move.from === from)) return;
-    run.step({ type: 'report', vm, report });
+    const move = run?.plan.moves.find((each) => each.vm === vm);
+    // Only the source has a word in a move, and only about the current try.
+    if (move?.from !== from || (move.retries ?? 0) !== retries) return;
+    run?.step({ type: 'report', vm, report });
   }
 }
 
-function plansOf({ hosts }: Cluster): readonly RunningPlan[] {
-  return hosts.flatMap(({ plans }) => plans);
-}
-
 /** Two hosts that are emptied into each other are never empty. */
-function taken(host: string, { id, leaving }: RunningPlan): DwcpError {
-  const what = `plan ${id} takes VMs of ${leaving.join(', ') || 'other hosts'} to "${host}" now`;
-  return new DwcpError('ERR_DWCP_PLACEMENT', what, {
-    hint: `Wait for its end, or stop it first where it runs: dwcp plan stop ${id}`,
-  });
+function clashOf({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | null {
+  if (type !== 'evacuate') return null;
+  for (const { name, plans } of hosts) {
+    const other = plans.find(({ leaving, into }) => [...leaving, ...into].includes(subject));
+    if (other === undefined) continue;
+    const { id, leaving } = other;
+    const does = leaving.includes(subject)
+      ? `empties "${subject}" already`
+      : `takes VMs of ${leaving.join(', ') || 'other hosts'} to "${subject}" now`;
+    return new DwcpError('ERR_DWCP_PLACEMENT', `plan ${id} ${does}`, {
+      hint: `Wait for its end, or ask the agent of "${name}": dwcp plan stop ${id}`,
+    });
+  }
+  return null;
 }
 
 function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {

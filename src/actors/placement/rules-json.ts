@@ -1,7 +1,7 @@
 /** Rules of a VM as JSON: what operators, peers and the disk say is checked here. */
 import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { checked, readJson } from './schemas.ts';
 
 const word = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
 
@@ -20,25 +20,13 @@ const schema: z.ZodType<VmRules> = z.strictObject({
     .max(20),
   isPinned: z.boolean(),
   maxDowntimeMs: z.number().int().min(1).max(3_600_000).nullable(),
+  priority: z.enum(['urgent', 'normal', 'background']).default('normal'),
 });
 
 const JSON_MAX = 10_000;
 
 /** Throws `ERR_DWCP_USAGE` that names what is wrong. */
 export function parseRules(json: string): VmRules {
-  const result = schema.safeParse(json.length > JSON_MAX ? null : readJson(json));
-  if (result.success) return result.data;
-  const issue = result.error.issues[0];
-  const where = issue?.path.join('.') || 'they';
-  throw new DwcpError('ERR_DWCP_USAGE', `rules of a VM: ${where}: ${issue?.message}`, {
-    hint: 'See what can be said with: dwcp vm set --help',
-  });
-}
-
-function readJson(json: string): unknown {
-  try {
-    return JSON.parse(json);
-  } catch {
-    return null;
-  }
+  const hint = 'See what can be said with: dwcp vm set --help';
+  return checked(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);
 }

@@ -3,6 +3,7 @@ import type { VmRules } from '../../ports/placement.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { RuleBook, RuleEntry } from '../../protocols/placement/rule-book.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { guestName } from '../../util/input/name.ts';
 import type { ActorContext } from '../host/system.ts';
 import { parseRules } from './rules-json.ts';
 
@@ -102,12 +103,11 @@ export function encodeEntry({ vm, version, author, rules }: RuleEntry): string {
 export function decodeEntry(json: string): RuleEntry | null {
   try {
     const { vm, version, author, rules } = JSON.parse(json) as Record<string, unknown>;
-    const isNamed = typeof vm === 'string' && NAME.test(vm) && typeof author === 'string';
+    const isNamed =
+      typeof vm === 'string' && guestName.read(vm) !== null && typeof author === 'string';
     if (!isNamed || !Number.isSafeInteger(version) || Number(version) < 1) return null;
     return { vm, version: Number(version), author, rules: parseRules(JSON.stringify(rules)) };
   } catch {
     return null;
   }
 }
-
-const NAME = /^[A-Za-z0-9._-]{1,200}$/;

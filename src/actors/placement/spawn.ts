@@ -1,16 +1,24 @@
 /** Placement among the other actors of a node. */
+import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
+import { NO_LIMITS } from '../../ports/placement.ts';
 import { RuleBook } from '../../protocols/placement/rule-book.ts';
 import type { ActorHost } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import type { SpawnedPlacement } from './face.ts';
+import { LinkRates } from './link-rates.ts';
+import { MoveHistory } from './move-history.ts';
 import { type OwnFactsParts, ownFacts } from './own-facts.ts';
 import { type PlacementOptions, placementActor } from './placement.ts';
 import { PlanTable } from './plans.ts';
 
 export interface PlacementParts
-  extends OwnFactsParts,
+  extends Pick<OwnFactsParts, 'self' | 'labels' | 'capacity'>,
     Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'log'> {
-  /** They may change. */
+  readonly options: Pick<
+    StartNodeOptions,
+    'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth' | 'group'
+  >;
+  /** The peers change while the node runs. */
   readonly peers: { list(): readonly { readonly id: string }[] };
   readonly links: PeerLinks;
   readonly router: Router;
@@ -19,19 +27,26 @@ export interface PlacementParts
 const PREFIX = 'placement';
 
 export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedPlacement {
-  const { peers, links, router } = parts;
+  const { peers, links, router, options } = parts;
+  const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
   const book = new RuleBook();
+  const history = new MoveHistory();
+  const rates = new LinkRates(parts.view, history, migrationBandwidth);
+  const limits = { ...NO_LIMITS, ...options.placement };
+  const movesMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
   const actor = host.spawn(
     placementActor({
       ...parts,
       plans,
       book,
+      history,
+      migrationBandwidth,
       peers: () => peers.list().map(({ id }) => id),
-      ownFacts: () => ownFacts(parts, plans.running()),
+      ownFacts: (nowUs) => ownFacts({ ...parts, limits, movesMax, plans, history, rates }, nowUs),
       send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
     }),
   );
   router.register(PREFIX, actor, 'lose');
-  return { actor, plans, book };
+  return { actor, plans, book, history, rates };
 }

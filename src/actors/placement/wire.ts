@@ -1,55 +1,50 @@
-/** What hosts say to each other about placement, as bytes; what a peer sends is checked here, once. */
+/** What hosts say to each other about placement, as bytes. A peer's message is checked here, once. */
+import { z } from 'zod';
 import { dwcp } from '#wire';
-import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
-import type { MoveReport } from '../../protocols/placement/plan-run.ts';
+import type { HostFacts } from '../../protocols/placement/cluster.ts';
+import type { MoveOrder, MoveReport } from '../../protocols/placement/plan-run.ts';
 import type { RuleEntry } from '../../protocols/placement/rule-book.ts';
 import { decodeEntry, encodeEntry } from './rules.ts';
+import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMove)
   | { readonly type: 'ruleNews'; readonly entries: readonly RuleEntry[] }
-  | {
-      readonly type: 'moveReport';
-      readonly planId: string;
-      readonly vm: string;
-      readonly report: MoveReport;
-    };
+  | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt);
 
-export interface OrderedMove {
+/** One try of one move of a plan. */
+export type Attempt = Pick<OrderedMove, 'planId' | 'vm' | 'retries'>;
+
+export interface OrderedMove extends Omit<MoveOrder, 'from'> {
   readonly planId: string;
-  readonly vm: string;
-  readonly to: string;
   readonly operator: string;
-  /** Null: the default of the source. */
-  readonly maxDowntimeMs: number | null;
+  /** 0 is the default of the source. */
+  readonly maxDowntimeMs: number;
 }
 
-const VMS_MAX = 10_000;
-const TEXT_MAX = 1_000;
+const attemptSchema = z.object({ planId: name, vm: name, retries: amount });
+const orderSchema = attemptSchema.extend({
+  to: name,
+  operator: name,
+  maxDowntimeMs: amount.max(3_600_000),
+  maxBandwidth: amount,
+  isWithdrawn: z.boolean(),
+});
+const stateSchema = z.enum(['moving', 'moved', 'busy']);
 
 export function encodePlacement(message: PlacementMessage): Uint8Array {
   return dwcp.PlacementMessage.encode(toWire(message)).finish();
 }
 
-/** Null for what no host says, or only a newer one. */
+/** Null for bytes that no host sends, or only a newer host. */
 export function decodePlacement(body: Uint8Array): PlacementMessage | null {
-  let wire: dwcp.PlacementMessage;
   try {
-    wire = dwcp.PlacementMessage.decode(body);
+    return fromWire(dwcp.PlacementMessage.decode(body));
   } catch {
     return null;
   }
-  const { hostQuery, hostReply, moveOrder, moveReport, ruleNews } = wire;
-  if (hostQuery) return { type: 'hostQuery' };
-  if (hostReply) return replyFromWire(hostReply);
-  if (moveOrder) return orderFromWire(moveOrder);
-  if (ruleNews) {
-    const entries = (ruleNews.entries ?? []).map(decodeEntry).filter((entry) => entry !== null);
-    return { type: 'ruleNews', entries };
-  }
-  return moveReport ? reportFromWire(moveReport) : null;
 }
 
 function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
@@ -59,31 +54,29 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
     case 'hostReply':
       return { hostReply: replyToWire(message.facts) };
     case 'moveOrder':
-      return { moveOrder: { ...message, maxDowntimeMs: message.maxDowntimeMs ?? 0 } };
+      return { moveOrder: message };
     case 'ruleNews':
       return { ruleNews: { entries: message.entries.map(encodeEntry) } };
     case 'moveReport': {
-      const { planId, vm, report } = message;
-      const problem = report.type === 'failed' ? report.problem : null;
-      return {
-        moveReport: {
-          planId,
-          vm,
-          state: report.type,
-          errorCode: problem?.code ?? '',
-          errorMessage: problem?.message ?? '',
-          errorHint: problem?.hint ?? '',
-        },
-      };
+      const { report } = message;
+      const {
+        code = '',
+        message: what = '',
+        hint = '',
+      } = 'problem' in report ? report.problem : {};
+      const error = { errorCode: code, errorMessage: what, errorHint: hint };
+      return { moveReport: { ...message, ...error, state: report.type } };
     }
   }
 }
 
 function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
-  const { vms, machine, plans } = facts;
+  const { vms, links, moves, machine, plans } = facts;
   return {
     ...facts,
-    vms: vms.map((vm) => ({ ...vm, held: vm.held ?? '' })),
+    vms: [...vms],
+    links: [...links],
+    moves: [...moves],
     machine: Object.fromEntries(
       Object.entries(machine).map(([what, words]) => [what, { words: [...words] }]),
     ),
@@ -91,70 +84,20 @@ function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties
   };
 }
 
-function replyFromWire(wire: dwcp.HostReply.$Properties): PlacementMessage | null {
-  const memoryBytes = wire.memoryBytes ?? 0;
-  const vms = wire.vms ?? [];
-  const known = vms.map(vmFromWire).filter((vm) => vm !== null);
-  if (!isCount(memoryBytes) || vms.length > VMS_MAX || known.length < vms.length) return null;
-  const machine = Object.entries(wire.machine ?? {});
-  const facts = {
-    memoryBytes,
-    vms: known,
-    labels: wire.labels ?? {},
-    roundTripsMs: wire.roundTripsMs ?? {},
-    machine: Object.fromEntries(machine.map(([what, { words }]) => [what, words ?? []])),
-    plans: (wire.plans ?? []).map(({ id, leaving, into }) => {
-      return { id: id ?? '', leaving: leaving ?? [], into: into ?? [] };
-    }),
-  };
-  return { type: 'hostReply', facts };
-}
-
-function vmFromWire(wire: dwcp.PlacedVm.$Properties): VmFacts | null {
-  const name = wire.name ?? '';
-  const memoryBytes = wire.memoryBytes ?? 0;
-  const held = wire.held || null;
-  if (!isName(name) || !isCount(memoryBytes) || (held ?? '').length > TEXT_MAX) return null;
-  return { name, memoryBytes, held, machine: wire.machine ?? {} };
-}
-
-function orderFromWire(wire: dwcp.MoveOrder.$Properties): PlacementMessage | null {
-  const planId = wire.planId ?? '';
-  const vm = wire.vm ?? '';
-  const to = wire.to ?? '';
-  const operator = wire.operator ?? '';
-  if (![planId, vm, to, operator].every(isName)) return null;
-  return {
-    type: 'moveOrder',
-    planId,
-    vm,
-    to,
-    operator,
-    maxDowntimeMs: wire.maxDowntimeMs || null,
-  };
-}
-
-function reportFromWire(wire: dwcp.MoveReport.$Properties): PlacementMessage | null {
-  const planId = wire.planId ?? '';
-  const vm = wire.vm ?? '';
-  const { state } = wire;
-  if (!isName(planId) || !isName(vm)) return null;
-  if (state === 'moving' || state === 'moved' || state === 'busy') {
-    return { type: 'moveReport', planId, vm, report: { type: state } };
+function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
+  const { hostQuery, hostReply, moveOrder, moveReport, ruleNews } = wire;
+  if (hostQuery) return { type: 'hostQuery' };
+  if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
+  if (moveOrder) return { type: 'moveOrder', ...orderSchema.parse(moveOrder) };
+  if (ruleNews) {
+    const entries = (ruleNews.entries ?? []).map(decodeEntry).filter((entry) => entry !== null);
+    return { type: 'ruleNews', entries };
   }
-  const code = wire.errorCode ?? '';
-  const message = wire.errorMessage ?? '';
-  const hint = wire.errorHint || null;
-  const isText = [code, message, hint ?? ''].every(({ length }) => length <= TEXT_MAX);
-  if (state !== 'failed' || !isText || code === '') return null;
-  const problem = { code, message, hint };
-  return { type: 'moveReport', planId, vm, report: { type: 'failed', problem } };
-}
-
-function isName(text: string): boolean {
-  return text !== '' && text.length <= TEXT_MAX;
-}
-
-function isCount(value: number): boolean {
-  return Number.isSafeInteger(value) && value >= 0;
+  if (!moveReport) return null;
+  const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;
+  const report: MoveReport =
+    state === 'failed'
+      ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
+      : { type: stateSchema.parse(state) };
+  return { type: 'moveReport', report, ...attemptSchema.parse(moveReport) };
 }

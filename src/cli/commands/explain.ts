@@ -1,6 +1,7 @@
 /** `dwcp explain`: which hosts could have a VM, and why the others could not. */
 import type { Command } from 'commander';
 import type { HostVerdict, VmRules } from '../../ports/placement.ts';
+import { conflict } from '../../protocols/placement/conflict.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { describeRules } from '../vm-rules.ts';
@@ -18,7 +19,10 @@ export function addExplainCommand(program: Command): void {
       hosts: await client.explain(vm),
       rules: (await client.rules()).get(vm) ?? null,
     }));
-    printResult(options, { vm, rules, hosts }, describe(vm, rules, hosts));
+    const isHomeless = hosts.every(({ refusals }) => refusals.length > 0);
+    const names = isHomeless ? conflict(hosts.flatMap(({ refusals }) => refusals)) : [];
+    const last = isHomeless ? `\nno host is left by ${names.join(' and ')}` : '';
+    printResult(options, { vm, rules, hosts, conflict: names }, describe(vm, rules, hosts) + last);
   });
 }
 

@@ -1,13 +1,19 @@
 /** `dwcp evacuate`, `dwcp place` and `dwcp rebalance`: each shows its plan, and then runs it. */
 import type { Command } from 'commander';
-import type { PlanGoal } from '../../ports/placement.ts';
+import type { Plan, PlanGoal } from '../../ports/placement.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { msUntil } from '../deadline.ts';
 import { runAndFollow } from '../follow-plan.ts';
 import { addCommand, printResult } from '../output.ts';
-import { describePlan } from '../plan-display.ts';
+import { describePlan, lateMoves } from '../plan-display.ts';
 
 interface GoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
+  readonly by?: string;
+  readonly assumeRate?: string;
+  readonly useReserve?: true;
 }
 
 export function addGoalCommands(program: Command): void {
@@ -15,8 +21,8 @@ export function addGoalCommands(program: Command): void {
     program,
     'evacuate <host>',
     'move all VMs of a host to others, one at a time on each link',
-    'dwcp evacuate host-b --dry-run --config agent.yaml',
-  );
+    'dwcp evacuate host-b --by 18:00 --dry-run --config agent.yaml',
+  ).option('--by <time>', 'start only if every move should end by then: 18:00, 45min, a date');
   evacuate.action((subject: string, options: GoalOptions) =>
     showAndRun({ type: 'evacuate', subject }, options),
   );
@@ -47,14 +53,37 @@ function addGoalCommand(
   example: string,
 ): Command {
   const about = 'only show the plan; "dwcp plan run" runs it within ten minutes';
-  const command = addCommand(program, usage, description, example).option('--dry-run', about);
+  const command = addCommand(program, usage, description, example)
+    .option('--dry-run', about)
+    .option('--assume-rate <rate>', 'of links that were never measured, such as 1Gbit/s')
+    .option('--use-reserve', "use up the room that is kept for a host's failure");
   return addConnectionOptions(command);
 }
 
-function showAndRun(goal: PlanGoal, options: GoalOptions): Promise<void> {
+function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
+  const { by, assumeRate, useReserve } = options;
+  const now = new Date();
+  const goal: PlanGoal = {
+    ...aim,
+    withinMs: by === undefined ? undefined : msUntil(by, now),
+    assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
+    usesReserve: useReserve,
+  };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
-    printResult(options, { plan }, describePlan(plan));
+    printResult(options, { plan }, describePlan(plan, now));
+    refuseLate(plan);
     if (options.dryRun !== true) await runAndFollow(client, options, plan.id);
+  });
+}
+
+function refuseLate(plan: Plan): void {
+  const late = lateMoves(plan);
+  if (late.length === 0) return;
+  const isUnmeasured = late.some(({ estimate }) => estimate?.basis === 'none');
+  const remedy = isUnmeasured ? 'Say what the links carry with --assume-rate' : 'Allow more time';
+  const what = `${late.length} of ${plan.moves.length} moves may end after the deadline; nothing was moved`;
+  throw new DwcpError('ERR_DWCP_PLACEMENT', what, {
+    hint: `${remedy}, or run the plan all the same: dwcp plan run ${plan.id}`,
   });
 }

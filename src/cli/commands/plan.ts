@@ -1,7 +1,8 @@
-/** `dwcp plan`: plans of an agent, those that run and those that ended. */
+/** `dwcp plan`, the plans of an agent, and `dwcp moves`, the moves of the whole group. */
 import type { Command } from 'commander';
-import type { Plan } from '../../ports/placement.ts';
+import type { GroupMove, Plan } from '../../ports/placement.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { formatSpan } from '../deadline.ts';
 import { runAndFollow } from '../follow-plan.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { describeGoal } from '../plan-display.ts';
@@ -12,6 +13,26 @@ export function addPlanCommands(program: Command): void {
   addListCommand(plan);
   addRunCommand(plan);
   addStopCommand(plan);
+  addMovesCommand(program);
+}
+
+function addMovesCommand(program: Command): void {
+  const about = 'the moves of all hosts, by hand and by plans, with who asked';
+  const command = addCommand(program, 'moves', about, 'dwcp moves --config agent.yaml');
+  addConnectionOptions(command).action(async (options: ConnectionOptions) => {
+    const { moves, silent } = await withAgent(options, (client) => client.moves());
+    const header = ['VM', 'MOVE', 'STATE', 'ASKED', 'BY', 'PLAN', 'MIGRATION'];
+    const missing = silent.map((host) => `${host} does not answer: its moves are missing`);
+    const text = [formatTable(header, moves.map(moveRow)), ...missing].join('\n');
+    printResult(options, { moves, silent }, text);
+  });
+}
+
+function moveRow(move: GroupMove): readonly string[] {
+  const { vm, from, to, state, ageMs, operator, planId, migrationId } = move;
+  const asked = migrationId && `${formatSpan(ageMs)} ago`;
+  const cells = [vm, `${from} -> ${to}`, state, asked, operator, planId, migrationId];
+  return cells.map((cell) => cell ?? '-');
 }
 
 function addListCommand(parent: Command): void {

@@ -20,6 +20,7 @@ export function addSetCommand(vm: Command): void {
     .option('--pinned', 'plans leave it where it is')
     .option('--no-pinned', 'plans may move it again')
     .option('--max-downtime <ms>', 'how long it may stand still when a plan moves it')
+    .option('--priority <class>', 'urgent, normal or background: which VMs a plan moves first')
     .option('--clear', 'take back all that was said before');
   addConnectionOptions(command).action(
     async (name: string, options: ConnectionOptions & RuleOptions) => {

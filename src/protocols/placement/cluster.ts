@@ -1,7 +1,14 @@
 /** What a group's hosts say of themselves and of their VMs, and what operators said: all that placement knows. */
-import type { VmRules } from '../../ports/placement.ts';
+import {
+  type GroupMove,
+  type HostLimits,
+  type MoveEstimate,
+  NO_LIMITS,
+  type VmRules,
+} from '../../ports/placement.ts';
+import type { GuestProfile } from '../forecast/move-meter.ts';
 
-export interface HostFacts {
+export interface HostFacts extends HostLimits {
   readonly name: string;
   /** For guests: what those here have, and what is promised to nobody. */
   readonly memoryBytes: number;
@@ -14,12 +21,35 @@ export interface HostFacts {
   readonly machine: Readonly<Record<string, readonly string[]>>;
   /** Plans that run from there. */
   readonly plans: readonly RunningPlan[];
+  /** Moves that the host takes part in at once; 0 is no limit. */
+  readonly movesMax: number;
+  readonly links: readonly LinkRate[];
+  /** Moves from the host, and moves that wait in its plans. */
+  readonly moves: readonly MoveFacts[];
+}
+
+export interface LinkRate {
+  readonly peer: string;
+  readonly bytesPerSec: number;
+  /** The rate that deadlines are checked with. */
+  readonly lowBytesPerSec: number;
+  readonly basis: MoveEstimate['basis'];
+}
+
+export type Way = Pick<GroupMove, 'vm' | 'from' | 'to'>;
+
+export interface MoveFacts extends GroupMove {
+  /** Null unless the move completed undisturbed. */
+  readonly profile: GuestProfile | null;
 }
 
 export interface VmFacts {
   readonly name: string;
   readonly memoryBytes: number;
-  /** Why it cannot be moved now, for people; null when it can. */
+  readonly cpus: number;
+  /** As the guest reports; 0 for a guest that reports nothing. */
+  readonly dirtyBytesPerSec: number;
+  /** Why the VM cannot be moved now, for people, or null. */
   readonly held: string | null;
   readonly machine: Readonly<Record<string, string>>;
 }
@@ -40,6 +70,37 @@ export interface Cluster {
   readonly rules: ReadonlyMap<string, VmRules>;
 }
 
+export const EMPTY_HOST: HostFacts = {
+  ...NO_LIMITS,
+  name: '',
+  vms: [],
+  labels: {},
+  roundTripsMs: {},
+  machine: {},
+  plans: [],
+  movesMax: 0,
+  links: [],
+  moves: [],
+};
+
+export const EMPTY_VM: VmFacts = {
+  name: '',
+  memoryBytes: 0,
+  cpus: 1,
+  dirtyBytesPerSec: 0,
+  held: null,
+  machine: {},
+};
+
 export function hostOf(cluster: Cluster, name: string): HostFacts | undefined {
   return cluster.hosts.find((host) => host.name === name);
+}
+
+export function hostOfVm({ hosts }: Cluster, vm: string): HostFacts | undefined {
+  return hosts.find(({ vms }) => vms.some(({ name }) => name === vm));
+}
+
+/** The moves that are under way, whoever asked for them. */
+export function openMoves({ hosts }: Cluster): readonly MoveFacts[] {
+  return hosts.flatMap(({ moves }) => moves.filter(({ state }) => state === 'moving'));
 }

@@ -1,22 +1,25 @@
-/** Which rules together leave a VM no host: the fewest of which each host breaks one. */
-import type { HostRefusal, PlacementRule } from '../../ports/placement.ts';
+/** The rules that together leave a VM no host: the fewest of which each host breaks one (a hitting set). */
+import type { HostRefusal } from '../../ports/placement.ts';
 
-/** Empty when some host refuses nothing, or when there is none. */
-export function conflict(refusals: readonly HostRefusal[]): readonly PlacementRule[] {
-  const rules = [...new Set(refusals.map(({ rule }) => rule))].sort();
-  const hosts = new Map<string, number>();
-  for (const { host, rule } of refusals) {
-    hosts.set(host, (hosts.get(host) ?? 0) | (1 << rules.indexOf(rule)));
-  }
-  let fewest = 0;
-  // There are hardly more than ten rules, so each of their sets is tried.
-  for (let set = 1; set < 1 << rules.length; set += 1) {
-    const forbidsAll = [...hosts.values()].every((broken) => (broken & set) !== 0);
-    if (forbidsAll && (fewest === 0 || bits(set) < bits(fewest))) fewest = set;
-  }
-  return rules.filter((_, at) => (fewest & (1 << at)) !== 0);
-}
+/** The search is exponential in the size of the answer. */
+const TRIES_MAX = 20_000;
 
-function bits(set: number): number {
-  return set.toString(2).replaceAll('0', '').length;
+/** Names of rules, sorted. A search that runs out of tries answers with the smallest set that it found. */
+export function conflict(refusals: readonly HostRefusal[]): readonly string[] {
+  const byHost = new Map<string, readonly string[]>();
+  for (const { host, rule, name = rule } of refusals) {
+    byHost.set(host, [...(byHost.get(host) ?? []), name].sort());
+  }
+  const kinds = [...new Map([...byHost.values()].map((names) => [names.join(), names])).values()];
+  let fewest = [...new Set(kinds.flat())];
+  let tries = 0;
+  const extend = (chosen: string[]): void => {
+    tries += 1;
+    if (chosen.length >= fewest.length || tries > TRIES_MAX) return;
+    const open = kinds.find((names) => !names.some((name) => chosen.includes(name)));
+    if (open === undefined) fewest = chosen;
+    else for (const name of open) extend([...chosen, name]);
+  };
+  extend([]);
+  return fewest.sort();
 }

@@ -108,15 +108,23 @@ export class Evaluator {
     }
     for (const [at, { counts, tie, isOther }] of parts.entries()) {
       const { type } = counts.tie;
-      const concernsAll = type === 'together' || type === 'spread';
-      // A tie that was broken before may be mended move by move.
-      const isBroken = concernsAll
-        ? counts.broken > 0 && counts.broken >= (before[at] as number)
-        : counts.brokenAt(isOther ? from : host) > 0;
+      // A group that is split may only close up; a spread that is too narrow may stay so.
+      const tolerated = (before[at] as number) - (type === 'together' ? 1 : 0);
+      const isBroken =
+        type === 'together' || type === 'spread'
+          ? counts.broken > Math.max(0, tolerated)
+          : counts.brokenAt(isOther ? from : host) > 0;
       if (isBroken && from !== host) found.push({ type, tie });
     }
     this.move(vm, from);
     return found;
+  }
+
+  /** The ties that `vm` has a part in breaking where it is. */
+  brokenTies(vm: number): readonly Breach[] {
+    return this.#partsOf(vm)
+      .filter(({ counts, isOther }) => !isOther && counts.blames(this.hostOf(vm)))
+      .map(({ counts, tie }) => ({ type: counts.tie.type, tie }));
   }
 
   #partsOf(vm: number): readonly Part[] {

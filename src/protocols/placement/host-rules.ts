@@ -7,7 +7,7 @@ type Reason = Omit<HostRefusal, 'host'>;
 export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): readonly HostRefusal[] {
   const reasons = [
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
-    ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned it' } as const] : []),
+    ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
     ...machineReasons(vm, host),
     ...labelReasons(rules, host),
     ...nearReasons(rules, host),
@@ -20,7 +20,7 @@ function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];
     if (there === undefined || there.includes(needed)) return [];
-    return [{ rule: 'machine', reason: `its ${what} is ${needed}, which that host has not` }];
+    return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
   });
 }
 
@@ -29,7 +29,10 @@ function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Re
     const there = labels[label];
     if (there !== undefined && values.includes(there)) return [];
     const has = there === undefined ? 'that host does not say' : `that host has ${there}`;
-    return [{ rule: 'label', reason: `it needs ${label} ${values.join(' or ')}, and ${has}` }];
+    const name = `require ${label}=${values.join()}`;
+    return [
+      { rule: 'label', name, reason: `the VM needs ${label} ${values.join(' or ')}, and ${has}` },
+    ];
   });
 }
 
@@ -39,6 +42,7 @@ function nearReasons({ near }: VmRules, host: HostFacts): readonly Reason[] {
     if (there !== undefined && there <= most) return [];
     const is =
       there === undefined ? 'nobody knows how far that is' : `that is ${there.toFixed(1)} ms away`;
-    return [{ rule: 'near', reason: `it needs ${peer} within ${most} ms, and ${is}` }];
+    const name = `near ${peer}=${most}ms`;
+    return [{ rule: 'near', name, reason: `the VM needs ${peer} within ${most} ms, and ${is}` }];
   });
 }

@@ -1,17 +1,27 @@
 /** The evaluator over a group of hosts, by name, with a sentence for each rule that forbids something. */
-import { type HostRefusal, NO_RULES, type VmRules, type VmTie } from '../../ports/placement.ts';
+import {
+  type HostRefusal,
+  NO_RULES,
+  type PlanGoal,
+  type VmRules,
+  type VmTie,
+} from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { formatBytes } from '../../util/units.ts';
-import type { Cluster, HostFacts, VmFacts } from './cluster.ts';
+import type { Cluster, HostFacts, RunningPlan, VmFacts } from './cluster.ts';
 import { type Breach, Evaluator } from './evaluator.ts';
 import { hostRefusals } from './host-rules.ts';
-import type { ProblemVm, Tie } from './problem.ts';
+import type { ProblemVm } from './problem.ts';
+import { type ReserveTerms, uncoveredBy } from './reserve.ts';
+import { tieName, tieReason, tiesOf } from './ties.ts';
 
 /** Above this share of its memory a host is better left alone. */
 const SAFE_SHARE = 0.8;
 /** Moving so many MiB costs as much as one MiB above the safety level of a host. */
 const MOVED_PER_OVERLOAD = 10;
 const MIB = 2 ** 20;
+/** The index of the resource; memory is 0. */
+const CPUS = 1;
 
 interface Place {
   readonly vm: VmFacts;
@@ -24,6 +34,7 @@ export interface JudgeOptions {
   readonly safeShare?: number;
   /** Whose judgement: hosts that other plans empty take nothing. */
   readonly planId?: string;
+  readonly goal?: PlanGoal;
 }
 
 export class Judge {
@@ -33,24 +44,37 @@ export class Judge {
   readonly #vmAt: ReadonlyMap<string, number>;
   readonly #ties: readonly VmTie[];
   readonly #leaving: ReadonlyMap<string, string>;
+  readonly #reserve: ReserveTerms;
+  /** The hosts that suit a VM, shared by VMs that ask for the same. */
+  readonly #masks = new Map<string, Uint8Array>();
 
-  constructor(cluster: Cluster, { safeShare = SAFE_SHARE, planId = '' }: JudgeOptions = {}) {
+  constructor(cluster: Cluster, { safeShare = SAFE_SHARE, planId = '', goal }: JudgeOptions = {}) {
     const { hosts, rules } = cluster;
     this.#hosts = hosts;
-    this.#leaving = leavingHosts(hosts, planId);
+    this.#leaving = leavingHosts(hosts, planId, goal);
     this.#places = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
     );
     this.#vmAt = new Map(this.#places.map(({ vm }, at) => [vm.name, at]));
     const ties = tiesOf(this.#places, hosts);
     this.#ties = ties.map(({ said }) => said);
-    const allowed = new Map<string, Uint8Array>();
+    const suitable = this.#places.map((place) => this.#suitable(place));
+    const isProtected = (host: number): boolean =>
+      this.#host(host).reserve && !this.isLeaving(host);
+    this.#reserve = {
+      protectedHosts: goal?.usesReserve === true ? [] : [...hosts.keys()].filter(isProtected),
+      mayRestart: (vm, host) => suitable[vm]?.[host] === 1 && !this.isLeaving(host),
+    };
     this.evaluator = new Evaluator({
-      resources: [{ isTransient: true, loadWeight: 1 / MIB }],
-      hosts: hosts.map(({ memoryBytes }) => {
-        return { capacity: [memoryBytes], safety: [memoryBytes * safeShare] };
+      resources: [
+        { isTransient: true, loadWeight: 1 / MIB },
+        { isTransient: false, loadWeight: 0 },
+      ],
+      hosts: hosts.map(({ memoryBytes, cpus }) => {
+        const capacity = [memoryBytes, cpus || Number.MAX_SAFE_INTEGER];
+        return { capacity, safety: [memoryBytes * safeShare, 0] };
       }),
-      vms: this.#places.map((place) => this.#problemVm(place, allowed)),
+      vms: this.#places.map((place) => this.#problemVm(place)),
       ties: ties.map(({ tie }) => tie),
       balances: [],
       moveCosts: { perVm: 1 / MIB / MOVED_PER_OVERLOAD, perService: 0, between: null },
@@ -75,6 +99,18 @@ export class Judge {
     return this.#host(host).name;
   }
 
+  isLeaving(host: number): boolean {
+    return this.#leaving.has(this.hostName(host));
+  }
+
+  /** The rules of operators that `vm` breaks where it is. */
+  violations(vm: number): readonly HostRefusal[] {
+    const host = this.evaluator.hostOf(vm);
+    const ties = this.evaluator.brokenTies(vm).flatMap((breach) => this.#explain(breach, vm, host));
+    const own = mismatches(this.#place(vm), this.#host(host));
+    return [...own.filter(({ rule }) => rule !== 'machine'), ...ties];
+  }
+
   /**
    * Why `vm` may not go to `host`; empty: it may. `targets` says where other VMs are on their way to: a group that stays
    * together is apart only while the last of it moves.
@@ -88,12 +124,18 @@ export class Judge {
     const leavingBy = this.#leaving.get(name);
     const breaches = this.evaluator.breaches(vm, host);
     const found = breaches.filter((breach) => !this.#isMended(breach, host, targets));
-    return [
+    const refusals = [
       ...(leavingBy === undefined
         ? []
-        : [{ host: name, rule: 'leaving', reason: `plan ${leavingBy} empties it` } as const]),
+        : [{ host: name, rule: 'leaving', reason: `${leavingBy} empties the host` } as const]),
       ...found.flatMap((breach) => this.#explain(breach, vm, host)),
     ];
+    // The reserve is by far the dearest rule, so it is asked last.
+    if (refusals.length > 0) return refusals;
+    const lost = uncoveredBy(this.evaluator, this.#reserve, { vm, host });
+    if (lost === undefined) return [];
+    const reason = `if "${this.hostName(lost)}" failed then, its VMs would not fit on the other hosts`;
+    return [{ host: name, rule: 'reserve', reason }];
   }
 
   #isMended(breach: Breach, host: number, targets: ReadonlyMap<number, number>): boolean {
@@ -111,28 +153,45 @@ export class Judge {
     const { name } = this.#host(host);
     if (breach.type === 'allowed') return hostRefusals(place.vm, place.rules, this.#host(host));
     if (breach.type === 'room') {
-      const free = formatBytes(Math.max(0, this.evaluator.loads.room(host, breach.resource)));
-      const reason = `it needs ${formatBytes(place.vm.memoryBytes)}, and ${free} are free`;
+      const free = Math.max(0, this.evaluator.loads.room(host, breach.resource));
+      if (breach.resource === CPUS) {
+        const reason = `the VM has ${place.vm.cpus} CPUs, and ${free} are free`;
+        return [{ host: name, rule: 'cpu', reason }];
+      }
+      const reason = `the VM needs ${formatBytes(place.vm.memoryBytes)}, and ${formatBytes(free)} are free`;
       return [{ host: name, rule: 'room', reason }];
     }
     const tie = this.#ties[breach.tie];
     assert(tie !== undefined && breach.type !== 'near', 'only operators tie VMs of a group');
-    return [{ host: name, rule: breach.type, reason: tieReason(tie) }];
+    return [{ host: name, rule: breach.type, name: tieName(tie), reason: tieReason(tie) }];
   }
 
-  #problemVm({ vm, rules, host }: Place, known: Map<string, Uint8Array>): ProblemVm {
-    const { memoryBytes, machine, held } = vm;
-    const { requires, near, isPinned } = rules;
-    const isStuck = held !== null || isPinned;
-    const key = JSON.stringify(isStuck ? host : [machine, requires, near]);
-    const allowed =
-      known.get(key) ??
-      Uint8Array.from(this.#hosts, (each, at) => {
-        const isAllowed = isStuck ? at === host : hostRefusals(vm, rules, each).length === 0;
-        return isAllowed ? 1 : 0;
-      });
-    known.set(key, allowed);
-    return { host, needs: [memoryBytes], moveCost: memoryBytes, allowed, service: 0 };
+  #problemVm(place: Place): ProblemVm {
+    const { vm, rules, host } = place;
+    const isStuck = vm.held !== null || rules.isPinned;
+    const allowed = isStuck
+      ? this.#mask(host, (each) => each === this.#host(host))
+      : this.#suitable(place);
+    return {
+      host,
+      needs: [vm.memoryBytes, vm.cpus],
+      moveCost: vm.memoryBytes,
+      allowed,
+      service: 0,
+    };
+  }
+
+  #suitable(place: Place): Uint8Array {
+    const asked = [place.vm.machine, place.rules.requires, place.rules.near];
+    return this.#mask(asked, (host) => mismatches(place, host).length === 0);
+  }
+
+  #mask(asked: unknown, isAllowed: (host: HostFacts) => boolean): Uint8Array {
+    const key = JSON.stringify(asked);
+    const mask =
+      this.#masks.get(key) ?? Uint8Array.from(this.#hosts, (host) => Number(isAllowed(host)));
+    this.#masks.set(key, mask);
+    return mask;
   }
 
   #place(vm: number): Place {
@@ -148,51 +207,23 @@ export class Judge {
   }
 }
 
-/** By host, the plan that empties it. Of two that empty each other's target, the one with the lower id goes on. */
-function leavingHosts(hosts: readonly HostFacts[], planId: string): ReadonlyMap<string, string> {
-  const plans = hosts
-    .flatMap(({ plans }) => plans)
-    .filter(({ id }) => planId === '' || id < planId);
-  return new Map(plans.flatMap(({ id, leaving }) => leaving.map((host) => [host, id])));
+/** Why a host does not suit a VM, whether or not the VM may move now. */
+function mismatches({ vm, rules }: Place, host: HostFacts): readonly HostRefusal[] {
+  return hostRefusals({ ...vm, held: null }, { ...rules, isPinned: false }, host);
 }
 
-interface NamedTie {
-  readonly said: VmTie;
-  readonly tie: Tie;
-}
-
-/** VMs that say the same about the same group are tied; where they differ in the number, the strictest counts. */
-function tiesOf(places: readonly Place[], hosts: readonly HostFacts[]): readonly NamedTie[] {
-  const groups = new Map<string, { said: VmTie; readonly members: number[] }>();
-  for (const [at, { rules }] of places.entries()) {
-    for (const said of rules.ties) {
-      const key = JSON.stringify([said.type, said.group, said.zone]);
-      const group = groups.get(key) ?? { said, members: [] };
-      group.members.push(at);
-      const isStricter =
-        said.type === 'apart' ? said.count < group.said.count : said.count > group.said.count;
-      if (isStricter) group.said = said;
-      groups.set(key, group);
-    }
-  }
-  return [...groups.values()].map(({ said, members }) => {
-    const zones = zonesOf(said.zone, hosts);
-    const { type, count } = said;
-    if (type === 'together') return { said, tie: { type, members, zones } };
-    if (type === 'apart') return { said, tie: { type, members, zones, most: count } };
-    return { said, tie: { type, members, zones, least: count } };
-  });
-}
-
-/** Hosts without the label may lie anywhere, so they count as one zone. */
-function zonesOf(zone: string, hosts: readonly HostFacts[]): Int32Array {
-  if (zone === 'host') return Int32Array.from(hosts.keys());
-  const names = [...new Set(hosts.map(({ labels }) => labels[zone]))];
-  return Int32Array.from(hosts, ({ labels }) => names.indexOf(labels[zone]));
-}
-
-function tieReason({ type, group, zone, count }: VmTie): string {
-  if (type === 'apart') return `at most ${count} of "${group}" may share a ${zone}`;
-  if (type === 'together') return `all of "${group}" must share a ${zone}`;
-  return `"${group}" must be spread over ${count} values of ${zone}`;
+/** By host, the plan that empties the host. Of two plans that began at once into each other, the lower id goes on. */
+function leavingHosts(
+  hosts: readonly HostFacts[],
+  planId: string,
+  goal: PlanGoal | undefined,
+): ReadonlyMap<string, string> {
+  const own = goal?.type === 'evacuate' ? goal.subject : null;
+  const yields = ({ id, into }: RunningPlan): boolean =>
+    planId !== '' && id > planId && own !== null && into.includes(own);
+  const plans = hosts.flatMap(({ plans }) => plans).filter((plan) => !yields(plan));
+  const leaving = new Map<string, string>(
+    plans.flatMap(({ id, leaving }) => leaving.map((host) => [host, `plan ${id}`])),
+  );
+  return own === null ? leaving : leaving.set(own, 'this plan');
 }

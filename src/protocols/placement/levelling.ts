@@ -2,6 +2,7 @@
  * Moves that take load from hosts that are fuller than most: steepest first, only where what is gained is worth moving the
  * memory, so that a group that is even already is left alone.
  */
+import type { Choice } from './choices.ts';
 import type { Cluster } from './cluster.ts';
 import type { Judge } from './judge.ts';
 
@@ -11,11 +12,6 @@ const TOLERANCE = 0.05;
 const MOVES_MAX = 100;
 /** Of the emptiest hosts, so many are tried for each VM. */
 const TARGETS_MAX = 16;
-
-export interface Levelled {
-  readonly vm: number;
-  readonly host: number;
-}
 
 /** The share that a host may have before its load costs. */
 export function evenShare({ hosts }: Cluster): number {
@@ -28,14 +24,14 @@ export function evenShare({ hosts }: Cluster): number {
 }
 
 /** Leaves the judge's evaluator with the moves made. */
-export function level(judge: Judge, cluster: Cluster): readonly Levelled[] {
+export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
   const { evaluator } = judge;
   const there: Set<number>[] = cluster.hosts.map(() => new Set());
   for (const vm of evaluator.problem.vms.keys()) there[evaluator.hostOf(vm)]?.add(vm);
   const share = (host: number): number =>
     evaluator.loads.load(host, 0) / Math.max(1, cluster.hosts[host]?.memoryBytes ?? 1);
   const settled = new Set<number>();
-  const moves: Levelled[] = [];
+  const moves: Choice[] = [];
   while (moves.length < MOVES_MAX && settled.size < cluster.hosts.length) {
     const byShare = [...cluster.hosts.keys()].sort((a, b) => share(b) - share(a));
     const fullest = byShare.find((host) => !settled.has(host));
@@ -54,15 +50,11 @@ export function level(judge: Judge, cluster: Cluster): readonly Levelled[] {
 }
 
 /** Null when none costs less than staying. A VM that moved already stays. */
-function bestMove(
-  judge: Judge,
-  vms: readonly number[],
-  targets: readonly number[],
-): Levelled | null {
+function bestMove(judge: Judge, vms: readonly number[], targets: readonly number[]): Choice | null {
   const { evaluator } = judge;
   const { cost } = evaluator;
   let least = cost;
-  let best: Levelled | null = null;
+  let best: Choice | null = null;
   for (const vm of vms) {
     const here = evaluator.hostOf(vm);
     if (evaluator.problem.vms[vm]?.host !== here) continue;

@@ -1,43 +1,60 @@
 /**
- * A plan that runs. Every beat says what hosts and VMs are like now, and answers with the moves to ask for: each is judged
- * anew before it begins, and one runs on a link at a time. Asking twice is harmless, so whatever was lost is asked again.
+ * A plan that runs. Every beat brings the state of the group and is answered with an order for each move that should run.
+ * Sources take a repeated order as a question, so nothing that is lost needs to be remembered.
  */
 import type { PlacementProblem, Plan, PlannedMove } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
-import { type Cluster, hostOf } from './cluster.ts';
-import { Judge } from './judge.ts';
+import { type Cluster, hostOf, hostOfVm, openMoves, type Way } from './cluster.ts';
+import { Demands } from './schedule/demands.ts';
+import { Traffic } from './schedule/traffic.ts';
+import { isOpen, StepCheck } from './step-check.ts';
 
 export type PlanInput =
   | { readonly type: 'beat'; readonly nowUs: number; readonly cluster: Cluster }
-  /** Of its source, about a move that was asked for. */
+  /** The answer of a source to an order. */
   | { readonly type: 'report'; readonly vm: string; readonly report: MoveReport }
   | { readonly type: 'stop' };
 
 export type MoveReport =
   | { readonly type: 'moving' }
   | { readonly type: 'moved' }
-  /** Nothing is wrong with the move: it is to be asked for again later. */
+  /** The source is in as many moves as it may be: the order is to be repeated later. */
   | { readonly type: 'busy' }
   | { readonly type: 'failed'; readonly problem: PlacementProblem };
 
-export interface MoveOrder {
-  readonly type: 'order';
-  readonly vm: string;
-  readonly from: string;
-  readonly to: string;
+export interface MoveOrder extends Way {
+  readonly retries: number;
+  /** Bytes per second; 0 is unlimited. */
+  readonly maxBandwidth: number;
+  /** The destination is gone: the source is to cancel the move. */
+  readonly isWithdrawn: boolean;
 }
 
-/** An agent that restarts is back within seconds. */
-const SILENCE_MAX_US = 60_000_000;
+/** Only the source can move its VMs, so the source is given time to restart. */
+const SOURCE_PATIENCE_US = 60_000_000;
+/** Another host can stand in for a destination. */
+const DESTINATION_PATIENCE_US = 15_000_000;
+/** Figures of hosts lag behind moves, and a group needs a moment to elect a leader. */
+const SETTLE_US = 2_000_000;
+const RETRIES_MAX = 3;
+/** Failures that say nothing against the move itself. */
+const PASSING: ReadonlySet<string> = new Set([
+  'ERR_DWCP_PEER_UNREACHABLE',
+  'ERR_DWCP_NO_QUORUM',
+  'ERR_DWCP_TIMEOUT',
+]);
 
 export class PlanRun {
   #plan: Plan;
-  /** Since when the source of a move says nothing. */
+  #nowUs = 0;
   readonly #silentSinceUs = new Map<string, number>();
+  /** The last beat at which a move ran or was given another destination. */
+  #activeUs: number | null = null;
+  readonly #retryAtUs = new Map<string, number>();
 
-  /** One that runs, here or in an earlier life of this agent. */
+  /** `plan` was begun, perhaps in an earlier life of this agent. */
   constructor(plan: Plan) {
-    assert(plan.state !== 'proposed', 'somebody began it');
+    assert(plan.state !== 'proposed', 'the plan was begun');
     this.#plan = plan;
     this.#settle();
   }
@@ -52,120 +69,130 @@ export class PlanRun {
   }
 
   step(input: PlanInput): readonly MoveOrder[] {
-    switch (input.type) {
-      case 'beat':
-        return this.#beat(input.nowUs, input.cluster);
-      case 'report':
-        this.#reported(input.vm, input.report);
-        return [];
-      case 'stop':
-        for (const { vm, state } of this.#plan.moves) {
-          if (state === 'waiting') this.#change(vm, 'stopped', null);
-        }
-        if (this.#plan.state === 'running') this.#plan = { ...this.#plan, state: 'stopping' };
-        this.#settle();
-        return [];
-    }
-  }
-
-  #beat(nowUs: number, cluster: Cluster): readonly MoveOrder[] {
-    const orders: MoveOrder[] = [];
-    const links = new Set(this.#plan.moves.filter(isMoving).map(linkOf));
-    for (const move of this.#plan.moves) {
-      const { vm, from, to, state } = move;
-      if (state !== 'moving' && (state !== 'waiting' || links.has(linkOf(move)))) continue;
-      if (this.#isSilent(move, nowUs, cluster)) continue;
-      if (state === 'waiting' && !this.#mayBegin(move, cluster)) continue;
-      links.add(linkOf(move));
-      orders.push({ type: 'order', vm, from, to });
+    const orders = input.type === 'beat' ? this.#beat(input.nowUs, input.cluster) : [];
+    if (input.type === 'report') this.#reported(input.vm, input.report);
+    if (input.type === 'stop' && this.#plan.state === 'running') {
+      this.#plan = { ...this.#plan, state: 'stopping' };
     }
     this.#settle();
     return orders;
   }
 
-  /** What was true when the plan was made may not be true any more. */
-  #mayBegin({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
-    const facts = hostOf(cluster, from)?.vms.find(({ name }) => name === vm);
-    if (facts === undefined) {
-      const isThere = hostOf(cluster, to)?.vms.some(({ name }) => name === vm) === true;
-      if (isThere) this.#change(vm, 'moved', null);
-      else this.#fail(vm, 'ERR_DWCP_GUEST_UNKNOWN', `"${vm}" is not on "${from}" any more`);
-      return false;
+  #beat(nowUs: number, cluster: Cluster): readonly MoveOrder[] {
+    this.#nowUs = nowUs;
+    if (this.#activeUs === null || this.#inState('moving').length > 0) this.#activeUs = nowUs;
+    for (const move of this.#plan.moves.filter(isOpen)) this.#observe(move, cluster);
+    const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
+    const traffic = new Traffic(demands);
+    const begun = new Set([...this.#inState('moving'), ...this.#inState('moved')].map(keyOf));
+    const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)));
+    const running = this.#inState('moving').map((move) => ({ move, demand: demands.of(move) }));
+    for (const way of others) traffic.add(demands.of(way));
+    for (const { demand } of running) traffic.add(demand);
+    for (const move of this.#inState('waiting')) {
+      if (this.#mustWait(move) || others.some(({ vm }) => vm === move.vm)) continue;
+      const demand = demands.of(move);
+      if (!this.#isLost(move.to) && !traffic.admits(demand)) continue;
+      if (!this.#begins(move, cluster)) continue;
+      traffic.add(demand);
+      running.push({ move, demand });
     }
-    const no = this.#refusal(vm, to, cluster);
-    if (no === null) {
-      this.#change(vm, 'moving', null);
+    return running
+      .filter(({ move }) => !this.#silentSinceUs.has(move.from))
+      .map(({ move: { vm, from, to, retries = 0 }, demand }) => {
+        const maxBandwidth = traffic.limit(demand);
+        return { vm, from, to, retries, maxBandwidth, isWithdrawn: this.#isLost(to) };
+      });
+  }
+
+  /** Ends a move of which no report will come. */
+  #observe({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
+    for (const host of [from, to]) {
+      if (hostOf(cluster, host) !== undefined) this.#silentSinceUs.delete(host);
+      else if (!this.#silentSinceUs.has(host)) this.#silentSinceUs.set(host, this.#nowUs);
+    }
+    if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
+    const host = hostOfVm(cluster, vm)?.name ?? from;
+    if (host !== from) return this.#change(vm, { state: 'moved', to: host, problem: null });
+    if (this.#silenceUs(from) < SOURCE_PATIENCE_US) return;
+    this.#fail(vm, 'ERR_DWCP_PEER_UNREACHABLE', `"${from}", where "${vm}" was, does not answer`);
+  }
+
+  #mustWait({ vm, from, to }: PlannedMove): boolean {
+    if (this.#silentSinceUs.has(from) || this.#nowUs < (this.#retryAtUs.get(vm) ?? 0)) return true;
+    return this.#silentSinceUs.has(to) && !this.#isLost(to);
+  }
+
+  /** A refused move waits while other moves may clear its way. Then the move gets another destination, or fails. */
+  #begins({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
+    const check = new StepCheck(this.#plan, cluster);
+    const refusal = check.refusal(vm, to);
+    if (refusal === null) {
+      this.#activeUs = this.#nowUs;
+      this.#change(vm, { state: 'moving', problem: null });
       return true;
     }
-    // A move that runs may make the room that this one lacks.
-    if (this.#plan.moves.some(isMoving)) return false;
-    this.#fail(vm, 'ERR_DWCP_PLACEMENT', `"${vm}" cannot go to "${to}" any more: ${no}`);
+    const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
+    if (!isStuck && !this.#isLost(to)) return false;
+    const message = `"${vm}" cannot go to "${to}" any more: ${refusal}`;
+    // Other goals chose the destination for its own sake.
+    const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm) : undefined;
+    if (instead !== undefined) {
+      this.#activeUs = this.#nowUs;
+      const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
+      this.#change(vm, { to: instead, problem, estimate: undefined });
+    } else if (isStuck && hostOfVm(cluster, vm) === undefined) {
+      this.#fail(vm, 'ERR_DWCP_GUEST_UNKNOWN', `"${vm}" is not on "${from}" any more`);
+    } else if (isStuck) this.#fail(vm, 'ERR_DWCP_PLACEMENT', message);
     return false;
   }
 
-  /** Null when it may go there as things are now. */
-  #refusal(vm: string, to: string, cluster: Cluster): string | null {
-    const judge = new Judge(cluster, { planId: this.#plan.id });
-    const [index, host] = [judge.vm(vm), judge.host(to)];
-    if (index === undefined || host === undefined) return 'it does not answer';
-    const targets = new Map<number, number>();
-    for (const move of this.#plan.moves) {
-      const [member, target] = [judge.vm(move.vm), judge.host(move.to)];
-      const isOpen = move.state === 'waiting' || move.state === 'moving';
-      if (isOpen && member !== undefined && target !== undefined) targets.set(member, target);
-    }
-    return judge.refusals(index, host, targets)[0]?.reason ?? null;
-  }
-
-  #isSilent({ vm, from, to }: PlannedMove, nowUs: number, cluster: Cluster): boolean {
-    if (hostOf(cluster, from) !== undefined) {
-      this.#silentSinceUs.delete(vm);
-      return false;
-    }
-    // Its source died once it had moved.
-    if (hostOf(cluster, to)?.vms.some(({ name }) => name === vm) === true) {
-      this.#change(vm, 'moved', null);
-      return true;
-    }
-    const sinceUs = this.#silentSinceUs.get(vm) ?? nowUs;
-    this.#silentSinceUs.set(vm, sinceUs);
-    if (nowUs - sinceUs >= SILENCE_MAX_US) {
-      this.#fail(vm, 'ERR_DWCP_PEER_UNREACHABLE', `"${from}", where "${vm}" was, does not answer`);
-    }
-    return true;
-  }
-
   #reported(vm: string, report: MoveReport): void {
-    if (this.#plan.moves.find((move) => move.vm === vm)?.state !== 'moving') return;
-    if (report.type === 'moved') this.#change(vm, 'moved', null);
-    if (report.type === 'busy') {
-      this.#change(vm, this.#plan.state === 'running' ? 'waiting' : 'stopped', null);
-    }
-    if (report.type === 'failed') this.#change(vm, 'failed', report.problem);
-    this.#settle();
+    const move = this.#inState('moving').find((each) => each.vm === vm);
+    if (move === undefined || report.type === 'moving') return;
+    if (report.type === 'moved') return this.#change(vm, { state: 'moved' });
+    if (report.type === 'busy') return this.#change(vm, { state: 'waiting' });
+    const { problem } = report;
+    const retries = (move.retries ?? 0) + 1;
+    const mayPass = PASSING.has(problem.code) && retries <= RETRIES_MAX;
+    this.#retryAtUs.set(vm, this.#nowUs + retries * SETTLE_US);
+    this.#change(
+      vm,
+      mayPass ? { state: 'waiting', problem, retries } : { state: 'failed', problem },
+    );
+  }
+
+  #silenceUs(host: string): number {
+    return this.#nowUs - (this.#silentSinceUs.get(host) ?? this.#nowUs);
+  }
+
+  #isLost(destination: string): boolean {
+    return this.#silenceUs(destination) >= DESTINATION_PATIENCE_US;
+  }
+
+  #inState(wanted: PlannedMove['state']): readonly PlannedMove[] {
+    return this.#plan.moves.filter(({ state }) => state === wanted);
   }
 
   #fail(vm: string, code: string, message: string): void {
-    this.#change(vm, 'failed', { code, message, hint: 'Plan again, with what is true now.' });
+    const hint = 'Plan again, with what is true now.';
+    this.#change(vm, { state: 'failed', problem: { code, message, hint } });
   }
 
-  #change(vm: string, state: PlannedMove['state'], problem: PlacementProblem | null): void {
-    const moves = this.#plan.moves.map((move) =>
-      move.vm === vm ? { ...move, state, problem } : move,
-    );
+  #change(vm: string, change: Partial<PlannedMove>): void {
+    const moves = this.#plan.moves.map((move) => (move.vm === vm ? { ...move, ...change } : move));
     this.#plan = { ...this.#plan, moves };
   }
 
   #settle(): void {
-    const isOpen = this.#plan.moves.some(({ state }) => state === 'waiting' || state === 'moving');
-    if (!isOpen) this.#plan = { ...this.#plan, state: 'ended' };
+    if (this.#plan.state === 'stopping') {
+      for (const { vm } of this.#inState('waiting')) this.#change(vm, { state: 'stopped' });
+    }
+    const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isOpen);
+    if (isOver) this.#plan = { ...this.#plan, state: 'ended' };
   }
 }
 
-function isMoving({ state }: PlannedMove): boolean {
-  return state === 'moving';
-}
-
-function linkOf({ from, to }: PlannedMove): string {
-  return `${from} ${to}`;
+function keyOf({ vm, from }: Way): string {
+  return `${from} ${vm}`;
 }

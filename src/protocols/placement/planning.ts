@@ -1,184 +1,207 @@
-/** From a goal to moves, in an order in which each is legal after those before it. */
-import type { HostRefusal, HostVerdict, PlanGoal, StayingVm } from '../../ports/placement.ts';
-import type { Cluster } from './cluster.ts';
+/** From a goal to moves, in an order in which each move is legal after those before. */
+import type { PlanGoal, PlannedMove, StayingVm } from '../../ports/placement.ts';
+import { type Choice, costOf, inLegalOrder } from './choices.ts';
+import type { Cluster, Way } from './cluster.ts';
 import { conflict } from './conflict.ts';
 import { Judge } from './judge.ts';
 import { evenShare, level } from './levelling.ts';
+import { repacked } from './repacking.ts';
+import { aloneBytesPerSec, Demands } from './schedule/demands.ts';
+import { timetable } from './schedule/timetable.ts';
 
 export interface PlannedSteps {
   readonly steps: readonly Step[];
   readonly stays: readonly StayingVm[];
 }
 
-export interface Step {
-  readonly vm: string;
-  readonly from: string;
-  readonly to: string;
-  readonly memoryBytes: number;
-}
+export type Step = Omit<PlannedMove, 'state' | 'problem'>;
 
-/** Host and VM are indices of the judge. */
-interface Choice {
-  readonly vm: number;
-  readonly host: number;
-}
+/** Links of a host that has measured none are compared at this rate. No estimate rests on it. */
+const NOMINAL_BYTES_PER_SEC = 125e6;
+/** A move that rounds alone do not finish ranks behind every other move. */
+const ENDLESS_MS = 1e9;
 
-/** Null when nobody who answered knows the subject. */
-export function plan({ type, subject }: PlanGoal, cluster: Cluster): PlannedSteps | null {
-  if (type === 'rebalance') {
-    return new Planner(new Judge(cluster, { safeShare: evenShare(cluster) }), cluster).rebalance();
+/** Null when no host that answered knows the subject. */
+export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
+  const { type, subject } = goal;
+  const even = type === 'rebalance' ? { safeShare: evenShare(cluster) } : {};
+  const judge = new Judge(cluster, { goal, ...even });
+  const planner = new Planner(judge, cluster, goal);
+  if (type === 'rebalance') planner.rebalance();
+  else {
+    const index = type === 'place' ? judge.vm(subject) : judge.host(subject);
+    if (index === undefined) return null;
+    planner[type](index);
   }
-  const judge = new Judge(cluster);
-  if (type === 'place') {
-    const vm = judge.vm(subject);
-    return vm === undefined ? null : new Planner(judge, cluster).place(vm);
-  }
-  const host = judge.host(subject);
-  return host === undefined ? null : new Planner(judge, cluster).evacuate(host);
-}
-
-/** The best first: legal before illegal, then by cost. */
-export function verdicts(vm: number, judge: Judge, cluster: Cluster): readonly HostVerdict[] {
-  const { evaluator } = judge;
-  const here = evaluator.hostOf(vm);
-  const found = cluster.hosts.map(({ name, memoryBytes }, host): HostVerdict => {
-    const refusals = host === here ? [] : judge.refusals(vm, host);
-    const cost = costOf(judge, { vm, host });
-    evaluator.move(vm, host);
-    const loadShare = evaluator.loads.load(host, 0) / Math.max(1, memoryBytes);
-    evaluator.move(vm, here);
-    return { host: name, isThere: host === here, refusals, loadShare, cost };
-  });
-  const isRefused = ({ refusals }: HostVerdict): number => Math.min(1, refusals.length);
-  return found.sort((a, b) => isRefused(a) - isRefused(b) || a.cost - b.cost);
+  return planner.finish();
 }
 
 class Planner {
   readonly #judge: Judge;
   readonly #cluster: Cluster;
-  readonly #steps: Step[] = [];
-  readonly #stays: StayingVm[] = [];
-  /** Memory that is on its way to each host: moves over different links run at the same time. */
-  readonly #queues = new Map<number, number>();
+  readonly #goal: PlanGoal;
+  readonly #demands: Demands;
+  #choices: readonly Choice[] = [];
+  #stays: readonly StayingVm[] = [];
+  /** By host, the length of the moves that go there so far: moves over different links run at the same time. */
+  readonly #queuesMs = new Map<number, number>();
 
-  constructor(judge: Judge, cluster: Cluster) {
+  constructor(judge: Judge, cluster: Cluster, goal: PlanGoal) {
     this.#judge = judge;
     this.#cluster = cluster;
+    this.#goal = goal;
+    this.#demands = new Demands(cluster, goal.assumedBytesPerSec);
   }
 
-  /** Largest first: small ones still fit where large ones left room. */
-  evacuate(from: number): PlannedSteps {
+  /** Largest first: small VMs still fit where large VMs left room. */
+  evacuate(from: number): void {
+    const judge = this.#judge;
+    const there = this.#vms().filter((vm) => judge.evaluator.hostOf(vm) === from);
+    there.sort((one, other) => {
+      const [a, b] = [judge.facts(one), judge.facts(other)];
+      return b.memoryBytes - a.memoryBytes || b.dirtyBytesPerSec - a.dirtyBytesPerSec;
+    });
+    for (const vm of there) if (!this.#hasMoved(vm)) this.#moveAway(vm);
+    if (this.#stays.length === 0) return;
+    const moved = new Set(this.#choices.map(({ vm }) => vm));
+    this.#rewind();
+    const movable = there.filter((vm) => moved.has(vm) || this.#best(vm) !== undefined);
+    if (movable.length > moved.size) this.#choices = repacked(judge, movable) ?? this.#choices;
+  }
+
+  /** A VM stays where it is legal and cheapest already. */
+  place(vm: number): void {
+    const judge = this.#judge;
+    if (judge.violations(vm).length > 0) return this.#moveAway(vm);
+    const best = this.#best(vm);
+    const staying = { vm, host: judge.evaluator.hostOf(vm) };
+    if (best !== undefined && costOf(judge, best) < costOf(judge, staying)) this.#take([best]);
+  }
+
+  /** Broken rules are mended before load is evened out. */
+  rebalance(): void {
+    const isMisplaced = (vm: number): boolean => this.#judge.violations(vm).length > 0;
+    for (const vm of this.#vms()) if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
+    this.#choices = [...this.#choices, ...level(this.#judge, this.#cluster)];
+    this.#stays = this.#stays.filter(({ vm }) => isMisplaced(this.#judge.vm(vm) ?? 0));
+  }
+
+  /** Urgent VMs first. Then the longest moves, which ends soonest; before a deadline the shortest, which saves most VMs. */
+  finish(): PlannedSteps {
+    this.#rewind();
+    const sign = this.#goal.withinMs === undefined ? -1 : 1;
+    const ranked = this.#choices
+      .map((choice) => {
+        const { weight } = this.#demands.of(this.#way(choice));
+        return { ...choice, weight, lengthMs: this.#lengthMs(choice) };
+      })
+      .sort((a, b) => b.weight - a.weight || sign * (a.lengthMs - b.lengthMs));
+    const ways = (inLegalOrder(this.#judge, ranked) ?? this.#choices).map((choice) => {
+      return { ...this.#way(choice), memoryBytes: this.#judge.facts(choice.vm).memoryBytes };
+    });
+    const estimates = timetable(ways, this.#cluster, this.#goal);
+    return {
+      steps: ways.map((way, at) => ({ ...way, estimate: estimates[at] })),
+      stays: this.#stays.filter(({ vm }) => !ways.some((way) => way.vm === vm)),
+    };
+  }
+
+  #moveAway(vm: number): void {
+    const best = this.#best(vm);
+    const choices = best === undefined ? this.#withGroup(vm) : [best];
+    if (choices !== null) return this.#take(choices);
+    const silent = this.#cluster.silent.map((host) => {
+      return { host, rule: 'answer', reason: 'the host does not answer' } as const;
+    });
+    const refused = this.#otherHosts(vm).flatMap((host) => this.#judge.refusals(vm, host));
+    const refusals = [
+      ...(this.#goal.type === 'evacuate' ? [] : this.#judge.violations(vm)),
+      ...refused,
+      ...silent,
+    ];
+    const { name } = this.#judge.facts(vm);
+    this.#stays = [...this.#stays, { vm: name, refusals, conflict: conflict(refusals) }];
+  }
+
+  /** The cheapest legal host, and of equals the host where the VM arrives first. A deadline puts arrival before cost. */
+  #best(vm: number): Choice | undefined {
+    const isHurried = this.#goal.withinMs !== undefined;
+    return this.#otherHosts(vm)
+      .filter((host) => this.#judge.evaluator.mayFit(vm, host))
+      .map((host) => {
+        const endMs = (this.#queuesMs.get(host) ?? 0) + this.#lengthMs({ vm, host });
+        return { vm, host, endMs, cost: costOf(this.#judge, { vm, host }) };
+      })
+      .sort((a, b) => (isHurried ? 0 : a.cost - b.cost) || a.endMs - b.endMs || a.cost - b.cost)
+      .find(({ host }) => this.#judge.refusals(vm, host).length === 0 && this.#helps(vm, host));
+  }
+
+  /** Only an evacuation moves a VM to where its group is still spread too narrowly. */
+  #helps(vm: number, host: number): boolean {
+    if (this.#goal.type === 'evacuate') return true;
     const { evaluator } = this.#judge;
-    const there = [...evaluator.problem.vms.keys()].filter((vm) => evaluator.hostOf(vm) === from);
-    const size = (vm: number): number => this.#judge.facts(vm).memoryBytes;
-    for (const vm of there.sort((a, b) => size(b) - size(a))) {
-      if (evaluator.hostOf(vm) !== from) continue;
-      const { best, refusals } = this.#choose(vm);
-      if (best !== null) this.#take([best]);
-      else if (!this.#moveGroup(vm)) this.#stay(vm, refusals);
-    }
-    return { steps: this.#steps, stays: this.#stays };
-  }
-
-  /** No step where it is best already. */
-  place(vm: number): PlannedSteps {
-    const here = this.#judge.evaluator.hostOf(vm);
-    const { best, refusals } = this.#choose(vm);
-    if (best === null) this.#stay(vm, refusals);
-    else if (costOf(this.#judge, best) < costOf(this.#judge, { vm, host: here }))
-      this.#take([best]);
-    return { steps: this.#steps, stays: this.#stays };
-  }
-
-  rebalance(): PlannedSteps {
-    const { evaluator } = this.#judge;
-    const from = [...evaluator.problem.vms.keys()].map((vm) => evaluator.hostOf(vm));
-    const moves = level(this.#judge, this.#cluster);
-    for (const { vm, host } of moves) this.#note(vm, from[vm] ?? 0, host);
-    return { steps: this.#steps, stays: [] };
-  }
-
-  /** Among the other hosts that may have it, the one where that costs least; of equals, the one that gets least so far. */
-  #choose(vm: number): { readonly best: Choice | null; readonly refusals: readonly HostRefusal[] } {
-    const here = this.#judge.evaluator.hostOf(vm);
-    const refusals: HostRefusal[] = [];
-    let best: Choice | null = null;
-    let [least, shortest] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
-    for (const host of this.#cluster.hosts.keys()) {
-      if (host === here) continue;
-      const no = this.#judge.refusals(vm, host);
-      refusals.push(...no);
-      if (no.length > 0) continue;
-      const cost = costOf(this.#judge, { vm, host });
-      const queue = this.#queues.get(host) ?? 0;
-      if (cost > least || (cost === least && queue >= shortest)) continue;
-      [least, shortest] = [cost, queue];
-      best = { vm, host };
-    }
-    return { best, refusals };
+    evaluator.move(vm, host);
+    const isNarrow = evaluator.brokenTies(vm).some(({ type }) => type === 'spread');
+    evaluator.move(vm, this.#origin(vm));
+    return !isNarrow;
   }
 
   /** VMs that must share a zone go to one host, one after the other. */
-  #moveGroup(vm: number): boolean {
+  #withGroup(vm: number): readonly Choice[] | null {
     const { evaluator } = this.#judge;
-    const here = evaluator.hostOf(vm);
-    const ties = evaluator.problem.ties.filter((tie) => tie.type === 'together');
-    const group = new Set(
-      ties.filter(({ members }) => members.includes(vm)).flatMap((tie) => tie.members),
-    );
-    if (group.size < 2) return false;
-    for (const host of this.#cluster.hosts.keys()) {
-      if (host === here) continue;
-      const targets = new Map([...group].map((member) => [member, host]));
-      const choices = [...group].map((member) => ({ vm: member, host }));
-      if (this.#mayAll(choices, targets)) {
-        this.#take(choices);
-        return true;
-      }
+    const ties = evaluator.problem.ties.filter(({ type }) => type === 'together');
+    const group = new Set(ties.flatMap(({ members }) => (members.includes(vm) ? members : [])));
+    if (group.size < 2) return null;
+    for (const host of this.#otherHosts(vm)) {
+      const away = [...group].filter((member) => evaluator.hostOf(member) !== host);
+      if (away.some((member) => this.#hasMoved(member))) continue;
+      const choices = away.map((member) => ({ vm: member, host }));
+      const ordered = inLegalOrder(this.#judge, choices);
+      if (ordered !== null) return ordered;
     }
-    return false;
-  }
-
-  #mayAll(choices: readonly Choice[], targets: ReadonlyMap<number, number>): boolean {
-    const { evaluator } = this.#judge;
-    const before = choices.map(({ vm }) => evaluator.hostOf(vm));
-    const mayAll = choices.every(({ vm, host }) => {
-      const isLegal = this.#judge.refusals(vm, host, targets).length === 0;
-      if (isLegal) evaluator.move(vm, host);
-      return isLegal;
-    });
-    for (const [at, { vm }] of choices.entries()) evaluator.move(vm, before[at] ?? 0);
-    return mayAll;
+    return null;
   }
 
   #take(choices: readonly Choice[]): void {
-    const { evaluator } = this.#judge;
     for (const { vm, host } of choices) {
-      this.#note(vm, evaluator.hostOf(vm), host);
-      evaluator.move(vm, host);
+      this.#queuesMs.set(host, (this.#queuesMs.get(host) ?? 0) + this.#lengthMs({ vm, host }));
+      this.#judge.evaluator.move(vm, host);
     }
+    this.#choices = [...this.#choices, ...choices];
   }
 
-  #note(vm: number, from: number, to: number): void {
-    const { name, memoryBytes } = this.#judge.facts(vm);
-    const [first, last] = [this.#judge.hostName(from), this.#judge.hostName(to)];
-    this.#queues.set(to, (this.#queues.get(to) ?? 0) + memoryBytes);
-    this.#steps.push({ vm: name, from: first, to: last, memoryBytes });
+  #rewind(): void {
+    for (const { vm } of this.#choices) this.#judge.evaluator.move(vm, this.#origin(vm));
   }
 
-  #stay(vm: number, refusals: readonly HostRefusal[]): void {
-    const silent = this.#cluster.silent.map((host) => {
-      return { host, rule: 'answer', reason: 'it does not answer' } as const;
-    });
-    const all = [...refusals, ...silent];
-    this.#stays.push({ vm: this.#judge.facts(vm).name, refusals: all, conflict: conflict(all) });
+  /** A link without a rate is taken for as fast as the best link of its host, or no move would ever measure it. */
+  #lengthMs(choice: Choice): number {
+    const demand = this.#demands.of(this.#way(choice));
+    const links = this.#cluster.hosts[this.#origin(choice.vm)]?.links ?? [];
+    const best = Math.max(0, ...links.map(({ bytesPerSec }) => bytesPerSec));
+    const rate = demand.link === null ? best || NOMINAL_BYTES_PER_SEC : aloneBytesPerSec(demand);
+    return demand.durationMs(rate) ?? ENDLESS_MS;
   }
-}
 
-function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
-  const here = evaluator.hostOf(vm);
-  evaluator.move(vm, host);
-  const { cost } = evaluator;
-  evaluator.move(vm, here);
-  return cost;
+  #way({ vm, host }: Choice): Way {
+    const judge = this.#judge;
+    const from = judge.hostName(this.#origin(vm));
+    return { vm: judge.facts(vm).name, from, to: judge.hostName(host) };
+  }
+
+  #vms(): readonly number[] {
+    return [...this.#judge.evaluator.problem.vms.keys()];
+  }
+
+  #otherHosts(vm: number): readonly number[] {
+    return [...this.#cluster.hosts.keys()].filter((host) => host !== this.#origin(vm));
+  }
+
+  #origin(vm: number): number {
+    return this.#judge.evaluator.problem.vms[vm]?.host ?? 0;
+  }
+
+  #hasMoved(vm: number): boolean {
+    return this.#judge.evaluator.hostOf(vm) !== this.#origin(vm);
+  }
 }

@@ -11,19 +11,20 @@ const SWAP_EVERY = 3;
 export class Search {
   readonly #evaluator: Evaluator;
   readonly #chance: SeededStream;
-  readonly #vmCount: number;
+  readonly #movable: readonly number[];
   readonly #hostCount: number;
 
-  constructor(evaluator: Evaluator, chance: SeededStream) {
+  /** `movable` are the VMs that the search may touch; default all. */
+  constructor(evaluator: Evaluator, chance: SeededStream, movable?: readonly number[]) {
     const { vms, hosts } = evaluator.problem;
     this.#evaluator = evaluator;
     this.#chance = chance;
-    this.#vmCount = vms.length;
+    this.#movable = movable ?? [...vms.keys()];
     this.#hostCount = hosts.length;
   }
 
   run(steps: number): void {
-    if (this.#vmCount === 0 || this.#hostCount < 2) return;
+    if (this.#movable.length === 0 || this.#hostCount < 2) return;
     for (let step = 0; step < steps; step += 1) {
       if (step % SWAP_EVERY === 0) this.#swap();
       else this.#shift();
@@ -32,7 +33,7 @@ export class Search {
 
   #shift(): void {
     const evaluator = this.#evaluator;
-    const vm = this.#chance.below(this.#vmCount);
+    const vm = this.#someVm();
     const host = this.#chance.below(this.#hostCount);
     const from = evaluator.hostOf(vm);
     if (host === from || !evaluator.mayFit(vm, host)) return;
@@ -43,8 +44,8 @@ export class Search {
 
   #swap(): void {
     const evaluator = this.#evaluator;
-    const one = this.#chance.below(this.#vmCount);
-    const other = this.#chance.below(this.#vmCount);
+    const one = this.#someVm();
+    const other = this.#someVm();
     const here = evaluator.hostOf(one);
     const there = evaluator.hostOf(other);
     if (here === there) return;
@@ -54,6 +55,10 @@ export class Search {
     if (!this.#isWorse(broken, cost)) return;
     evaluator.move(other, there);
     evaluator.move(one, here);
+  }
+
+  #someVm(): number {
+    return this.#movable[this.#chance.below(this.#movable.length)] as number;
   }
 
   /** What breaks less is better, whatever it costs. */

@@ -41,6 +41,14 @@ export class TieCounts {
     this.#brokenZones += this.brokenAt(host) - before;
   }
 
+  /** Whether a member on `host` is a reason why the tie is broken. */
+  blames(host: number): boolean {
+    const { type, zones } = this.tie;
+    if (type === 'apart' || type === 'near') return this.brokenAt(host) > 0;
+    const isAlone = this.#members[zones[host] as number] === 1;
+    return this.broken > 0 && (type === 'together' || !isAlone);
+  }
+
   /** In the zone of one host; 0 for ties that concern all zones at once. */
   brokenAt(host: number): number {
     const { tie } = this;

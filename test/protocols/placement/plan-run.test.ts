@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PlanRun } from '../../../src/protocols/placement/plan-run.ts';
-import { cluster, host, planned, vm } from './scene.ts';
+import { cluster, host, move, planned, vm } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 
@@ -16,12 +16,13 @@ test('one move runs on a link, and each is judged again before it begins', () =>
   );
   run.step({ type: 'report', vm: 'v2', report: { type: 'moved' } });
   run.step({ type: 'report', vm: 'v3', report: { type: 'moved' } });
-  const somebodyElse = host('b', 3, { vms: [vm('x', 3)] });
+  const somebodyElse = host('b', 3, { vms: [vm('v2', 2), vm('x', 1)] });
   const now = cluster([host('a', 9, { vms: [vm('v1', 1)] }), somebodyElse, host('c', 2)]);
   assert.deepEqual(run.step({ type: 'beat', nowUs: 1, cluster: now }), []);
+  run.step({ type: 'beat', nowUs: 2_000_000, cluster: now });
   assert.equal(run.plan.state, 'ended');
   const last = run.plan.moves.find((move) => move.vm === 'v1');
-  const why = '"v1" cannot go to "b" any more: it needs 1.0 GiB, and 0 B are free';
+  const why = '"v1" cannot go to "b" any more: the VM needs 1.0 GiB, and 0 B are free';
   assert.equal(last?.problem?.message, why);
 });
 
@@ -72,4 +73,34 @@ test('a plan goes on where an earlier life of its agent left it', () => {
     orders.map((order) => order.vm),
     ['v1'],
   );
+});
+
+test('a move to a host that died is withdrawn, and goes to another host', () => {
+  const [a, c] = [host('a', 9, { vms: [vm('v1', 1)] }), host('c', 9)];
+  const before = cluster([a, host('b', 9), c]);
+  const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
+  run.step({ type: 'beat', nowUs: 0, cluster: before });
+  const beat = (seconds: number): string =>
+    run
+      .step({ type: 'beat', nowUs: seconds * 1e6, cluster: cluster([a, c]) })
+      .map(({ to, isWithdrawn }) => (isWithdrawn ? `not ${to}` : to))
+      .join();
+  assert.deepEqual([1, 15, 16].map(beat), ['b', 'b', 'not b']);
+  const problem = { code: 'ERR_DWCP_PEER_UNREACHABLE', message: 'gone', hint: null };
+  run.step({ type: 'report', vm: 'v1', report: { type: 'failed', problem } });
+  assert.deepEqual([18, 19].map(beat), ['', 'c']);
+  const cancelled = { ...problem, code: 'ERR_DWCP_CANCELLED' };
+  run.step({ type: 'report', vm: 'v1', report: { type: 'failed', problem: cancelled } });
+  assert.equal(run.plan.state, 'ended', 'what an operator cancelled is not tried again');
+});
+
+test('a replica does not set out for a host that its twin is on its way to', () => {
+  const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
+  const hosts = [host('a', 9, { vms: [vm('w1', 1)] }), host('b', 9)];
+  const c = host('c', 9, { vms: [vm('w2', 1)] });
+  const before = cluster([...hosts, c], { w1: apart, w2: apart });
+  const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
+  const now = { ...before, hosts: [...hosts, { ...c, moves: [move('w2', 'c', 'b')] }] };
+  assert.equal(run.step({ type: 'beat', nowUs: 0, cluster: now }).length, 0);
+  assert.equal(run.step({ type: 'beat', nowUs: 1, cluster: before }).length, 1);
 });

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { machineNeeds } from '../../../src/actors/placement/own-facts.ts';
+import { PlanTable } from '../../../src/actors/placement/plans.ts';
 import { Judge } from '../../../src/protocols/placement/judge.ts';
-import { verdicts } from '../../../src/protocols/placement/planning.ts';
+import { verdicts } from '../../../src/protocols/placement/verdicts.ts';
 import { cluster, host, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
@@ -23,11 +25,16 @@ test('a VM that cannot go names the rule of every host, and the fewest that leav
     {
       vm: 'v1',
       refusals: [
-        { host: 'b', rule: 'room', reason: 'it needs 4.0 GiB, and 3.0 GiB are free' },
-        { host: 'c', rule: 'label', reason: 'it needs region de or fr, and that host has us' },
-        { host: 'd', rule: 'answer', reason: 'it does not answer' },
+        { host: 'b', rule: 'room', reason: 'the VM needs 4.0 GiB, and 3.0 GiB are free' },
+        {
+          host: 'c',
+          rule: 'label',
+          name: 'require region=de,fr',
+          reason: 'the VM needs region de or fr, and that host has us',
+        },
+        { host: 'd', rule: 'answer', reason: 'the host does not answer' },
       ],
-      conflict: ['answer', 'label', 'room'],
+      conflict: ['answer', 'require region=de,fr', 'room'],
     },
   ]);
 });
@@ -58,7 +65,7 @@ test('two rules that contradict each other are named', () => {
     host('c', 9),
   ];
   const plan = planned(cluster(hosts, { v1: { ties }, v2: { ties } }), EMPTY_A);
-  assert.deepEqual(plan.stays[0]?.conflict, ['apart', 'together']);
+  assert.deepEqual(plan.stays[0]?.conflict, ['apart g@host=1', 'together g@host']);
 });
 
 test('the verdicts on a VM name each kind of rule', () => {
@@ -103,4 +110,41 @@ test('load moves from full hosts to empty ones, and an even group is left alone'
   ]);
   const even = ['a', 'b', 'c'].map((name) => host(name, 8, { vms: [vm(`v${name}`, 2)] }));
   assert.deepEqual(planned(cluster(even), goal).moves, []);
+});
+
+test('a running QEMU may go to a host that lists its machine type', () => {
+  const vms = [vm('v1', 1, { machine: machineNeeds({ machine: 'pc-q35-10.0-machine' }, {}) })];
+  const hosts = [host('a', 9, { vms }), host('b', 9, { machine: { machine: ['pc-q35-10.0'] } })];
+  assert.deepEqual(ways(planned(cluster(hosts), EMPTY_A)), ['v1 a>b']);
+});
+
+test('a host takes no more virtual CPUs than it allows', () => {
+  const vms = [vm('v1', 2, { cpus: 4 }), vm('v2', 1, { cpus: 4 })];
+  const plan = planned(cluster([host('a', 9, { vms }), host('b', 9, { cpus: 6 })]), EMPTY_A);
+  assert.deepEqual([ways(plan), plan.stays[0]?.conflict], [['v1 a>b'], ['cpu']]);
+});
+
+test('the room for the failure of a host is used only when the operator says so', () => {
+  const protectedHost = host('b', 8, { vms: [vm('x', 4)], reserve: true });
+  const group = cluster([host('a', 99, { vms: [vm('v1', 2)] }), protectedHost, host('c', 5)]);
+  assert.deepEqual(planned(group, EMPTY_A).stays[0]?.conflict, ['reserve']);
+  assert.equal(planned(group, { ...EMPTY_A, usesReserve: true }).moves.length, 1);
+});
+
+test('a VM that breaks a rule where it runs is moved, although moving costs', () => {
+  const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
+  const hosts = [host('a', 99, { vms: [vm('v1', 1), vm('v2', 1)] }), host('b', 99), host('c', 99)];
+  const group = cluster(hosts, { v1: apart, v2: apart });
+  assert.deepEqual(ways(planned(group, { type: 'place', subject: 'v2' })), ['v2 a>b']);
+  assert.deepEqual(ways(planned(group, { type: 'rebalance', subject: '' })), ['v1 a>b']);
+});
+
+test('of two hosts that are to be emptied into each other, the second is refused when its plan is run', () => {
+  const [a, b] = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9, { vms: [vm('v2', 1)] })];
+  const [first, second] = [new PlanTable(), new PlanTable()];
+  first.propose('p', EMPTY_A, cluster([a, b]), 0);
+  second.propose('q', { type: 'evacuate', subject: 'b' }, cluster([a, b]), 0);
+  first.run('p', 'ann', cluster([a, b]), 0);
+  const refused = second.run('q', 'bob', cluster([{ ...a, plans: first.running() }, b]), 0);
+  assert.equal(!refused.ok && refused.error.message, 'plan p takes VMs of a to "b" now');
 });

@@ -1,19 +1,35 @@
 /** Small groups of hosts for tests, in GiB. */
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import { NO_RULES } from '../../../src/ports/placement.ts';
-import type { Cluster, HostFacts, VmFacts } from '../../../src/protocols/placement/cluster.ts';
+import {
+  type Cluster,
+  EMPTY_HOST,
+  EMPTY_VM,
+  type HostFacts, type LinkRate, type MoveFacts,
+  type VmFacts,
+} from '../../../src/protocols/placement/cluster.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';
 import { assert } from '../../../src/util/assert.ts';
 
-const GIB = 2 ** 30;
+export const GIB: number = 2 ** 30;
 
 export function vm(name: string, gib: number, facts: Partial<VmFacts> = {}): VmFacts {
-  return { name, memoryBytes: gib * GIB, held: null, machine: {}, ...facts };
+  return { ...EMPTY_VM, name, memoryBytes: gib * GIB, ...facts };
 }
 
 export function host(name: string, gib: number, facts: Partial<HostFacts> = {}): HostFacts {
-  const known = { labels: {}, roundTripsMs: {}, machine: {}, plans: [] };
-  return { name, memoryBytes: gib * GIB, vms: [], ...known, ...facts };
+  return { ...EMPTY_HOST, name, memoryBytes: gib * GIB, ...facts };
+}
+
+export function link(peer: string, gibPerSec: number): LinkRate {
+  const bytesPerSec = gibPerSec * GIB;
+  return { peer, bytesPerSec, lowBytesPerSec: bytesPerSec * 0.8, basis: 'forecast' };
+}
+
+/** Started by hand, and under way. */
+export function move(name: string, from: string, to: string): MoveFacts {
+  const asked = { migrationId: 'm', planId: null, operator: 'bob', ageMs: 1 };
+  return { vm: name, from, to, memoryBytes: GIB, state: 'moving', profile: null, ...asked };
 }
 
 export function cluster(

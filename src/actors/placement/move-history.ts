@@ -1,0 +1,86 @@
+/** The moves that left this host since its agent started: who asked for each, and what each measured. */
+import type { MigrationPhase, MigrationStatus } from '../../api.ts';
+import type { GroupMove } from '../../ports/placement.ts';
+import { MoveMeter } from '../../protocols/forecast/move-meter.ts';
+import type { MoveFacts } from '../../protocols/placement/cluster.ts';
+
+type Asker = Pick<GroupMove, 'operator' | 'planId'>;
+
+interface Entry {
+  readonly status: MigrationStatus;
+  readonly meter: MoveMeter;
+  readonly askedUs: number;
+  readonly seenUs: number;
+}
+
+const ENDED_MAX = 256;
+/** More than may wait on a host. */
+const ASKERS_MAX = 2_048;
+/** The limit that a move set on its link is lifted shortly after the move's last status. */
+const QUIET_US = 1_000_000;
+const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {
+  completed: 'moved',
+  failed: 'failed',
+  cancelled: 'stopped',
+};
+
+export class MoveHistory {
+  readonly #entries = new Map<string, Entry>();
+  readonly #askers = new Map<string, Asker>();
+
+  attribute(migrationId: string, asker: Asker): void {
+    this.#askers.set(migrationId, asker);
+    const [oldest = ''] = this.#askers.keys();
+    if (this.#askers.size > ASKERS_MAX) this.#askers.delete(oldest);
+  }
+
+  add(status: MigrationStatus, nowUs: number): void {
+    const { migrationId, side, phase } = status;
+    if (side !== 'source') return;
+    const sample = { ...status, nowUs, isCopying: phase === 'precopy' || phase === 'stopAndCopy' };
+    const known = this.#entries.get(migrationId);
+    const meter = known?.status.isWaiting === false ? known.meter : new MoveMeter(sample);
+    meter.add(sample);
+    const askedUs = known?.askedUs ?? nowUs;
+    this.#entries.set(migrationId, { status, meter, askedUs, seenUs: nowUs });
+    if (!(phase in ENDINGS)) return;
+    const ended = [...this.#entries].filter(([, entry]) => entry.status.phase in ENDINGS);
+    for (const [id] of ended.slice(0, -ENDED_MAX)) this.#entries.delete(id);
+  }
+
+  list(nowUs: number): readonly MoveFacts[] {
+    return [...this.#entries].map(([migrationId, { status, meter, askedUs }]) => ({
+      migrationId,
+      vm: status.guest,
+      from: status.from,
+      to: status.to,
+      memoryBytes: status.totalBytes,
+      state: ENDINGS[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
+      ageMs: Math.round((nowUs - askedUs) / 1000),
+      ...(this.#askers.get(migrationId) ?? { operator: null, planId: null }),
+      profile: isTypical(status) ? meter.profile() : null,
+    }));
+  }
+
+  /** The bytes per second that moves to `peer` reached, the latest last. */
+  ratesTo(peer: string): readonly number[] {
+    const typical = this.#to(peer).filter(({ status }) => isTypical(status));
+    return typical.flatMap(({ meter }) => meter.linkRate() ?? []);
+  }
+
+  isQuiet(peer: string, nowUs: number): boolean {
+    const isOver = ({ status, seenUs }: Entry): boolean =>
+      status.phase in ENDINGS && nowUs - seenUs > QUIET_US;
+    return this.#to(peer).every(isOver);
+  }
+
+  #to(peer: string): readonly Entry[] {
+    return [...this.#entries.values()].filter(({ status }) => status.to === peer);
+  }
+}
+
+/** A move that was interrupted, or took disks along, says little about the next move. */
+function isTypical({ receipt }: MigrationStatus): boolean {
+  if (receipt === null) return false;
+  return receipt.cuts + receipt.restarts + receipt.disks.length === 0 && !receipt.postcopy;
+}

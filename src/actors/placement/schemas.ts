@@ -1,0 +1,144 @@
+/** The shapes of placement's data. Peers, the disk and callers are checked against them. */
+import { z } from 'zod';
+import {
+  type GroupMove,
+  MOVE_STATES,
+  PLACEMENT_RULES,
+  type PlacementProblem,
+  type Plan,
+  type PlanGoal,
+  RATE_BASES,
+} from '../../ports/placement.ts';
+import type { HostFacts, MoveFacts } from '../../protocols/placement/cluster.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+const LIST_MAX = 10_000;
+
+export const text: z.ZodString = z.string().max(4_000);
+export const name: z.ZodString = text.min(1);
+export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+/** Protobuf has the empty text where we have null. */
+const textOrNull = text.nullish().transform((said) => said || null);
+const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_MAX);
+const orNull = <T extends z.ZodType>(value: T) => value.nullish().transform((said) => said ?? null);
+
+export const problemSchema: z.ZodType<PlacementProblem> = z.object({
+  code: name,
+  message: z.string(),
+  hint: textOrNull,
+});
+
+export const goalSchema: z.ZodType<PlanGoal> = z.object({
+  type: z.enum(['evacuate', 'place', 'rebalance']),
+  subject: text,
+  withinMs: amount.positive().optional(),
+  assumedBytesPerSec: amount.positive().optional(),
+  usesReserve: z.boolean().optional(),
+});
+
+const way = { vm: name, from: name, to: name, memoryBytes: amount, state: z.enum(MOVE_STATES) };
+
+const estimate = z.object({
+  basis: z.enum(RATE_BASES),
+  startMs: orNull(amount),
+  endMs: orNull(amount),
+  latestEndMs: orNull(amount),
+  lateMs: orNull(amount),
+});
+
+const refusal = z.object({
+  host: name,
+  rule: z.enum(PLACEMENT_RULES),
+  name: name.optional(),
+  reason: z.string(),
+});
+
+export const planSchema: z.ZodType<Plan> = z.object({
+  id: name,
+  goal: goalSchema,
+  state: z.enum(['running', 'stopping', 'ended']),
+  operator: textOrNull,
+  moves: listOf(
+    z.object({
+      ...way,
+      problem: orNull(problemSchema),
+      estimate: estimate.optional(),
+      retries: amount.optional(),
+    }),
+  ),
+  stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
+});
+
+const groupMove = z.object({
+  ...way,
+  migrationId: textOrNull,
+  planId: textOrNull,
+  operator: textOrNull,
+  ageMs: amount,
+});
+
+export const groupMoveSchema: z.ZodType<GroupMove> = groupMove;
+
+const moveFacts: z.ZodType<MoveFacts> = groupMove.extend({
+  profile: orNull(
+    z.object({
+      filledBytes: amount,
+      codecGain: amount.min(1),
+      dirtyBytesPerSec: amount,
+      hotBytes: amount,
+      fixedMs: amount,
+    }),
+  ),
+});
+
+const vmFacts = z.object({
+  name,
+  memoryBytes: amount,
+  cpus: amount,
+  dirtyBytesPerSec: amount,
+  held: textOrNull,
+  machine: z.record(text, text),
+});
+
+const linkRate = z.object({
+  peer: name,
+  bytesPerSec: amount.positive(),
+  lowBytesPerSec: amount.positive(),
+  basis: z.enum(RATE_BASES),
+});
+
+export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = z.object({
+  memoryBytes: amount,
+  cpus: amount,
+  uplinkBytesPerSec: amount,
+  reserve: z.boolean(),
+  movesMax: amount,
+  vms: listOf(vmFacts),
+  labels: z.record(text, text),
+  roundTripsMs: z.record(text, amount),
+  machine: z.record(
+    text,
+    z.object({ words: listOf(text) }).transform(({ words }) => words),
+  ),
+  plans: listOf(z.object({ id: name, leaving: listOf(name), into: listOf(name) })),
+  links: listOf(linkRate),
+  moves: listOf(moveFacts),
+});
+
+/** Throws `ERR_DWCP_USAGE` that names `what` and the first wrong field. */
+export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {
+  const result = schema.safeParse(said);
+  if (result.success) return result.data;
+  const issue = result.error.issues[0];
+  const words = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
+  throw new DwcpError('ERR_DWCP_USAGE', words.join(': '), { hint });
+}
+
+/** Null for text that is no JSON. */
+export function readJson(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,45 @@
+/** Deadlines and durations as people write and read them. */
+import { DwcpError } from '../util/errors.ts';
+
+const SPAN = /^(?:(\d+(?:\.\d+)?)h)?(?:(\d+(?:\.\d+)?)m(?:in)?)?(?:(\d+(?:\.\d+)?)s)?$/;
+const CLOCK = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
+const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
+
+/**
+ * Milliseconds from `now` until `18:00` (the next, in local time), `1h30min` or `2027-03-01T18:00Z`. Throws `ERR_DWCP_USAGE`
+ * for other text and for the past.
+ */
+export function msUntil(text: string, now: Date): number {
+  const ms = momentOf(text, now) - now.getTime();
+  if (ms > 0) return Math.ceil(ms);
+  const what = Number.isNaN(ms) ? 'is no time' : 'is not in the future';
+  throw new DwcpError('ERR_DWCP_USAGE', `--by "${text}" ${what}`, {
+    hint: 'Write a time of day (18:00), a span (90s, 1h30min) or a date and time (2027-03-01T18:00).',
+  });
+}
+
+function momentOf(text: string, now: Date): number {
+  const clock = CLOCK.exec(text);
+  const parts = (clock ?? SPAN.exec(text.replaceAll(' ', '')))?.slice(1);
+  if (parts === undefined) return DATE.test(text) ? Date.parse(text) : Number.NaN;
+  const [hours = 0, minutes = 0, seconds = 0] = parts.map((part) => Number(part ?? 0));
+  if (clock === null) return now.getTime() + ((hours * 60 + minutes) * 60 + seconds) * 1000;
+  const moment = new Date(now);
+  moment.setHours(hours, minutes, seconds, 0);
+  return moment > now ? moment.getTime() : moment.setDate(moment.getDate() + 1);
+}
+
+export function formatSpan(ms: number): string {
+  if (ms < 10_000) return `${(Math.ceil(ms / 100) / 10).toFixed(1)} s`;
+  if (ms < 120_000) return `${Math.round(ms / 1000)} s`;
+  const minutes = Math.round(ms / 60_000);
+  return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
+/** The local time of day `ms` after `now`, with the date where that is another day. */
+export function formatMoment(now: Date, ms: number): string {
+  const moment = new Date(now.getTime() + ms);
+  const clock = moment.toTimeString().slice(0, 8).replace(/:00$/, '');
+  const day = moment.toDateString();
+  return day === now.toDateString() ? clock : `${clock} on ${day}`;
+}

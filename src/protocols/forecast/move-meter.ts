@@ -1,0 +1,82 @@
+/**
+ * What a move reveals about its guest and its link, for the estimate of the next move. Dirty pages are taken from the move's
+ * own scans: a second tracker would slow the guest down.
+ */
+import type { TransferProgress } from '../../ports/hypervisor.ts';
+
+export interface MoveSample extends TransferProgress {
+  readonly nowUs: number;
+  readonly isCopying: boolean;
+  readonly totalBytes: number;
+  /** The limit of the link in bytes per second; 0 is unlimited. */
+  readonly maxBandwidth: number;
+}
+
+export interface GuestProfile {
+  /** Memory that is not zero. */
+  readonly filledBytes: number;
+  /** Bytes of memory that a byte on the wire carries; at least 1. */
+  readonly codecGain: number;
+  readonly dirtyBytesPerSec: number;
+  /** The most that the guest dirties, however long a round lasts. */
+  readonly hotBytes: number;
+  /** The time of a move in which nothing is copied: starting the twin, committing, comparing. */
+  readonly fixedMs: number;
+}
+
+const PAGE_BYTES = 4096;
+/** A first round that saw less than this share of the later dirty rate met the same pages again. */
+const HOT_SHARE = 0.7;
+/** Fewer bytes measure round trips and buffers rather than a rate. */
+const RATE_BYTES_MIN = 4 * 2 ** 20;
+/** A rate this close to a limit measures the limit. */
+const LIMIT_SHARE = 0.8;
+
+export class MoveMeter {
+  readonly #begunUs: number;
+  #last: MoveSample;
+  #copyingUs = 0;
+  #leastLimit = Number.POSITIVE_INFINITY;
+  #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
+  /** Of the second round: later rounds are too short to measure a rate. */
+  #laterRate = 0;
+
+  constructor(first: MoveSample) {
+    this.#begunUs = first.nowUs;
+    this.#last = first;
+  }
+
+  add(sample: MoveSample): void {
+    const { nowUs, dirtyBytesPerSec: rate, maxBandwidth } = sample;
+    if (this.#last.isCopying) this.#copyingUs += nowUs - this.#last.nowUs;
+    if (maxBandwidth > 0) this.#leastLimit = Math.min(this.#leastLimit, maxBandwidth);
+    this.#last = sample;
+    if (rate === 0) return;
+    this.#firstRound ??= { rate, seconds: this.#copyingUs / 1e6 };
+    if (rate !== this.#firstRound.rate) this.#laterRate ||= rate;
+  }
+
+  /** Valid once the move has completed. */
+  profile(): GuestProfile {
+    const { totalBytes, zeroPages, wireBytes, nowUs } = this.#last;
+    const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#last;
+    const sentBytes = (duplicatePages + deltaPages + compressedPages + rawPages) * PAGE_BYTES;
+    const { rate, seconds } = this.#firstRound ?? { rate: 0, seconds: 0 };
+    const hasHotSet = rate < HOT_SHARE * this.#laterRate;
+    return {
+      filledBytes: Math.max(0, totalBytes - zeroPages * PAGE_BYTES),
+      codecGain: Math.max(1, sentBytes / Math.max(1, wireBytes)),
+      dirtyBytesPerSec: hasHotSet ? this.#laterRate : rate,
+      hotBytes: hasHotSet ? rate * seconds : totalBytes,
+      fixedMs: (nowUs - this.#begunUs - this.#copyingUs) / 1000,
+    };
+  }
+
+  /** Bytes per second on the wire; null where the move proves nothing about the link. */
+  linkRate(): number | null {
+    const { wireBytes } = this.#last;
+    if (wireBytes < RATE_BYTES_MIN || this.#copyingUs === 0) return null;
+    const rate = (wireBytes / this.#copyingUs) * 1e6;
+    return rate < LIMIT_SHARE * this.#leastLimit ? rate : null;
+  }
+}

@@ -1,0 +1,38 @@
+/** Local search for an evacuation that largest-first could not finish: in a tight group the early choices block later VMs. */
+import { seededStream } from '../../util/seeded-stream.ts';
+import { type Choice, inLegalOrder } from './choices.ts';
+import { Evaluator } from './evaluator.ts';
+import type { Judge } from './judge.ts';
+import { Search } from './search.ts';
+
+/** Some tens of milliseconds in all: the search runs in the agent's own thread. */
+const ROUNDS = 20;
+const STEPS = 2_000;
+
+/** Legal moves that take all of `leaving` off their host, or null where none were found. The judge has moved nothing yet. */
+export function repacked(judge: Judge, leaving: readonly number[]): readonly Choice[] | null {
+  const { problem } = judge.evaluator;
+  const vms = problem.vms.map((vm, at) => {
+    if (!leaving.includes(at)) return vm;
+    const allowed = Uint8Array.from(problem.hosts, (_, host) =>
+      host === vm.host || judge.isLeaving(host) ? 0 : (vm.allowed?.[host] ?? 1),
+    );
+    return { ...vm, allowed };
+  });
+  // Without costs the search wanders freely among placements that break equally many rules.
+  const evaluator = new Evaluator({
+    ...problem,
+    vms,
+    resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
+    moveCosts: { perVm: 0, perService: 0, between: null },
+  });
+  const search = new Search(evaluator, seededStream(1), leaving);
+  for (let round = 0; round < ROUNDS; round += 1) {
+    search.run(STEPS);
+    const choices = leaving.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
+    if (choices.some(({ vm, host }) => host === vms[vm]?.host)) continue;
+    const ordered = inLegalOrder(judge, choices);
+    if (ordered !== null) return ordered;
+  }
+  return null;
+}

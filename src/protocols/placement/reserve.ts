@@ -1,0 +1,60 @@
+/**
+ * Room for one host's failure: the VMs of each protected host must fit into what the other hosts have free. Ties are left
+ * out, because a VM beside its replica is better than a VM that is down.
+ */
+import type { Evaluator } from './evaluator.ts';
+
+export interface ReserveTerms {
+  readonly protectedHosts: readonly number[];
+  readonly mayRestart: (vm: number, host: number) => boolean;
+}
+
+/** Packing is hard. A host for which no packing was found after so many steps back counts as uncovered. */
+const RETREATS_MAX = 2_000;
+
+/** The protected hosts whose failure would leave a VM without a place. */
+export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): readonly number[] {
+  const { hosts, vms } = evaluator.problem;
+  const needsOf = (vm: number): readonly number[] => vms[vm]?.needs ?? [];
+  const residents = hosts.map((): number[] => []);
+  for (const vm of vms.keys()) residents[evaluator.hostOf(vm)]?.push(vm);
+  const free = hosts.map(({ capacity }, host) =>
+    capacity.map((amount, resource) => amount - evaluator.loads.load(host, resource)),
+  );
+  return terms.protectedHosts.filter((lost) => {
+    const homeless = residents[lost] ?? [];
+    homeless.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
+    let retreats = 0;
+    const fitFrom = (at: number): boolean => {
+      const vm = homeless[at];
+      if (vm === undefined) return true;
+      return free.some((room, host) => {
+        if (host === lost || retreats > RETREATS_MAX || !terms.mayRestart(vm, host)) return false;
+        const rest = room.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));
+        if (rest.some((amount) => amount < 0)) return false;
+        free[host] = rest;
+        const fits = fitFrom(at + 1);
+        free[host] = room;
+        if (!fits) retreats += 1;
+        return fits;
+      });
+    };
+    return !fitFrom(0);
+  });
+}
+
+/** The host that `vm` on `host` would leave uncovered, or undefined. A lack elsewhere that existed before forbids nothing. */
+export function uncoveredBy(
+  evaluator: Evaluator,
+  terms: ReserveTerms,
+  { vm, host }: { readonly vm: number; readonly host: number },
+): number | undefined {
+  if (terms.protectedHosts.length === 0) return undefined;
+  const from = evaluator.hostOf(vm);
+  evaluator.move(vm, host);
+  const after = uncoveredHosts(evaluator, terms);
+  evaluator.move(vm, from);
+  if (after.length === 0) return undefined;
+  const before = uncoveredHosts(evaluator, { ...terms, protectedHosts: after });
+  return after.find((lost) => lost === host || !before.includes(lost));
+}

@@ -1,0 +1,97 @@
+/** What a move asks of the network, from all that hosts have measured of its guest and its link. */
+import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
+import { evenly, moveMs } from '../../forecast/duration.ts';
+import type { GuestProfile } from '../../forecast/move-meter.ts';
+import type { Cluster, HostFacts, LinkRate, Way } from '../cluster.ts';
+
+export interface Demand extends Way {
+  readonly weight: number;
+  /** Null: nobody knows what the link carries. */
+  readonly link: LinkRate | null;
+  /** The share of the source's uplink that moves may take, in bytes per second; infinite where none is declared. */
+  readonly uplinkBytesPerSec: number;
+  /** Twice the dirty rate: below that, most of what travels is sent again. */
+  readonly floorBytesPerSec: number;
+  /** Null where rounds at that rate do not catch up with the guest. */
+  durationMs(bytesPerSec: number): number | null;
+}
+
+/** The rest of an uplink is left to the guests' own traffic. */
+const UPLINK_SHARE = 0.9;
+const DOWNTIME_MS = 300;
+/** Assumed of a guest that never moved: a twin starts, and the hosts talk some ten times. */
+const FIXED_MS = 200;
+const FIXED_ROUND_TRIPS = 10;
+
+export class Demands {
+  readonly #rules: Cluster['rules'];
+  readonly #hosts: ReadonlyMap<string, HostFacts>;
+  readonly #profiles = new Map<string, GuestProfile>();
+  readonly #assumedBytesPerSec: number;
+
+  /** `assumedBytesPerSec` stands for links that were never measured; 0 assumes nothing. */
+  constructor({ hosts, rules }: Cluster, assumedBytesPerSec = 0) {
+    this.#rules = rules;
+    this.#hosts = new Map(hosts.map((host) => [host.name, host]));
+    this.#assumedBytesPerSec = assumedBytesPerSec;
+    const oldestFirst = hosts.flatMap(({ moves }) => moves).sort((a, b) => b.ageMs - a.ageMs);
+    for (const { vm, profile } of oldestFirst) if (profile) this.#profiles.set(vm, profile);
+  }
+
+  of(way: Way): Demand {
+    const { vm, from, to } = way;
+    const { priority, maxDowntimeMs } = this.#rules.get(vm) ?? NO_RULES;
+    const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(way);
+    const uplink = this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
+    return {
+      vm,
+      from,
+      to,
+      weight: PRIORITY_WEIGHTS[priority],
+      link: this.#link(from, to),
+      uplinkBytesPerSec: uplink * UPLINK_SHARE,
+      floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
+      durationMs: (bytesPerSec) => {
+        const copyingMs = moveMs({
+          bytes: filledBytes,
+          bytesPerSec: bytesPerSec * codecGain,
+          dirtied: evenly(dirtyBytesPerSec, hotBytes),
+          maxDowntimeMs: maxDowntimeMs ?? DOWNTIME_MS,
+        });
+        return copyingMs === null ? null : copyingMs + fixedMs;
+      },
+    };
+  }
+
+  /** The moves that a host takes part in at once, coming and going. */
+  movesMax(host: string): number {
+    return this.#hosts.get(host)?.movesMax || Number.POSITIVE_INFINITY;
+  }
+
+  #link(from: string, to: string): LinkRate | null {
+    const known = this.#hosts.get(from)?.links.find(({ peer }) => peer === to) ?? null;
+    const assumed = this.#assumedBytesPerSec;
+    const isMere = known === null || (known.basis === 'limit' && assumed < known.bytesPerSec);
+    if (assumed === 0 || !isMere) return known;
+    return { peer: to, bytesPerSec: assumed, lowBytesPerSec: assumed, basis: 'assumed' };
+  }
+
+  #profile({ vm, from, to }: Way): GuestProfile {
+    const host = this.#hosts.get(from);
+    const facts = host?.vms.find(({ name }) => name === vm);
+    const memoryBytes = facts?.memoryBytes ?? 0;
+    const profile = this.#profiles.get(vm) ?? {
+      filledBytes: memoryBytes,
+      codecGain: 1,
+      dirtyBytesPerSec: 0,
+      hotBytes: memoryBytes,
+      fixedMs: FIXED_MS + FIXED_ROUND_TRIPS * (host?.roundTripsMs[to] ?? 0),
+    };
+    return { ...profile, dirtyBytesPerSec: facts?.dirtyBytesPerSec || profile.dirtyBytesPerSec };
+  }
+}
+
+/** The rate of a move that has the network to itself; infinite where nothing is known. */
+export function aloneBytesPerSec({ link, uplinkBytesPerSec }: Demand): number {
+  return Math.min(link?.bytesPerSec ?? Number.POSITIVE_INFINITY, uplinkBytesPerSec);
+}

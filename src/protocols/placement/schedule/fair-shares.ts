@@ -1,0 +1,32 @@
+/** Weighted max-min shares of one capacity (water filling), with a floor and a cap for each claim. */
+
+export interface Claim {
+  readonly weight: number;
+  /** At most `cap`. */
+  readonly floor: number;
+  readonly cap: number;
+}
+
+/** As many as a double has bits. */
+const HALVINGS = 64;
+
+/** One share for each claim. Floors that exceed the capacity together shrink in proportion. */
+export function fairShares(capacity: number, claims: readonly Claim[]): readonly number[] {
+  const at = (level: number): readonly number[] =>
+    claims.map(({ weight, floor, cap }) => Math.min(cap, Math.max(floor, weight * level)));
+  const caps = claims.map(({ cap }) => cap);
+  if (sum(caps) <= capacity) return caps;
+  const floors = sum(at(0));
+  if (floors > capacity) return at(0).map((floor) => (floor * capacity) / floors);
+  let [low, high] = [0, capacity / Math.min(...claims.map(({ weight }) => weight))];
+  for (let halving = 0; halving < HALVINGS; halving += 1) {
+    const level = (low + high) / 2;
+    if (sum(at(level)) <= capacity) low = level;
+    else high = level;
+  }
+  return at(low);
+}
+
+export function sum(values: readonly number[]): number {
+  return values.reduce((all, value) => all + value, 0);
+}

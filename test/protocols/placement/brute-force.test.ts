@@ -1,0 +1,73 @@
+/** Searches that cut corners, against trying everything. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { conflict } from '../../../src/protocols/placement/conflict.ts';
+import { Judge } from '../../../src/protocols/placement/judge.ts';
+import { uncoveredHosts } from '../../../src/protocols/placement/reserve.ts';
+import { cluster, host, planned, vm } from './scene.ts';
+
+const HOSTS = [0, 1, 2, 3];
+const exactly = <T>(length: number, entry: fc.Arbitrary<T>) =>
+  fc.array(entry, { minLength: length, maxLength: length });
+const size = fc.integer({ min: 1, max: 7 });
+
+function fitsSomehow([first, ...rest]: readonly number[], free: readonly number[]): boolean {
+  if (first === undefined) return true;
+  return free.some((room, at) => room >= first && fitsSomehow(rest, free.with(at, room - first)));
+}
+
+function groupOf(sizes: readonly (readonly number[])[], free: readonly number[]) {
+  return cluster(
+    free.map((room, at) => {
+      const own = sizes[at] ?? [];
+      const vms = own.map((gib, number) => vm(`v${at}.${number}`, gib));
+      return host(`h${at}`, own.reduce((sum, gib) => sum + gib, room), { vms });
+    }),
+  );
+}
+
+test('of 4 hosts with 8 VMs, exactly those are uncovered whose VMs fit nowhere else', () => {
+  const counts = new Set<number>();
+  const placed = exactly(8, fc.tuple(fc.nat(3), size));
+  const property = fc.property(placed, exactly(4, fc.nat(9)), (vms, free) => {
+    const sizes = HOSTS.map((at) => vms.filter(([on]) => on === at).map(([, gib]) => gib));
+    const expected = HOSTS.filter((at) => !fitsSomehow(sizes[at] ?? [], free.with(at, 0)));
+    const terms = { protectedHosts: HOSTS, mayRestart: () => true };
+    assert.deepEqual(uncoveredHosts(new Judge(groupOf(sizes, free)).evaluator, terms), expected);
+    counts.add(expected.length);
+  });
+  fc.assert(property, { seed: 18, numRuns: 500 });
+  assert.equal(counts.size, 5);
+});
+
+test('8 VMs leave a host although the other three have not a byte to spare', () => {
+  const placed = exactly(8, fc.tuple(fc.integer({ min: 1, max: 3 }), size));
+  const property = fc.property(placed, (vms) => {
+    const free = HOSTS.map((at) => vms.reduce((sum, [on, gib]) => sum + (on === at ? gib : 0), 0));
+    const group = groupOf([vms.map(([, gib]) => gib)], free);
+    const { moves } = planned(group, { type: 'evacuate', subject: 'h0' });
+    for (const { name, memoryBytes } of group.hosts.slice(1)) {
+      const arriving = moves.filter(({ to }) => to === name);
+      assert.equal(arriving.reduce((sum, each) => sum + each.memoryBytes, 0), memoryBytes);
+    }
+  });
+  fc.assert(property, { seed: 18, numRuns: 100 });
+});
+
+test('no smaller set of rules than the conflict forbids every host', () => {
+  const names = ['p', 'q', 'r', 's', 't', 'u'];
+  const sets = Array.from({ length: 64 }, (_, bits) => names.filter((__, at) => bits & (1 << at)));
+  const property = fc.property(fc.array(fc.subarray(names, { minLength: 1 })), (hosts) => {
+    const forbids = (set: readonly string[]): boolean =>
+      hosts.every((broken) => broken.some((name) => set.includes(name)));
+    const found = conflict(
+      hosts.flatMap((broken, at) =>
+        broken.map((name) => ({ host: `h${at}`, rule: 'label', name, reason: '' }) as const),
+      ),
+    );
+    assert.ok(forbids(found));
+    assert.equal(found.length, Math.min(...sets.filter(forbids).map(({ length }) => length)));
+  });
+  fc.assert(property, { seed: 18, numRuns: 300 });
+});

@@ -1,0 +1,93 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { describePlan } from '../../../src/cli/plan-display.ts';
+import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
+import { PlanRun } from '../../../src/protocols/placement/plan-run.ts';
+import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
+import { seededStream } from '../../../src/util/seeded-stream.ts';
+import { cluster, GIB, host, link, move, planned, vm, ways } from './scene.ts';
+
+const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
+const TARGETS = [host('b', 999), host('c', 999)];
+
+function firstOrders(group: Cluster): readonly string[] {
+  const run = PlanRun.begin(planned(group, EMPTY_A), 'ann');
+  const orders = run.step({ type: 'beat', nowUs: 0, cluster: group });
+  return orders.map((order) => `${order.vm} ${(order.maxBandwidth / GIB).toFixed(2)}`);
+}
+
+test('shares use the capacity, and no claim can gain but from a claim that has less for its weight', () => {
+  const claim = fc
+    .tuple(fc.constantFrom(1, 2, 4), fc.nat(20), fc.nat(60))
+    .map(([weight, floor, more]) => ({ weight, floor, cap: floor + more }));
+  const property = fc.property(fc.array(claim, { maxLength: 5 }), (claims) => {
+    const shares = fairShares(100, claims);
+    assert.ok(Math.abs(sum(shares) - Math.min(100, sum(claims.map(({ cap }) => cap)))) < 1e-6);
+    const all = claims.map((each, at) => ({ ...each, share: shares[at] ?? 0 }));
+    assert.ok(all.every(({ share, floor, cap }) => share >= floor && share <= cap));
+    for (const taker of all.filter(({ share, cap }) => share < cap)) {
+      for (const giver of all.filter(({ share, floor }) => share > floor)) {
+        assert.ok(giver.share / giver.weight <= taker.share / taker.weight + 1e-6);
+      }
+    }
+  });
+  fc.assert(property, { seed: 18, numRuns: 500 });
+});
+
+test('a plan says before its start which VM misses the deadline, and by how much', () => {
+  const vms = [vm('v7', 12), vm('v1', 1), vm('v2', 1)];
+  const group = cluster([host('a', 99, { vms, links: [link('b', 1 / 60)] }), host('b', 99)]);
+  const plan = planned(group, { ...EMPTY_A, withinMs: 600_000 });
+  assert.deepEqual(ways(plan), ['v1 a>b', 'v2 a>b', 'v7 a>b']);
+  const lines = describePlan(plan, new Date(2027, 2, 1, 17, 50)).split('\n');
+  assert.deepEqual(lines.filter((line) => line.includes('miss')), ['v7 will miss 18:00 by 4 min']);
+});
+
+test('no duration is invented for a link that nobody measured', () => {
+  const group = cluster([host('a', 9, { vms: [vm('v1', 2)] }), host('b', 9)]);
+  const goal = { ...EMPTY_A, withinMs: 9_000 };
+  assert.equal(planned(group, goal).moves[0]?.estimate?.lateMs, null);
+  const assumed = planned(group, { ...goal, assumedBytesPerSec: GIB }).moves[0]?.estimate;
+  assert.deepEqual([assumed?.endMs, assumed?.lateMs], [2_200, 0]);
+});
+
+test('what the last move of a VM measured counts for its next move, from another host', () => {
+  const profile = { filledBytes: GIB, codecGain: 2, dirtyBytesPerSec: 0, hotBytes: 0, fixedMs: 50 };
+  const before = host('b', 9, { moves: [{ ...move('v1', 'b', 'a'), state: 'moved', profile }] });
+  const group = cluster([host('a', 9, { vms: [vm('v1', 4)], links: [link('b', 1)] }), before]);
+  assert.equal(planned(group, EMPTY_A).moves[0]?.estimate?.endMs, 550);
+});
+
+test('an uplink is shared by class, among the fewest moves that fill it and have their floors', () => {
+  const group = (linkGib: number, dirtyGib: number): Cluster => {
+    const vms = ['v1', 'v2'].map((name) => vm(name, 8, { dirtyBytesPerSec: dirtyGib * GIB }));
+    const links = [link('b', linkGib), link('c', linkGib)];
+    const source = host('a', 99, { vms, links, uplinkBytesPerSec: GIB });
+    return cluster([source, ...TARGETS], { v2: { priority: 'urgent' } });
+  };
+  assert.deepEqual(firstOrders(group(0.8, 0)), ['v2 0.60', 'v1 0.30']);
+  assert.deepEqual(firstOrders(group(0.8, 0.2)), ['v2 0.50', 'v1 0.40']);
+  assert.deepEqual(firstOrders(group(0.8, 0.3)), ['v2 0.90']);
+  assert.deepEqual(firstOrders(group(1, 0)), ['v2 0.90']);
+});
+
+test('a link that a move by hand uses is left to that move', () => {
+  const vms = [vm('v1', 1), vm('x', 1, { held: 'in a migration' })];
+  const source = host('a', 9, { vms, moves: [move('x', 'a', 'b')] });
+  assert.deepEqual(firstOrders(cluster([source, host('b', 9)])), []);
+  assert.deepEqual(firstOrders(cluster([{ ...source, moves: [] }, host('b', 9)])), ['v1 0.00']);
+});
+
+test('timetables of 50 random groups end within 1.3 times what their links allow', () => {
+  for (let seed = 1; seed <= 50; seed += 1) {
+    const chance = seededStream(seed);
+    const vms = Array.from({ length: 10 }, (_, at) => vm(`v${at}`, 1 + chance.below(16)));
+    const links = ['b', 'c'].map((peer) => link(peer, (1 + chance.below(10)) / 20));
+    const { moves } = planned(cluster([host('a', 999, { vms, links }), ...TARGETS]), EMPTY_A);
+    const rate = sum(links.map(({ bytesPerSec }) => bytesPerSec));
+    const boundMs = (sum(vms.map(({ memoryBytes }) => memoryBytes)) / rate) * 1000;
+    const ratio = Math.max(...moves.map(({ estimate }) => estimate?.endMs ?? Number.NaN)) / boundMs;
+    assert.ok(ratio >= 1 && ratio <= 1.3, `seed ${seed}: ${ratio}`);
+  }
+});
