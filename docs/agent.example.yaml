@@ -35,6 +35,16 @@ dataDir: /var/lib/dwcp/host-a
 # What VMs may ask of their host with "dwcp vm set --require" and "--spread", such as { site: ams, rack: r1 }.
 labels: {}
 
+# What plans may use of this host (docs/placement.md); 0 is no limit.
+placement:
+  # Memory and virtual CPUs of all guests together.
+  memoryBytes: 0
+  cpus: 0
+  # What all links of this host carry together, such as 10Gbit/s. Plans share nine tenths of that.
+  uplinkBytesPerSec: 0
+  # Keep room on other hosts for the VMs of this host, in case this host fails.
+  reserve: false
+
 identity:
   certFile: /etc/dwcp/host-a.cert.pem
   keyFile: /etc/dwcp/host-a.key.pem

@@ -16,7 +16,7 @@ import type {
 import type { LinkMode } from './ports/link-mode.ts';
 import type { MoveCheck } from './ports/move-check.ts';
 import type { GroupView } from './ports/ownership.ts';
-import type { Placement } from './ports/placement.ts';
+import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
@@ -47,6 +47,8 @@ export interface StartNodeOptions {
   readonly identity: IdentityFiles;
   /** What VMs may ask of their host, such as `site` and `rack`. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** What plans may use of this host; default: all that the host has. */
+  readonly placement?: Partial<HostLimits>;
   /**
    * With whom this node founds its group, whose majority decides who runs which VM: the same on each of them. Absent
    * or empty: this node and all its peers. Peers without this node: it joins their group, and has no vote. A node that

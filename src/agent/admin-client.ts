@@ -16,8 +16,15 @@ import type {
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
-import type { HostVerdict, PeerForecast, Plan, PlanGoal, VmRules } from '../ports/placement.ts';
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
+import type {
+  GroupMoves,
+  HostVerdict,
+  PeerForecast,
+  Plan,
+  PlanGoal,
+  VmRules,
+} from '../ports/placement.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
@@ -33,7 +40,13 @@ import {
   receiptFromWire,
   statusFromWire,
 } from './admin-wire.ts';
-import { forecastFromWire, planFromWire, verdictFromWire } from './plan-wire.ts';
+import {
+  forecastFromWire,
+  goalToWire,
+  movesFromWire,
+  planFromWire,
+  verdictFromWire,
+} from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
 
@@ -120,7 +133,7 @@ export class AdminClient {
   }
 
   async proposePlan(goal: PlanGoal): Promise<Plan> {
-    return planFromWire(await this.#call(adminMethods.proposePlan, goal));
+    return planFromWire(await this.#call(adminMethods.proposePlan, goalToWire(goal)));
   }
 
   async runPlan(id: string): Promise<Plan> {
@@ -129,6 +142,10 @@ export class AdminClient {
 
   async stopPlan(id: string): Promise<Plan> {
     return planFromWire(await this.#call(adminMethods.stopPlan, { id }));
+  }
+
+  async moves(): Promise<GroupMoves> {
+    return movesFromWire(await this.#call(adminMethods.listMoves, {}));
   }
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {

@@ -43,6 +43,7 @@ export interface AdminMethods {
   readonly runPlan: AdminMethod<typeof dwcp.AdminPlanId, typeof dwcp.AdminPlan>;
   readonly stopPlan: AdminMethod<typeof dwcp.AdminPlanId, typeof dwcp.AdminPlan>;
   readonly listPlans: AdminMethod<Empty, typeof dwcp.AdminPlans>;
+  readonly listMoves: AdminMethod<Empty, typeof dwcp.AdminMoves>;
   readonly explainVm: AdminMethod<typeof dwcp.AdminVmName, typeof dwcp.AdminVerdicts>;
   readonly setVmRules: AdminMethod<typeof dwcp.AdminVmRules, Empty>;
   readonly listVmRules: AdminMethod<Empty, typeof dwcp.AdminVmRulesList>;
@@ -71,6 +72,7 @@ export const adminMethods: AdminMethods = {
   runPlan: method('RunPlan', dwcp.AdminPlanId, dwcp.AdminPlan),
   stopPlan: method('StopPlan', dwcp.AdminPlanId, dwcp.AdminPlan),
   listPlans: method('ListPlans', dwcp.AdminEmpty, dwcp.AdminPlans),
+  listMoves: method('ListMoves', dwcp.AdminEmpty, dwcp.AdminMoves),
   explainVm: method('ExplainVm', dwcp.AdminVmName, dwcp.AdminVerdicts),
   setVmRules: method('SetVmRules', dwcp.AdminVmRules, dwcp.AdminEmpty),
   listVmRules: method('ListVmRules', dwcp.AdminEmpty, dwcp.AdminVmRulesList),

@@ -25,6 +25,7 @@ import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './
 import {
   forecastToWire,
   goalFromWire,
+  movesToWire,
   planToWire,
   rulesFromWire,
   verdictToWire,
@@ -169,6 +170,7 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
     listPlans: unary(adminMethods.listPlans, () => ({
       plans: node.placement.plans().map(planToWire),
     })),
+    listMoves: unary(adminMethods.listMoves, async () => movesToWire(await node.placement.moves())),
     explainVm: unary(adminMethods.explainVm, async ({ vm }) => ({
       verdicts: (await node.placement.explain(vm)).map(verdictToWire),
     })),
@@ -241,8 +243,9 @@ function streamMigration(
   options: AdminServiceOptions,
 ): void {
   try {
-    authorize(call, options);
+    const operator = authorize(call, options);
     const session = options.node.migrate(call.request.guest, migrateOptions(call.request));
+    options.node.placement.attribute(session.id, operator);
     const progress = session.progress$.subscribe({
       next: (each) => {
         // A reader that fell behind misses samples, never the receipt.

@@ -1,7 +1,7 @@
 /** What an agent's configuration may say; every refusal carries the sentence of what is allowed. */
 import { z } from 'zod';
-import { GROUP, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
-import { type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
+import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
+import { type HostLimits, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import type { QemuBinary } from '../ports/hypervisor.ts';
@@ -31,6 +31,7 @@ export interface AgentConfig {
   readonly dataDir: string;
   /** What VMs may ask of their host. */
   readonly labels: Readonly<Record<string, string>>;
+  readonly placement?: HostLimits;
   readonly identity: IdentityFiles;
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
   /** `hosts`: names under which scrapers and browsers reach it, besides its address. */
@@ -150,6 +151,14 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
   dataDir: of(path),
   labels: z.record(label, label).default({}),
+  placement: z
+    .strictObject({
+      memoryBytes: of(HOST_LIMITS.memoryBytes).default(0),
+      cpus: of(HOST_LIMITS.cpus).default(0),
+      uplinkBytesPerSec: of(HOST_LIMITS.uplinkBytesPerSec).default(0),
+      reserve: of(HOST_LIMITS.reserve).default(false),
+    })
+    .prefault({}),
   identity: z.strictObject({
     certFile: of(path),
     keyFile: of(path),

@@ -153,6 +153,7 @@ export const RULES: VmRules = {
   requires: { region: ['de'] },
   near: { c: 5 },
   isPinned: true,
+  priority: 'urgent',
   maxDowntimeMs: 100,
   ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }],
 };
@@ -369,6 +370,8 @@ export class FakeNode implements DwcpNode {
       return Promise.resolve(PLAN);
     },
     plans: () => [PLAN],
+    moves: () => Promise.resolve({ moves: [], silent: [] }),
+    attribute: () => {},
   };
   reloadIdentity(): void {}
 

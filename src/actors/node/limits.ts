@@ -4,6 +4,7 @@
  */
 import {
   ELECTION_MS,
+  type HostLimits,
   type IdentityFiles,
   type LinkModeRules,
   type MigrateOptions,
@@ -70,6 +71,13 @@ export const GROUP: Forms<{
   quarantineAt: whole({ min: 0, max: 1000 }),
 };
 
+export const HOST_LIMITS: Forms<HostLimits> = {
+  memoryBytes: amount('0, or a size such as 240GiB', { min: 0, max: Number.MAX_SAFE_INTEGER }),
+  cpus: whole({ min: 0, max: 1_000_000 }),
+  uplinkBytesPerSec: rate,
+  reserve: flag,
+};
+
 const MIGRATION: Forms<MigrateOptions> = {
   to: nodeId,
   maxDowntimeMs: whole({ min: 0, max: DOWNTIME_MS_MAX }),
@@ -130,6 +138,7 @@ const OTHERS = [
   'qemu',
   'contentCache',
   'labels',
+  'placement',
   'logger',
   'onFatal',
 ] as const;
@@ -138,7 +147,7 @@ const OTHERS = [
 export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
   refuseMisspelt(options, OTHERS);
   const ofOneValue = acceptAll<OneValue>('', options, NODE_FORMS, ['id', 'dataDir']);
-  const { listen, identity, peers, group, linkModeRules } = options;
+  const { listen, identity, peers, group, linkModeRules, placement } = options;
   const files = ['certFile', 'keyFile', 'caFile'] as const;
   return {
     ...options,
@@ -147,6 +156,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
     identity: acceptAll('identity', identity, IDENTITY, files),
     peers: acceptPeers(peers, ofOneValue.id),
     ...(group && { group: { ...group, ...acceptAll('group', group, GROUP) } }),
+    ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
     ...(linkModeRules && { linkModeRules: acceptAll('linkModeRules', linkModeRules, MODE_RULES) }),
   };
 }

@@ -173,6 +173,7 @@ function spawnActors(
     self: options.id,
     peers,
     labels: options.labels ?? {},
+    options,
     links,
     router: report,
     node: actor,
