@@ -16,6 +16,7 @@ import type {
   StayingVm,
   VmRules,
 } from '../ports/placement.ts';
+import type { VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
@@ -43,13 +44,22 @@ export function movesFromWire({ moves, silent }: dwcp.AdminMoves): GroupMoves {
   return { moves: moves.map((move) => groupMoveSchema.parse(move)), silent: [...silent] };
 }
 
-/** Null takes them back; what they say is checked by the node. */
+/** Null takes the rules back. The node checks what they say. */
 export function rulesFromWire(json: string): VmRules | null {
+  return parsed(json, 'rules');
+}
+
+/** Null removes the definition. The node checks what it says. */
+export function specFromWire(json: string): VmSpec | null {
+  return parsed(json, 'definition');
+}
+
+function parsed<T>(json: string, what: string): T | null {
   if (json === '') return null;
   try {
-    return JSON.parse(json) as VmRules;
+    return JSON.parse(json) as T;
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'the rules of a VM are not JSON', { cause });
+    throw new DwcpError('ERR_DWCP_USAGE', `the ${what} of a VM must be JSON`, { cause });
   }
 }
 

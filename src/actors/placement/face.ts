@@ -16,7 +16,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
-import type { ActorRef } from '../host/system.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MoveHistory } from './move-history.ts';
@@ -24,6 +24,7 @@ import type { PlacementCommand, PlacementNews } from './placement.ts';
 import { type PlanTable, unknownVm } from './plans.ts';
 import { parseRules } from './rules-json.ts';
 import { checked, goalSchema } from './schemas.ts';
+import type { PlacementParts } from './spawn.ts';
 
 export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementNews>;
@@ -31,6 +32,9 @@ export interface SpawnedPlacement {
   readonly book: RuleBook;
   readonly history: MoveHistory;
   readonly rates: LinkRates;
+  /** For the actor of defined VMs, which only a node with real hypervisors spawns. */
+  readonly host: ActorHost;
+  readonly parts: PlacementParts;
 }
 
 export class PlacementFace implements Placement {

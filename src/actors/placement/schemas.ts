@@ -11,11 +11,13 @@ import {
 } from '../../ports/placement.ts';
 import type { HostFacts, MoveFacts } from '../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { guestName } from '../../util/input/name.ts';
 
 const LIST_MAX = 10_000;
 
 export const text: z.ZodString = z.string().max(4_000);
 export const name: z.ZodString = text.min(1);
+export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
 export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Protobuf has the empty text where we have null. */
 const textOrNull = text.nullish().transform((said) => said || null);

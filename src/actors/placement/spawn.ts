@@ -48,5 +48,5 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
     }),
   );
   router.register(PREFIX, actor, 'lose');
-  return { actor, plans, book, history, rates };
+  return { actor, plans, book, history, rates, host, parts };
 }

@@ -8,12 +8,18 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { describeSlowRoads } from '../memory-roads.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
+import { addLifeCommands, listDefined } from '../vm-life.ts';
 import { addSetCommand } from './vm-set.ts';
+
+interface ListOptions extends ConnectionOptions {
+  readonly defined?: true;
+}
 
 export function addVmCommands(program: Command): void {
   const vm = program.command('vm').description('the guests of an agent');
   vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
   addListCommand(vm);
+  addLifeCommands(vm);
   addAdoptCommand(vm);
   addReleaseCommand(vm);
   addClaimCommand(vm);
@@ -26,8 +32,9 @@ function addListCommand(vm: Command): void {
     'list',
     'guests and their state',
     'dwcp vm list --config agent.yaml',
-  );
-  addConnectionOptions(command).action(async (options: ConnectionOptions) => {
+  ).option('--defined', 'the defined VMs of the whole group instead, running or not');
+  addConnectionOptions(command).action(async (options: ListOptions) => {
+    if (options.defined) return listDefined(options);
     const { status, migrations } = await withAgent(options, async (client) => ({
       status: await client.status(),
       migrations: await client.migrations(),

@@ -4,12 +4,15 @@
  */
 import { NO_RULES, type VmRules } from '../../ports/placement.ts';
 
-export interface RuleEntry {
-  readonly vm: string;
+export interface Stamp {
   /** One more than the highest that its author knew of this VM. */
   readonly version: number;
   /** Of two entries with the same version, that of the greater name counts. */
   readonly author: string;
+}
+
+export interface RuleEntry extends Stamp {
+  readonly vm: string;
   readonly rules: VmRules;
 }
 
@@ -53,7 +56,7 @@ export class RuleBook {
   }
 }
 
-function isLater(entry: RuleEntry, known: RuleEntry): boolean {
+export function isLater(entry: Stamp, known: Stamp): boolean {
   if (entry.version !== known.version) return entry.version > known.version;
   return entry.author > known.author;
 }

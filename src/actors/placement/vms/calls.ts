@@ -1,0 +1,162 @@
+/** The actor that carries requests about VMs to other hosts. Every call ends: by its answer, a lost link or its time. */
+import { dwcp } from '#wire';
+import {
+  type Completion,
+  DwcpError,
+  type ErrorCode,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
+import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { PeerNews } from '../../router.ts';
+import { readJson } from '../schemas.ts';
+
+interface Call {
+  readonly type: 'call';
+  /** Random, so that an answer to an earlier life of this agent finds no call. */
+  readonly id: string;
+  readonly peer: string;
+  readonly request: unknown;
+  readonly done: Completion<unknown>;
+}
+
+export type CallNews =
+  | PeerNews
+  | Call
+  | { readonly type: 'late'; readonly id: string }
+  | {
+      readonly type: 'served';
+      readonly id: string;
+      readonly peer: string;
+      readonly outcome: Outcome<unknown>;
+    };
+
+export interface CallParts {
+  readonly send: (peer: string, body: Uint8Array) => void;
+  /** `request` is unchecked. */
+  readonly serve: (request: unknown, done: Completion<unknown>) => void;
+  readonly onLink: (peer: string) => void;
+}
+
+type Context = ActorContext<CallNews>;
+
+/** A QEMU must start within that time, and the command line waits 30 s. */
+const ANSWER_WITHIN_US = 25_000_000;
+const OPEN_MAX = 1_024;
+
+export function callActor(parts: CallParts): SpawnOptions<Calls, CallNews> {
+  return {
+    name: 'vms',
+    mailboxLimit: OPEN_MAX,
+    initialState: () => new Calls(parts),
+    behavior: (calls, news, context) => {
+      calls.receive(news, context);
+      return calls;
+    },
+  };
+}
+
+class Calls {
+  readonly #parts: CallParts;
+  readonly #open = new Map<string, Call>();
+  #serving = 0;
+
+  constructor(parts: CallParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: CallNews, context: Context): void {
+    switch (news.type) {
+      case 'call':
+        return this.#call(news, context);
+      case 'late':
+        return this.#giveUp((call) => call.id === news.id, context);
+      case 'linkDown':
+        return this.#giveUp((call) => call.peer === news.peer, context);
+      case 'linkUp':
+        return context.effect(() => this.#parts.onLink(news.peer));
+      case 'envelope':
+        return this.#heard(news.peer, news.envelope.body ?? new Uint8Array(), context);
+      case 'served':
+        this.#serving -= 1;
+        return this.#send(news.peer, { id: news.id, ...answerToWire(news.outcome) }, context);
+    }
+  }
+
+  #call(call: Call, context: Context): void {
+    const { id, peer, request } = call;
+    if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCalls()), context);
+    this.#open.set(id, call);
+    context.setTimer(id, context.nowUs() + ANSWER_WITHIN_US, { type: 'late', id });
+    this.#send(peer, { id, requestJson: JSON.stringify(request) }, context);
+  }
+
+  #heard(peer: string, body: Uint8Array, context: Context): void {
+    const wire = decode(body);
+    if (wire === null) return;
+    const { id, requestJson } = wire;
+    if (requestJson === '') {
+      const call = this.#open.get(id);
+      if (call?.peer === peer) this.#end(call, answerFromWire(wire), context);
+    } else if (this.#serving < OPEN_MAX) {
+      this.#serving += 1;
+      const done = context.completion<unknown>((outcome) => ({
+        type: 'served',
+        id,
+        peer,
+        outcome,
+      }));
+      context.effect(() => this.#parts.serve(readJson(requestJson), done));
+    }
+  }
+
+  #giveUp(isMeant: (call: Call) => boolean, context: Context): void {
+    for (const call of [...this.#open.values()].filter(isMeant)) {
+      this.#end(call, failed(unanswered(call.peer)), context);
+    }
+  }
+
+  #end({ id, done }: Call, outcome: Outcome<unknown>, context: Context): void {
+    this.#open.delete(id);
+    context.cancelTimer(id);
+    context.effect(() => done(outcome));
+  }
+
+  #send(peer: string, wire: dwcp.VmCall.$Properties, context: Context): void {
+    context.effect(() => this.#parts.send(peer, dwcp.VmCall.encode(wire).finish()));
+  }
+}
+
+export function unanswered(peer: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" does not answer`, {
+    hint: 'That host may have acted all the same. Look before you ask again: dwcp vm list --defined',
+  });
+}
+
+export function tooManyCalls(): DwcpError {
+  return new DwcpError('ERR_DWCP_LIMIT', 'too many requests about VMs wait for other hosts');
+}
+
+function decode(body: Uint8Array): dwcp.VmCall | null {
+  try {
+    return dwcp.VmCall.decode(body);
+  } catch {
+    return null;
+  }
+}
+
+function answerToWire(outcome: Outcome<unknown>): dwcp.VmCall.$Properties {
+  if (outcome.ok) return { answerJson: JSON.stringify(outcome.value ?? null) };
+  const { code, message, hint } = outcome.error;
+  return { errorCode: code, errorMessage: message, errorHint: hint };
+}
+
+function answerFromWire(wire: dwcp.VmCall): Outcome<unknown> {
+  const { answerJson, errorCode, errorMessage, errorHint: hint } = wire;
+  if (errorCode === '') return succeeded(readJson(answerJson));
+  const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
+    ? (errorCode as ErrorCode)
+    : 'ERR_DWCP_PROTOCOL';
+  return failed(new DwcpError(code, errorMessage, hint === '' ? {} : { hint }));
+}

@@ -1,0 +1,133 @@
+/** The definition of a VM: what it may say, what it needs of a host, and the guest that it makes. */
+import { z } from 'zod';
+import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+} from '../../../hypervisors/qemu/command-line.ts';
+import { driveSettings } from '../../../hypervisors/qemu/drive-names.ts';
+import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
+import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
+import { qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
+import type { GuestHandle, QemuBinary } from '../../../ports/hypervisor.ts';
+import type { VmSpec } from '../../../ports/vms.ts';
+import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellWord } from '../../../util/input/name.ts';
+import { amount, checked, name, text } from '../schemas.ts';
+
+export interface Definition {
+  readonly spec: VmSpec;
+  /** The host that has the local disks, and the epoch of the VM up to which those images are current; null without any. */
+  readonly images: { readonly host: string; readonly epoch: number } | null;
+}
+
+const JSON_MAX = 16_000;
+const HINT = 'See what a definition may say with: dwcp vm define --help';
+
+const specSchema: z.ZodType<VmSpec> = z
+  .discriminatedUnion('kind', [
+    z.strictObject({
+      kind: z.literal('memory'),
+      memoryBytes: amount.min(2 ** 20).multipleOf(4096),
+      dirtyBytesPerSec: amount.int(),
+    }),
+    z.strictObject({
+      kind: z.literal('qemu'),
+      args: z.array(text).min(1).max(500),
+      sharedDisks: z.array(name),
+      localDisks: z.array(name),
+    }),
+  ])
+  .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
+
+export const definitionSchema: z.ZodType<Definition> = z.object({
+  spec: specSchema,
+  images: z.object({ host: name, epoch: amount }).nullable(),
+});
+
+/** Checked when a VM is defined, and again by the host that starts the VM. Throws a coded error. */
+export function acceptSpec(said: unknown): VmSpec {
+  const spec = checked(specSchema, said, 'the definition', HINT);
+  if (spec.kind === 'memory') return spec;
+  for (const word of spec.args) refuseUnportable(word);
+  for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
+    if (!/^(?:\/|[\w+]+:)/.test(file)) {
+      const hint = 'Name every disk by its full path.';
+      throw new DwcpError('ERR_DWCP_USAGE', `another host would not find ${file}`, { hint });
+    }
+    if (spec.sharedDisks.includes(file) || spec.localDisks.includes(file)) continue;
+    throw new DwcpError('ERR_DWCP_LOCAL_DISK', `the VM writes to ${file}, which is not declared`, {
+      hint: `Add --shared-disk ${shellWord(file)} if every host sees that disk, and --local-disk otherwise.`,
+    });
+  }
+  return spec;
+}
+
+/** A definition comes from another host, so its QEMU is confined like the twin of a move. */
+export function guestOf(vm: string, said: VmSpec, qemu: QemuBinary): GuestHandle {
+  const spec = acceptSpec(said);
+  if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
+  const args = [...spec.args, ...SANDBOX];
+  return qemuGuest({ name: vm, qemu, args, sharedDisks: spec.sharedDisks });
+}
+
+export function factsOf(vm: string, spec: VmSpec): VmFacts {
+  if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
+  const options = readCommandLine(spec.args);
+  const setting = (names: readonly string[], key: string): string | undefined =>
+    options
+      .filter((option) => names.includes(option.name))
+      .flatMap(({ value }) => Settings.read(value ?? '', key).get(key) ?? [])
+      .at(-1);
+  const machine = setting(['machine', 'M'], 'type');
+  return {
+    ...EMPTY_VM,
+    name: vm,
+    memoryBytes: ramParts(spec.args, null).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    cpus: Number(setting(['smp'], 'cpus')) || 1,
+    machine: machine === undefined ? {} : { machine },
+  };
+}
+
+/** Throws `ERR_DWCP_LOCAL_DISK` unless `host` has the local disks and the VM has had no owner since. */
+export function checkImages(vm: string, { images }: Definition, host: string, epoch: number): void {
+  if (images === null || (images.host === host && epoch <= images.epoch)) return;
+  const what =
+    images.host === host
+      ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts under epoch ${epoch}`
+      : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
+  const hint = 'Define the VM again at the agent of the host that has its current images.';
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+}
+
+function refuseUnportable(word: string): void {
+  try {
+    checkPeerArguments([word]);
+  } catch (cause) {
+    throw new DwcpError('ERR_DWCP_USAGE', `a definition may not say "${word}"`, {
+      hint: 'Leave out monitors, -daemonize and whatever makes QEMU start a program.',
+      cause,
+    });
+  }
+}
+
+/** `filename` at any depth, in JSON and in QEMU's own notation. */
+const FILENAME = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
+
+function writtenFiles(option: CommandOption): readonly string[] {
+  const value = option.value ?? '';
+  const drive = driveSettings(option);
+  if (drive === null && option.name !== 'blockdev') return [];
+  const settings = drive ?? Settings.read(value, 'driver');
+  const isReadOnly =
+    settings.get('media') === 'cdrom' ||
+    ['readonly', 'read-only'].some((key) => settings.get(key) === 'on') ||
+    String(settings.without((key) => key !== 'read-only')) === '{"read-only":true}';
+  if (isReadOnly) return [];
+  const nested = [...value.matchAll(FILENAME)].map(
+    ([, json, plain]) => json ?? plain?.replaceAll(',,', ','),
+  );
+  return [drive?.get('file'), ...nested].flatMap((file) => file || []);
+}

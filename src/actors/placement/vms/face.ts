@@ -1,0 +1,167 @@
+/**
+ * Defines, starts and stops VMs anywhere in the group. Nothing here decides who may run a VM: the starting host registers the
+ * VM in the log first, as for every guest, so of two starts at once only the first succeeds.
+ */
+import { filter, firstValueFrom, startWith, throwError, timeout } from 'rxjs';
+import type { DefinedVm, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
+import type { Cluster } from '../../../protocols/placement/cluster.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { accept } from '../../../util/input/form.ts';
+import { guestName, shellWord } from '../../../util/input/name.ts';
+import type { OpenCalls } from '../../../util/open-calls.ts';
+import { complete } from '../../../util/promised.ts';
+import type { ActorRef } from '../../host/system.ts';
+import type { SpawnedNode } from '../../node/spawn.ts';
+import { unknownVm } from '../plans.ts';
+import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
+import { chooseHost, refuseSecondCopy } from './choice.ts';
+import { acceptSpec, checkImages, factsOf } from './definition.ts';
+import {
+  type DefinitionHosts,
+  entrySchema,
+  readDefinition,
+  writeDefinition,
+} from './definitions.ts';
+import { ENTRIES_PER_WRITE, VmHost, type VmHostParts, type VmRequest } from './vm-host.ts';
+
+const PREFIX = 'vms';
+const APPLIED_WITHIN_MS = 20_000;
+
+export class VmsFace implements Vms {
+  readonly #self: string;
+  readonly #node: SpawnedNode;
+  readonly #calls: OpenCalls;
+  readonly #host: VmHost;
+  readonly #actor: ActorRef<CallNews>;
+  readonly #hosts: DefinitionHosts = {
+    all: () => [this.#self, ...this.#node.peers.list().map(({ id }) => id)],
+    voters: () => this.#node.ownership.group().voters,
+    read: async (host, vm) =>
+      entrySchema.nullable().parse(await this.#ask(host, { type: 'read', vm })),
+    write: (host, entry) => this.#ask(host, { type: 'write', entries: [entry] }),
+  };
+
+  constructor(parts: VmHostParts, calls: OpenCalls) {
+    const { placement } = parts.node;
+    const { links, router } = placement.parts;
+    this.#self = parts.options.id;
+    this.#node = parts.node;
+    this.#calls = calls;
+    this.#host = new VmHost(parts);
+    this.#actor = placement.host.spawn(
+      callActor({
+        send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
+        serve: (request, done) => complete(() => this.#host.serve(request), done),
+        // A peer that misses the greeting is told when a definition is next read.
+        onLink: (peer) => void this.#greet(peer).catch(() => {}),
+      }),
+    );
+    router.register(PREFIX, this.#actor, 'lose');
+  }
+
+  async define(vm: string, said: VmSpec | null): Promise<void> {
+    this.#check(vm);
+    const spec = said === null ? null : acceptSpec(said);
+    if (spec === null && (await readDefinition(this.#hosts, vm)) === null) throw undefinedVm(vm);
+    const hasImages = spec?.kind === 'qemu' && spec.localDisks.length > 0;
+    const images = hasImages ? { host: this.#self, epoch: this.#host.lastEpoch(vm) } : null;
+    const author = `${this.#self} ${this.#newId()}`;
+    await writeDefinition(this.#hosts, { vm, author, definition: spec && { spec, images } });
+  }
+
+  async list(): Promise<readonly DefinedVm[]> {
+    const entries = [...(await this.#host.store.entries()).values()];
+    entries.sort((a, b) => (a.vm < b.vm ? -1 : 1));
+    return entries.flatMap(({ vm, definition }) => {
+      if (definition === null) return [];
+      const { spec } = definition;
+      const owner = this.#node.ownership.get(vm)?.owner ?? null;
+      return [{ vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes }];
+    });
+  }
+
+  async start(vm: string, options: { readonly host?: string } = {}): Promise<VmPlace> {
+    this.#check(vm);
+    const definition = await readDefinition(this.#hosts, vm);
+    if (definition === null) throw undefinedVm(vm);
+    const cluster = await this.#calls.begin<Cluster>((done) => {
+      const told = this.#node.placement.actor.tell({ type: 'survey', done });
+      if (told !== 'accepted') throw tooManyCalls();
+    });
+    const { owner = null, epoch = 0 } = this.#node.ownership.get(vm) ?? {};
+    refuseSecondCopy(vm, owner, cluster);
+    const wanted = options.host ?? definition.images?.host;
+    const host = chooseHost(factsOf(vm, definition.spec), wanted, cluster);
+    checkImages(vm, definition, host, epoch);
+    if (owner !== null && owner !== host) await this.#ask(owner, { type: 'giveUp', vm });
+    await this.#ask(host, { type: 'start', vm, definition });
+    await this.#applied(() => this.#node.ownership.get(vm)?.owner === host, notApplied(vm, host));
+    return { vm, host };
+  }
+
+  async stop(vm: string, { force = false }: { readonly force?: boolean } = {}): Promise<VmPlace> {
+    this.#check(vm);
+    const { ownership } = this.#node;
+    const host = ownership.get(vm)?.owner;
+    if (host === undefined) throw unknownVm(vm, []);
+    await this.#ask(host, { type: 'stop', vm, force });
+    await this.#applied(
+      () => ownership.get(vm) === null,
+      force ? notApplied(vm, host) : stillOn(vm),
+    );
+    return { vm, host };
+  }
+
+  /** Waits for this host's copy of the log, so that the caller's next command sees the change. */
+  #applied(holds: () => boolean, late: DwcpError): Promise<unknown> {
+    const inTime = timeout({ first: APPLIED_WITHIN_MS, with: () => throwError(() => late) });
+    const held$ = this.#node.view.events$.pipe(startWith(null), filter(holds), inTime);
+    return this.#calls.begin((done) => complete(() => firstValueFrom(held$), done));
+  }
+
+  async #greet(peer: string): Promise<void> {
+    const entries = [...(await this.#host.store.entries()).values()];
+    while (entries.length > 0) {
+      await this.#call(peer, { type: 'write', entries: entries.splice(0, ENTRIES_PER_WRITE) });
+    }
+  }
+
+  #ask(host: string, request: VmRequest): Promise<unknown> {
+    if (this.#node.view.links.has(host)) return this.#call(host, request);
+    if (host !== this.#self) return Promise.reject(unanswered(host));
+    return this.#calls.begin((done) => complete(() => this.#host.serve(request), done));
+  }
+
+  #call(peer: string, request: VmRequest): Promise<unknown> {
+    return this.#calls.begin((done) => {
+      const told = this.#actor.tell({ type: 'call', id: this.#newId(), peer, request, done });
+      if (told !== 'accepted') throw tooManyCalls();
+    });
+  }
+
+  #check(vm: string): void {
+    this.#host.checkTrust();
+    accept(guestName, 'the name of a VM', vm);
+  }
+
+  #newId(): string {
+    return Buffer.from(this.#node.placement.parts.random.bytes(8)).toString('hex');
+  }
+}
+
+function undefinedVm(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
+    hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
+  });
+}
+
+function stillOn(vm: string): DwcpError {
+  const what = `"${vm}" was asked to power off, and has not done so within ${APPLIED_WITHIN_MS / 1000} s`;
+  const hint = `Give the guest more time, or end its process: dwcp vm stop ${shellWord(vm)} --force`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
+}
+
+function notApplied(vm: string, host: string): DwcpError {
+  const what = `"${host}" did as asked with "${vm}", but the log of this host does not show that yet`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint: 'See the group with: dwcp status' });
+}

@@ -1,0 +1,113 @@
+/** `dwcp vm define`, `undefine`, `start` and `stop`: VMs that any host of the group can start by name. */
+import { type Command, Option } from 'commander';
+import type { DefinedVm, VmSpec } from '../ports/vms.ts';
+import { DwcpError } from '../util/errors.ts';
+import { shellWord } from '../util/input/name.ts';
+import { formatBytes, parseBytes } from '../util/units.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
+import { addCommand, formatTable, printResult } from './output.ts';
+
+interface DefineOptions extends ConnectionOptions {
+  readonly sharedDisk?: readonly string[];
+  readonly localDisk?: readonly string[];
+  readonly memoryGuest?: string;
+  readonly dirtyRate?: string;
+}
+
+export function addLifeCommands(vm: Command): void {
+  addDefineCommand(vm);
+  addUndefineCommand(vm);
+  addStartCommand(vm);
+  addStopCommand(vm);
+}
+
+export async function listDefined(options: ConnectionOptions): Promise<void> {
+  const defined = await withAgent(options, (client) => client.definedVms());
+  const row = ({ vm, spec, memoryBytes, owner }: DefinedVm): readonly string[] => {
+    return [vm, spec.kind, formatBytes(memoryBytes), owner ?? '-'];
+  };
+  printResult(options, defined, formatTable(['NAME', 'KIND', 'MEMORY', 'OWNER'], defined.map(row)));
+}
+
+function addDefineCommand(parent: Command): void {
+  const memoryGuest = new Option(
+    '--memory-guest <size>',
+    'the built-in test guest, in place of QEMU',
+  );
+  const command = addCommand(
+    parent,
+    'define <vm> [qemu-arguments...]',
+    'store what a VM is made of on the hosts of the group',
+    'dwcp vm define vm1 --shared-disk /san/vm1 --config agent.yaml -- -m 2G -display none -drive file=/san/vm1,format=raw',
+  )
+    .option('--shared-disk <path...>', 'a writable disk that every host sees')
+    .option(
+      '--local-disk <path...>',
+      "a writable disk of this agent's host: the VM starts only there",
+    )
+    .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk']))
+    .option('--dirty-rate <rate>', 'how fast the memory guest writes');
+  addConnectionOptions(command).action(
+    async (vm: string, args: string[], options: DefineOptions) => {
+      const spec = specOf(args, options);
+      await withAgent(options, (client) => client.defineVm(vm, spec));
+      printResult(
+        options,
+        { vm, spec },
+        `${vm} is defined; start it with: dwcp vm start ${shellWord(vm)}`,
+      );
+    },
+  );
+}
+
+function specOf(args: readonly string[], options: DefineOptions): VmSpec {
+  const { sharedDisk = [], localDisk = [], memoryGuest, dirtyRate } = options;
+  if (args.length > 0 && memoryGuest === undefined && dirtyRate === undefined) {
+    return { kind: 'qemu', args, sharedDisks: sharedDisk, localDisks: localDisk };
+  }
+  if (args.length === 0 && memoryGuest !== undefined) {
+    const dirtyBytesPerSec = parseBytes(dirtyRate ?? '0');
+    return { kind: 'memory', memoryBytes: parseBytes(memoryGuest), dirtyBytesPerSec };
+  }
+  throw new DwcpError('ERR_DWCP_USAGE', 'a VM is either a QEMU or a memory guest', {
+    hint: 'Put the arguments of QEMU behind "--", or say --memory-guest SIZE.',
+  });
+}
+
+function addUndefineCommand(parent: Command): void {
+  const about = 'remove the definition of a VM; a running VM runs on';
+  const command = addCommand(
+    parent,
+    'undefine <vm>',
+    about,
+    'dwcp vm undefine vm1 --config agent.yaml',
+  );
+  addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
+    await withAgent(options, (client) => client.defineVm(vm, null));
+    printResult(options, { vm, spec: null }, `${vm} is not defined any more`);
+  });
+}
+
+function addStartCommand(parent: Command): void {
+  const about = 'start a defined VM on the host that suits it best';
+  const command = addCommand(parent, 'start <vm>', about, 'dwcp vm start vm1 --config agent.yaml');
+  command.option('--on <host>', 'on this host, if the rules allow that');
+  addConnectionOptions(command).action(
+    async (vm: string, options: ConnectionOptions & { readonly on?: string }) => {
+      const host = await withAgent(options, (client) => client.startVm(vm, options.on));
+      printResult(options, { vm, host }, `${vm} runs on ${host}`);
+    },
+  );
+}
+
+function addStopCommand(parent: Command): void {
+  const about = 'power a VM off, wherever it runs';
+  const command = addCommand(parent, 'stop <vm>', about, 'dwcp vm stop vm1 --config agent.yaml');
+  command.option('--force', 'end its process instead of pressing its power button');
+  addConnectionOptions(command).action(
+    async (vm: string, options: ConnectionOptions & { readonly force?: true }) => {
+      const host = await withAgent(options, (client) => client.stopVm(vm, options.force));
+      printResult(options, { vm, host }, `${vm} has stopped on ${host}`);
+    },
+  );
+}

@@ -1,0 +1,47 @@
+/** VMs that the group can start by name: what an operator may ask of any agent of a group whose hosts trust each other. */
+
+export interface Vms {
+  /**
+   * Resolves once a majority of the voters has stored the definition; null removes the definition. A running VM is not
+   * touched. Rejects with `ERR_DWCP_USAGE`, `ERR_DWCP_LOCAL_DISK` for an undeclared writable disk, or `ERR_DWCP_NO_QUORUM`,
+   * after which the definition may still come to count.
+   */
+  define(vm: string, definition: VmSpec | null): Promise<void>;
+  /** The definitions that this host has stored, by name. */
+  list(): Promise<readonly DefinedVm[]>;
+  /**
+   * Starts `vm` on `host`, by default where placement says. Rejects with `ERR_DWCP_GUEST_STATE` while the VM runs,
+   * `ERR_DWCP_NOT_OWNER` while a silent host owns the VM, and `ERR_DWCP_PLACEMENT` where the rules leave no host.
+   */
+  start(vm: string, options?: { readonly host?: string }): Promise<VmPlace>;
+  /**
+   * Presses the power button of `vm`, wherever the VM runs; `force` ends its process. Resolves once the log has no owner
+   * for the VM, and rejects with `ERR_DWCP_TIMEOUT` after 20 s.
+   */
+  stop(vm: string, options?: { readonly force?: boolean }): Promise<VmPlace>;
+}
+
+export type VmSpec =
+  | { readonly kind: 'memory'; readonly memoryBytes: number; readonly dirtyBytesPerSec: number }
+  | {
+      readonly kind: 'qemu';
+      /** QEMU's arguments, `@RUN@` standing for the guest's own folder. */
+      readonly args: readonly string[];
+      /** Writable disks that every host sees. */
+      readonly sharedDisks: readonly string[];
+      /** Writable disks whose current images are on the host that defines the VM. */
+      readonly localDisks: readonly string[];
+    };
+
+export interface VmPlace {
+  readonly vm: string;
+  readonly host: string;
+}
+
+export interface DefinedVm {
+  readonly vm: string;
+  readonly spec: VmSpec;
+  readonly memoryBytes: number;
+  /** Null while the VM runs nowhere. */
+  readonly owner: string | null;
+}

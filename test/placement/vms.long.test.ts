@@ -1,0 +1,65 @@
+/** The life of a defined VM among three real agents. */
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { clientOf, linked } from '../../bench/placement/agents.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { NO_RULES } from '../../src/ports/placement.ts';
+import { comesTo } from '../integration/operator.ts';
+
+const VM = 'Web Server 01';
+let cluster: DemoCluster;
+const at = (host: string) => clientOf(cluster, host);
+
+before(async () => {
+  cluster = await startDemoCluster({
+    settings: { group: { electionMs: 500 } },
+    settingsOf: (_, host) => ({ labels: { site: host === 'a' ? 'office' : 'hall' } }),
+  });
+  await linked(cluster);
+  await at('b').defineVm(VM, { kind: 'memory', memoryBytes: 2 ** 22, dirtyBytesPerSec: 0 });
+});
+
+after(() => cluster.stop());
+
+test('of two starts at once one succeeds, and any agent stops the VM', async () => {
+  const starts = await Promise.allSettled([at('a').startVm(VM, 'b'), at('c').startVm(VM, 'c')]);
+  const hosts = starts.flatMap((start) => (start.status === 'fulfilled' ? start.value : []));
+  assert.equal(hosts.length, 1);
+  await comesTo(async () => (await at('a').status()).owners.length === 1, 'a knows the owner');
+  assert.equal(await at('a').stopVm(VM), hosts[0]);
+  assert.deepEqual([...(await at('b').guests()), ...(await at('c').guests())], []);
+});
+
+test('the VM of a dead host starts anew where its rules say, but only after a claim', async () => {
+  await at('a').setRules(VM, { ...NO_RULES, requires: { site: ['hall'] } });
+  await assert.rejects(at('a').startVm(VM, 'a'), /by require site=hall/);
+  await at('a').startVm(VM, 'b');
+  const [guest] = await at('b').guests();
+  assert.ok(guest);
+  await cluster.crash('b');
+  process.kill(guest.pid, 'SIGKILL');
+  await comesTo(async () => {
+    const { group, peers } = await at('a').status();
+    return (group.leader ?? 'b') !== 'b' && peers.some(({ connected }) => !connected);
+  }, 'a and c go on without b');
+  await assert.rejects(at('a').startVm(VM), { code: 'ERR_DWCP_NOT_OWNER' });
+  await at('a').claim(VM);
+  assert.equal(await at('a').startVm(VM), 'c');
+  const [again] = await at('c').guests();
+  assert.ok(again?.state === 'running' && again.epoch > guest.epoch);
+});
+
+test('a host that was away learns that a definition is gone', async () => {
+  await at('a').defineVm(VM, null);
+  await cluster.restart('b');
+  await comesTo(
+    async () =>
+      (
+        await at('b')
+          .definedVms()
+          .catch(() => null)
+      )?.length === 0,
+    'b forgets',
+  );
+  await assert.rejects(at('a').startVm(VM), { code: 'ERR_DWCP_GUEST_UNKNOWN' });
+});
