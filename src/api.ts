@@ -21,6 +21,7 @@ import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
+import type { Vms } from './ports/vms.ts';
 import type { DwcpError } from './util/errors.ts';
 import type { CallOptions } from './util/open-calls.ts';
 
@@ -32,6 +33,7 @@ export type { LinkMode } from './ports/link-mode.ts';
 export type { MoveCheck } from './ports/move-check.ts';
 export type { GroupView } from './ports/ownership.ts';
 export type * from './ports/placement.ts';
+export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 
 /** `startNode(options): Promise<DwcpNode>` rejects with a coded error; nothing is left behind then. */
@@ -240,6 +242,8 @@ export interface DwcpNode extends AsyncDisposable {
   readonly placement: Placement;
   /** Features that can be switched, and their roll-outs. */
   readonly flags: Flags;
+  /** VMs that any host of the group can start by name. */
+  readonly vms: Vms;
   readonly events$: Observable<NodeEvent>;
   /**
    * Reads the identity's files again. New connections use what they say now, running ones go on, and those

@@ -26,6 +26,7 @@ import type {
   VmRules,
 } from '../ports/placement.ts';
 import type { HostPort } from '../ports/transport.ts';
+import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { fromGrpcError } from './admin-error.ts';
@@ -150,6 +151,23 @@ export class AdminClient {
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {
     return (await this.#call(adminMethods.explainVm, { vm })).verdicts.map(verdictFromWire);
+  }
+
+  async defineVm(vm: string, spec: VmSpec | null): Promise<void> {
+    await this.#call(adminMethods.defineVm, { vm, specJson: JSON.stringify(spec) });
+  }
+
+  async definedVms(): Promise<readonly DefinedVm[]> {
+    return JSON.parse((await this.#call(adminMethods.listDefinedVms, {})).json) as DefinedVm[];
+  }
+
+  /** Resolves with the host, as `stopVm` does. */
+  async startVm(vm: string, host = ''): Promise<string> {
+    return (await this.#call(adminMethods.startVm, { vm, host })).host;
+  }
+
+  async stopVm(vm: string, force = false): Promise<string> {
+    return (await this.#call(adminMethods.stopVm, { vm, force })).host;
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {

@@ -45,6 +45,10 @@ export interface AdminMethods {
   readonly listPlans: AdminMethod<Empty, typeof dwcp.AdminPlans>;
   readonly listMoves: AdminMethod<Empty, typeof dwcp.AdminMoves>;
   readonly explainVm: AdminMethod<typeof dwcp.AdminVmName, typeof dwcp.AdminVerdicts>;
+  readonly defineVm: AdminMethod<typeof dwcp.AdminVmRequest, Empty>;
+  readonly listDefinedVms: AdminMethod<Empty, typeof dwcp.AdminDefinedVms>;
+  readonly startVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
+  readonly stopVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
   readonly setVmRules: AdminMethod<typeof dwcp.AdminVmRules, Empty>;
   readonly listVmRules: AdminMethod<Empty, typeof dwcp.AdminVmRulesList>;
   readonly listForecasts: AdminMethod<Empty, typeof dwcp.AdminForecasts>;
@@ -74,6 +78,10 @@ export const adminMethods: AdminMethods = {
   listPlans: method('ListPlans', dwcp.AdminEmpty, dwcp.AdminPlans),
   listMoves: method('ListMoves', dwcp.AdminEmpty, dwcp.AdminMoves),
   explainVm: method('ExplainVm', dwcp.AdminVmName, dwcp.AdminVerdicts),
+  defineVm: method('DefineVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
+  listDefinedVms: method('ListDefinedVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
+  startVm: method('StartVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
+  stopVm: method('StopVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
   setVmRules: method('SetVmRules', dwcp.AdminVmRules, dwcp.AdminEmpty),
   listVmRules: method('ListVmRules', dwcp.AdminEmpty, dwcp.AdminVmRulesList),
   listForecasts: method('ListForecasts', dwcp.AdminEmpty, dwcp.AdminForecasts),

@@ -28,6 +28,7 @@ import {
   movesToWire,
   planToWire,
   rulesFromWire,
+  specFromWire,
   verdictToWire,
 } from './plan-wire.ts';
 import { answerRollout } from './rollout/wire.ts';
@@ -174,6 +175,17 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
     explainVm: unary(adminMethods.explainVm, async ({ vm }) => ({
       verdicts: (await node.placement.explain(vm)).map(verdictToWire),
     })),
+    defineVm: unary(adminMethods.defineVm, async ({ vm, specJson }) => {
+      await node.vms.define(vm, specFromWire(specJson));
+      return {};
+    }),
+    listDefinedVms: unary(adminMethods.listDefinedVms, async () => ({
+      json: JSON.stringify(await node.vms.list()),
+    })),
+    startVm: unary(adminMethods.startVm, ({ vm, host }) =>
+      node.vms.start(vm, host ? { host } : {}),
+    ),
+    stopVm: unary(adminMethods.stopVm, ({ vm, force }) => node.vms.stop(vm, { force })),
     setVmRules: unary(adminMethods.setVmRules, async ({ vm, rulesJson }) => {
       await node.placement.setRules(vm, rulesFromWire(rulesJson));
       return {};

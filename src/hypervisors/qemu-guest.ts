@@ -124,7 +124,10 @@ export function qemuHypervisor(options: GuestHost & { readonly qemu?: QemuBinary
 }
 
 /** An incoming QEMU may not start programs, whatever its source asked for. */
-const SANDBOX = ['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'];
+export const SANDBOX: readonly string[] = [
+  '-sandbox',
+  'on,obsolete=deny,elevateprivileges=deny,spawn=deny',
+];
 
 type TwinWithRam = TwinTerms & { readonly ram: OwnRam };
 

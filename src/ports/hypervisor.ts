@@ -123,6 +123,8 @@ export interface Guest {
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Of a guest that was moved by post-copy: whether the last of its pages is at the destination. */
   hasLeft?(done: Completion<boolean>): void;
+  /** Presses the power button; the guest may take its time, or ignore that. Absent where there is no button. */
+  powerOff?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Forgets the guest without touching it: it outlives its agent. */

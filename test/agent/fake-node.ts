@@ -346,6 +346,12 @@ export class FakeNode implements DwcpNode {
     this.calls.push(['setMigrationBandwidth', migrationId, bytesPerSec]);
     return Promise.resolve();
   }
+  readonly vms: DwcpNode['vms'] = {
+    define: () => Promise.resolve(),
+    list: () => Promise.resolve([]),
+    start: (vm) => Promise.resolve({ vm, host: 'a' }),
+    stop: (vm) => Promise.resolve({ vm, host: 'a' }),
+  };
   readonly placement: Placement = {
     propose: (goal) => {
       this.calls.push(['propose', goal]);

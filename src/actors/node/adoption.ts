@@ -55,6 +55,23 @@ export class Adoption {
     });
   }
 
+  /** Frees the name of a VM that this host owns and does not run, so that another host may start the VM. */
+  giveUp(vm: string, done: Completion<unknown>): void {
+    const { host, ownership, view } = this.#parts;
+    const logged = ownership.get(vm);
+    const mayBeHere = this.#names.has(vm) || view.guests.has(vm) || view.silent.has(vm);
+    if (logged === null) return done(succeeded(null));
+    if (mayBeHere || logged.by.type === 'migrated') {
+      return done(failed(guestState(`"${vm}" may run on "${host}" already`)));
+    }
+    // Until the log answers, a guest that started here would lose its entry.
+    this.#names.add(vm);
+    ownership.propose({ type: 'unregister', vm, host, epoch: logged.epoch }, null, (answered) => {
+      this.#names.delete(vm);
+      done(answered);
+    });
+  }
+
   #manage(guest: Guest, epoch: number, done: Completion<string>): void {
     const { name } = guest.reference;
     const noted: Completion<string> = (outcome) => {

@@ -14,6 +14,8 @@ export interface ManagedGuest {
   /** The migration that this host is the source of. */
   migrationId: string | null;
   isGone: boolean;
+  /** An operator asked for the guest's end, which is no fault then. */
+  isStopping?: true;
   /** That it is this host's was heard while it was in a migration: if it stays, it may stand still. */
   isUnwoken: boolean;
 }
@@ -177,7 +179,8 @@ export class GuestTable {
     if (managed.migrationId !== null) return;
     this.#guests.delete(name);
     const what = `the process of "${name}" ended`;
-    reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+    if (!managed.isStopping)
+      reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what));
     const { id: host, storage } = this.#options;
     storage.remove(`guest/${name}`, () => {});
     this.#insist({ type: 'unregister', vm: name, host, epoch: managed.epoch }, context);

@@ -44,6 +44,12 @@ export type NodeCommand =
       readonly epoch: number;
       readonly done: Completion<string>;
     }
+  | {
+      readonly type: 'stopGuest';
+      readonly guestName: string;
+      readonly force: boolean;
+      readonly done: Completion<void>;
+    }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
   | { readonly type: 'cancel'; readonly migrationId: string; readonly done: Completion<void> }
   | {

@@ -174,6 +174,8 @@ export class NodeState {
         return this.#governor?.govern(context);
       case 'received':
         return this.#guests.manage(message.guest, message.epoch, context);
+      case 'stopGuest':
+        return this.#operations.stopGuest(message, context);
       case 'release':
         return this.#operations.release(message.guestName, message.done, context);
       case 'noted':

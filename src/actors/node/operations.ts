@@ -108,6 +108,19 @@ export class Operations {
     this.#parts.guests.release(managed.guest, done, context);
   }
 
+  stopGuest(
+    { guestName, force, done }: NodeMessage & { type: 'stopGuest' },
+    context: NodeContext,
+  ): void {
+    const managed = this.#parts.guests.get(guestName);
+    if (managed === undefined) return context.effect(() => done(failed(unknownGuest(guestName))));
+    const refusal = managed.migrationId === null ? null : refusalToRelease(guestName, managed);
+    if (refusal !== null) return context.effect(() => done(failed(refusal)));
+    const { guest } = managed;
+    managed.isStopping = true;
+    context.effect(() => (force || !guest.powerOff ? guest.kill(done) : guest.powerOff(done)));
+  }
+
   cancel(migrationId: string, done: Completion<void>, context: NodeContext): void {
     const { queue, sessions } = this.#parts;
     if (queue.cancel(migrationId, context)) return context.effect(() => done(succeeded(undefined)));

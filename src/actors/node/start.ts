@@ -23,6 +23,7 @@ import type {
   Placement,
   StartNodeOptions,
   VmOwner,
+  Vms,
 } from '../../api.ts';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
@@ -63,6 +64,7 @@ import type { PbftParts } from '../pbft/options.ts';
 import { PlacementFace } from '../placement/face.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
+import { VmsFace } from '../placement/vms/face.ts';
 import { PROTOCOLS } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { acceptBandwidth, acceptMigrateOptions, acceptNodeOptions, linkMode } from './limits.ts';
@@ -227,6 +229,7 @@ class RunningNode implements DwcpNode {
   readonly address: ListeningPorts;
   readonly placement: Placement;
   readonly flags: Flags;
+  readonly vms: Vms;
   readonly events$: Observable<NodeEvent>;
   readonly #options: StartNodeOptions;
   readonly #random: Random;
@@ -249,6 +252,7 @@ class RunningNode implements DwcpNode {
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFace(node.placement, parts.forecasts, this.#calls);
+    this.vms = new VmsFace({ options, node, adopt: (guest) => this.adopt(guest) }, this.#calls);
     this.events$ = node.view.events$.asObservable();
     this.flags = flags.face(this.#calls);
     this.#options = options;

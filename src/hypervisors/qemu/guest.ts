@@ -263,6 +263,10 @@ export class QemuGuest implements Guest {
     complete(async () => (await queryMigration(await this.qmp())).status === 'completed', done);
   }
 
+  powerOff(done: Completion<void>): void {
+    complete(async () => void (await (await this.qmp()).ask('system_powerdown')), done);
+  }
+
   kill(done: Completion<void>): void {
     this.#isKilled = true;
     complete(async () => {
