@@ -118,7 +118,12 @@ export class Operations {
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const { guest } = managed;
     managed.isStopping = true;
-    context.effect(() => (force || !guest.powerOff ? guest.kill(done) : guest.powerOff(done)));
+    if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(done));
+    // A guest that is killed reports no exit. Its records go as those of a released guest do.
+    const killed = context.completion<void>((outcome) => {
+      return { type: 'released', guest, outcome, done };
+    });
+    context.effect(() => guest.kill(killed));
   }
 
   cancel(migrationId: string, done: Completion<void>, context: NodeContext): void {
