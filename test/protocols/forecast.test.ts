@@ -4,6 +4,8 @@ import fc from 'fast-check';
 import { Confidence } from '../../src/protocols/forecast/confidence.ts';
 import { evenly, moveMs, timeLeftMs } from '../../src/protocols/forecast/duration.ts';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
+import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
+import { MoveMeter } from '../../src/protocols/forecast/move-meter.ts';
 import { Ar1 } from '../../src/protocols/forecast/predictors.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
@@ -72,4 +74,27 @@ test('a small hot set does not keep a move from ending, a whole memory does', ()
   // Written at twice the rate of the link, and 20 MB in all: they go in the pause.
   assert.equal(Math.round(moveMs({ ...move, dirtied: evenly(200 * MB, 20 * MB) }) ?? 0), 10_200);
   assert.equal(moveMs({ ...move, dirtied: evenly(200 * MB, 1000 * MB) }), null);
+});
+
+test('three samples far outside all before are a drift, and an outlier is none', () => {
+  const after = (...rates: number[]): number => {
+    const link = new LinkForecaster();
+    for (const rate of [...Array(60).fill(100), ...rates]) link.add(rate);
+    return link.forecast()?.bytesPerSec ?? 0;
+  };
+  assert.deepEqual([after(25, 25, 25), after(400, 400, 400)], [25, 400]);
+  assert.ok(after(25) > 75);
+});
+
+test('a move tells a hot set from even writing, and a limit from the rate of its link', () => {
+  const metered = (secondRate: number, maxBandwidth: number): MoveMeter => {
+    const sample = { ...NO_TRANSFER, totalBytes: 100 * MB, wireBytes: 110 * MB, maxBandwidth };
+    const meter = new MoveMeter({ ...sample, nowUs: 0, isCopying: true });
+    meter.add({ ...sample, nowUs: 10e6, isCopying: true, dirtyBytesPerSec: MB });
+    meter.add({ ...sample, nowUs: 11e6, isCopying: false, dirtyBytesPerSec: secondRate });
+    return meter;
+  };
+  const [hot, even] = [metered(10 * MB, 0), metered(1.1 * MB, 10 * MB)];
+  assert.deepEqual([hot.profile().hotBytes, even.profile().hotBytes], [10 * MB, 100 * MB]);
+  assert.deepEqual([hot.linkRate(), even.linkRate()], [10 * MB, null]);
 });

@@ -4,6 +4,7 @@
  */
 import type { LinkForecast } from '../../ports/placement.ts';
 import { Confidence } from './confidence.ts';
+import { Drift } from './drift.ts';
 import { Ar1, Ewma, type Predictor } from './predictors.ts';
 
 export const SAMPLE_SECONDS = 5;
@@ -32,6 +33,7 @@ export class LinkForecaster {
   });
   readonly #within80 = new Confidence(0.8);
   readonly #within90 = new Confidence(0.9);
+  readonly #drift = new Drift();
   readonly #open: Open[] = [];
   readonly #last: number[] = [];
 
@@ -41,7 +43,11 @@ export class LinkForecaster {
     this.#last.push(value);
     if (this.#last.length > HORIZON) this.#last.shift();
     if (this.#open.length === HORIZON) this.#judge(this.#open.shift() as Open);
-    for (const { predictor } of this.#contenders) predictor.add(value);
+    const sinceDrift = this.#drift.add(value);
+    for (const { predictor } of this.#contenders) {
+      if (sinceDrift !== null) predictor.forget();
+      for (const sample of sinceDrift ?? [value]) predictor.add(sample);
+    }
     const forecasts = this.#contenders.map(({ predictor }) => predictor.mean(HORIZON) ?? value);
     this.#open.push({ forecasts, spoken: forecasts[this.#best()] as number });
   }

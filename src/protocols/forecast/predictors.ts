@@ -7,6 +7,7 @@ import type { LinkForecast } from '../../ports/placement.ts';
 export interface Predictor {
   readonly name: LinkForecast['by'];
   add(value: number): void;
+  forget(): void;
   /** Mean of the next `steps` samples; null before the first. */
   mean(steps: number): number | null;
 }
@@ -24,6 +25,10 @@ export class Ewma implements Predictor {
     this.#mean = this.#mean === null ? value : this.#mean + EWMA_WEIGHT * (value - this.#mean);
   }
 
+  forget(): void {
+    this.#mean = null;
+  }
+
   mean(): number | null {
     return this.#mean;
   }
@@ -36,6 +41,10 @@ export class Ar1 implements Predictor {
   add(value: number): void {
     this.#values.push(value);
     if (this.#values.length > AR_SAMPLES) this.#values.shift();
+  }
+
+  forget(): void {
+    this.#values.length = 0;
   }
 
   mean(steps: number): number | null {
