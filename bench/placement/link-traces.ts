@@ -1,7 +1,7 @@
 /** Measured link rates from a folder: two columns, seconds and Mbit/s, a file a session, named SET-NUMBER.txt. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { SAMPLE_SECONDS } from '../src/protocols/forecast/link-forecast.ts';
+import { SAMPLE_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
 
 /** By set; each trace is means of five seconds, in bytes per second. */
 export type TraceSets = ReadonlyMap<string, readonly (readonly number[])[]>;

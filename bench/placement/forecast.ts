@@ -1,16 +1,18 @@
 /**
  * Forecasts of a link's mean over the next half minute, on measured traces (`DWCP_DATA`, or `--set traces=FOLDER`), beside the
- * last value, a fading mean and AR(1) on the same points. Every point is forecast from what came before it alone.
+ * last value, a fading mean, AR(1) and an LSTM on the same points. Every point is forecast from what came before it alone.
  */
 import { join } from 'node:path';
-import { HORIZON, LinkForecaster } from '../src/protocols/forecast/link-forecast.ts';
-import { Ar1, Ewma } from '../src/protocols/forecast/predictors.ts';
-import { seededStream } from '../src/util/seeded-stream.ts';
-import type { Bench, BenchResult, BenchRunOptions } from './document.ts';
-import { benchDocument, sideResult } from './harness.ts';
+import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
+import { Ar1, Ewma } from '../../src/protocols/forecast/predictors.ts';
+import { seededStream } from '../../src/util/seeded-stream.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, sideResult } from '../harness.ts';
+import { type Lstm, trainLstm } from './lstm.ts';
+import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { readTraces, type TraceSets } from './link-traces.ts';
-import { chosen } from './settings.ts';
-import { atLeast, atMost, median, pairwise, summarize } from './statistics.ts';
+import { chosen } from '../settings.ts';
+import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
 
 export const forecastBench: Bench = {
   name: 'forecast',
@@ -19,7 +21,10 @@ export const forecastBench: Bench = {
   run: (options) => Promise.resolve(run(options)),
 };
 
-const PEERS = ['last value', 'EWMA 0.3', 'AR(1), 60 samples'] as const;
+const BASELINES = ['last value', 'EWMA 0.3', 'AR(1), 60 samples'];
+const PEERS = [...BASELINES, 'LSTM, trained on other links'];
+/** Each link is judged by the model that was trained without the link's fold. */
+const FOLDS = 3;
 /** Two minutes of samples: before that nobody can tell how far off forecasts of a link are. */
 const WARM_UP = 24;
 
@@ -28,9 +33,16 @@ function run({ quick, settings, onProgress }: BenchRunOptions) {
   const { traces } = chosen({ traces: data === undefined ? '' : join(data, 'traces') }, settings);
   if (traces === '') onProgress('no DWCP_DATA and no --set traces=FOLDER: made-up links');
   const sets = traces === '' ? madeUp(quick ? 2 : 10) : readTraces(traces);
+  const models = Array.from({ length: FOLDS }, (_, fold) => {
+    onProgress(`training LSTM ${fold + 1} of ${FOLDS}`);
+    const others = [...sets.values()].flatMap((links) =>
+      links.filter((__, at) => at % FOLDS !== fold),
+    );
+    return trainLstm(others, quick ? 2 : 400);
+  });
   return benchDocument(
     'forecast',
-    [...sets].flatMap(([set, links]) => resultsOf(set, links)),
+    [...sets].flatMap(([set, links]) => resultsOf(set, links, models)),
   );
 }
 
@@ -46,15 +58,21 @@ interface LinkFigures {
   readonly microseconds: number;
 }
 
-function resultsOf(set: string, links: readonly (readonly number[])[]): readonly BenchResult[] {
-  const figures = links.filter(({ length }) => length > WARM_UP + HORIZON).map(judge);
+function resultsOf(
+  set: string,
+  links: readonly (readonly number[])[],
+  models: readonly Lstm[],
+): readonly BenchResult[] {
+  const figures = links.flatMap((link, at) =>
+    link.length > WARM_UP + HORIZON ? judge(link, models[at % FOLDS] as Lstm) : [],
+  );
   if (figures.length === 0) return [];
   const values = sum(figures.map((each) => each.values));
   const errors = (at: number): readonly number[] => [
     percent(sum(figures.map((each) => each.errors[at] ?? 0)), values),
   ];
   const peers = PEERS.map((name, at) => pairwise(name, errors(0), errors(at + 1)));
-  const best = Math.min(...peers.map((peer) => peer.median));
+  const best = Math.min(...peers.slice(0, BASELINES.length).map((peer) => peer.median));
   const ours = summarize(errors(0));
   const what = 'error, beside the best of the baselines';
   return [
@@ -97,10 +115,10 @@ function resultsOf(set: string, links: readonly (readonly number[])[]): readonly
   ];
 }
 
-function judge(link: readonly number[]): LinkFigures {
+function judge(link: readonly number[], lstm: Lstm): LinkFigures {
   const ours = new LinkForecaster();
   const [ewma, ar1] = [new Ewma(), new Ar1()];
-  const errors = [0, 0, 0, 0];
+  const errors = [0, ...PEERS.map(() => 0)];
   const [inside80, inside90]: boolean[][] = [[], []];
   const widths: number[] = [];
   const times: number[] = [];
@@ -117,6 +135,7 @@ function judge(link: readonly number[]): LinkFigures {
     if (at < WARM_UP || forecast === null) continue;
     const actual = sum(next) / HORIZON;
     const said = [forecast.bytesPerSec, value, ewma.mean() ?? value, ar1.mean(HORIZON) ?? value];
+    said.push(lstm.forecast(link.slice(0, at + 1)));
     for (const [index, each] of said.entries()) {
       errors[index] = (errors[index] ?? 0) + Math.abs(each - actual);
     }
@@ -142,10 +161,6 @@ function coverage(name: string, inside: readonly boolean[], from: number, to: nu
 
 function percent(part: number, whole: number): number {
   return whole === 0 ? 0 : (part / whole) * 100;
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((all, value) => all + value, 0);
 }
 
 /** Links whose rate wanders and returns, so that the bench runs where nobody has traces. */

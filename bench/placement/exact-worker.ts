@@ -1,7 +1,7 @@
 /** Proves the least cost of a placement problem with HiGHS, in a thread of its own: a solve blocks for as long as it takes. */
 import { parentPort, workerData } from 'node:worker_threads';
 
-/** What is used of the package `highs`, which is no dependency: only proofs want it. */
+/** What is used of the package `highs`, which only a checkout has: agents prove nothing. */
 interface Highs {
   solve(
     model: string,

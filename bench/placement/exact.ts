@@ -1,6 +1,6 @@
 /** The least cost of a placement problem, proven; for small ones. */
 import { Worker } from 'node:worker_threads';
-import type { Problem } from '../src/protocols/placement/problem.ts';
+import type { Problem } from '../../src/protocols/placement/problem.ts';
 import { linearModel } from './linear-model.ts';
 
 export type Proof =

@@ -4,8 +4,8 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Balance, Problem, Tie } from '../src/protocols/placement/problem.ts';
-import { DwcpError } from '../src/util/errors.ts';
+import type { Balance, Problem, Tie } from '../../src/protocols/placement/problem.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 
 export interface Reassignment {
   readonly name: string;

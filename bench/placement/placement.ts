@@ -1,22 +1,23 @@
 /**
  * The placement solver on Google's reassignment instances (`DWCP_DATA`, or `--set instances=FOLDER`), beside first-fit,
- * best-fit and, where one can be had, a proof by HiGHS; and a plan for a large group.
+ * best-fit, a DQN and, where one can be had, a proof by HiGHS; and a plan for a large group.
  */
 import { join } from 'node:path';
-import { NO_RULES } from '../src/ports/placement.ts';
-import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../src/protocols/placement/cluster.ts';
-import { Evaluator } from '../src/protocols/placement/evaluator.ts';
-import { plan } from '../src/protocols/placement/planning.ts';
-import type { Problem } from '../src/protocols/placement/problem.ts';
-import { Search } from '../src/protocols/placement/search.ts';
-import { assert } from '../src/util/assert.ts';
-import { seededStream } from '../src/util/seeded-stream.ts';
-import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from './document.ts';
+import { NO_RULES } from '../../src/ports/placement.ts';
+import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../../src/protocols/placement/cluster.ts';
+import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import { plan } from '../../src/protocols/placement/planning.ts';
+import type { Problem } from '../../src/protocols/placement/problem.ts';
+import { Search } from '../../src/protocols/placement/search.ts';
+import { assert } from '../../src/util/assert.ts';
+import { seededStream } from '../../src/util/seeded-stream.ts';
+import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
+import { dqnCost } from './dqn.ts';
 import { leastCost } from './exact.ts';
-import { benchDocument, sideResult } from './harness.ts';
+import { benchDocument, sideResult } from '../harness.ts';
 import { type Reassignment, readReassignments } from './reassignment.ts';
-import { chosen } from './settings.ts';
-import { atMost, pairwise, summarize } from './statistics.ts';
+import { chosen } from '../settings.ts';
+import { atMost, pairwise, summarize } from '../statistics.ts';
 
 export const placementBench: Bench = {
   name: 'placement',
@@ -28,6 +29,8 @@ export const placementBench: Bench = {
 /** Above it no proof comes in reasonable time. */
 const PROOF_VMS_MAX = 200;
 const PROOF_SECONDS = 300;
+/** A DQN trains for this many decisions for each second that the search gets. */
+const DQN_STEPS_PER_SECOND = 1_000;
 const STEPS = 10_000;
 
 async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<BenchDocument> {
@@ -67,6 +70,11 @@ async function solved(
       'best-fit',
       costs,
       costs.map(() => fitted(problem, 'best')),
+    ),
+    pairwise(
+      'DQN',
+      costs,
+      costs.map((_, at) => dqnCost(problem, at + 1, seconds * DQN_STEPS_PER_SECOND)),
     ),
   ];
   if (problem.vms.length <= PROOF_VMS_MAX) {

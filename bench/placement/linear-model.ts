@@ -2,7 +2,7 @@
  * A placement problem as a mixed-integer program, in the LP format that solvers read. A proof needs all of it: every rule and
  * every cost that the evaluator knows.
  */
-import type { Problem, Tie } from '../src/protocols/placement/problem.ts';
+import type { Problem, Tie } from '../../src/protocols/placement/problem.ts';
 
 /** `x3_7` is 1 when VM 3 is on host 7. */
 export function linearModel(problem: Problem): string {

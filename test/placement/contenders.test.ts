@@ -1,0 +1,58 @@
+/** The peers of the benchmarks work: a win over a broken contender would say nothing. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { dqnCost } from '../../bench/placement/dqn.ts';
+import { leastCost } from '../../bench/placement/exact.ts';
+import { Lstm, trainLstm } from '../../bench/placement/lstm.ts';
+import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import type { Problem } from '../../src/protocols/placement/problem.ts';
+import { seededStream } from '../../src/util/seeded-stream.ts';
+
+/** Seven VMs crowd the first of four hosts. */
+const CROWDED: Problem = {
+  resources: [{ isTransient: true, loadWeight: 10 }],
+  hosts: [40, 12, 12, 12].map((capacity) => ({ capacity: [capacity], safety: [9] })),
+  vms: [1, 2, 3, 4, 5, 6, 7, 8].map((need) => {
+    return { host: need === 1 ? 1 : 0, needs: [need], moveCost: need, allowed: null, service: 0 };
+  }),
+  ties: [{ type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), most: 1 }],
+  balances: [],
+  moveCosts: { perVm: 1, perService: 0, between: null },
+};
+
+test('HiGHS proves the cost that trying all 65,536 placements finds', async () => {
+  const evaluator = new Evaluator(CROWDED);
+  let cost = evaluator.cost;
+  for (let placement = 0; placement < 4 ** 8; placement += 1) {
+    for (const vm of CROWDED.vms.keys()) evaluator.move(vm, (placement >> (2 * vm)) & 3);
+    if (evaluator.broken === 0) cost = Math.min(cost, evaluator.cost);
+  }
+  assert.deepEqual(await leastCost(CROWDED, 600), { type: 'proven', cost });
+});
+
+test('the Q-network learns to relieve a crowded host', () => {
+  const [untrained, trained] = [dqnCost(CROWDED, 1, 1), dqnCost(CROWDED, 1, 1_500)];
+  assert.ok(
+    trained < untrained && trained < new Evaluator(CROWDED).cost / 4,
+    `${untrained} ${trained}`,
+  );
+});
+
+test('the gradients of the LSTM are those of its loss', () => {
+  const model = new Lstm(seededStream(1));
+  const history = [30, 50, 20, 80, 40];
+  const loss = (): number => Math.abs(Math.log(model.forecast(history) / 500));
+  model.backward(history, 500);
+  for (const weight of [...model.gates.rows, ...model.head.rows].flat()) {
+    const before = loss();
+    weight.value += 1e-6;
+    assert.ok(Math.abs((loss() - before) / 1e-6 - weight.gradient) < 1e-5);
+    weight.value -= 1e-6;
+  }
+});
+
+test('the LSTM learns a rhythm that a fading mean gets backwards', () => {
+  const trace = Array.from({ length: 96 }, (_, at) => (at % 12 < 6 ? 100 : 300));
+  const model = trainLstm([trace], 100);
+  assert.ok(model.forecast(trace.slice(0, 30)) > 1.5 * model.forecast(trace.slice(0, 36)));
+});

@@ -1,0 +1,81 @@
+/**
+ * A campaign by hand, after a build: `node dist/test/placement/kills.js FIRST_SEED LAST_SEED`.
+ *
+ * Each seed empties a host, and kills the planning agent and a destination's agent on the way. The seed draws the victims and
+ * the moments. Guests are counted by asking their processes, never an agent.
+ */
+import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
+import { cleanedUp } from '../../bench/interruption.ts';
+import { clientOf, ended, found, linked } from '../../bench/placement/agents.ts';
+import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { Plan } from '../../src/ports/placement.ts';
+import { seededStream } from '../../src/util/seeded-stream.ts';
+import { MemoryCensus } from '../integration/faults/memory-census.ts';
+import { guestProcesses } from '../integration/faults/processes.ts';
+
+const VMS = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
+const [first = 1, last = 20] = process.argv.slice(2).map(Number);
+const cluster = await startDemoCluster({
+  settings: { group: { electionMs: 500 }, link: { streams: 1 }, log: { level: 'error' } },
+  settingsOf: (_, host) => (host === 'a' ? { migrations: { maxBandwidth: '8MiB/s' } } : {}),
+});
+const census = new MemoryCensus(cluster.directory);
+
+await cleanedUp(cluster.stop, async () => {
+  await linked(cluster);
+  const guest = { memoryBytes: 8 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
+  for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
+  for (let seed = first; seed <= last; seed += 1) console.log(`seed ${seed}: ${await run(seed)}`);
+});
+
+async function run(seed: number): Promise<string> {
+  const chance = seededStream(seed);
+  const planner = chance.below(2) === 0 ? 'a' : 'c';
+  const staysDown = chance.below(4) === 0;
+  const client = clientOf(cluster, planner);
+  const { id, stays } = await client.proposePlan({ type: 'evacuate', subject: 'a' });
+  assert.deepEqual(stays, []);
+  await client.runPlan(id);
+  const kill = (host: string) => delay(chance.below(1_500)).then(() => cluster.crash(host));
+  await Promise.all([planner, 'b'].map(kill));
+  const running = (await copies()).filter(({ state }) => state === 'running').map(({ vm }) => vm);
+  assert.equal(new Set(running).size, running.length, 'no VM runs twice');
+  await Promise.all((staysDown ? [planner] : [planner, 'b']).map(cluster.restart));
+  const plan = await ended(client, id);
+  if (staysDown) await cluster.restart('b');
+  await linked(cluster);
+  await auditAndReturn(plan);
+  const ends = plan.moves.map(({ to, problem }) => problem?.message ?? to).join(', ');
+  return `killed ${planner} and b${staysDown ? ', which stayed down' : ''}; the VMs went to ${ends}`;
+}
+
+async function auditAndReturn({ moves }: Plan): Promise<void> {
+  const settled = await found('one running copy of each VM, and no other copy', async () => {
+    const seen = await copies();
+    const states = seen.map(({ vm, state }) => (state === 'running' ? vm : state));
+    return states.sort().join() === VMS.join() ? seen : undefined;
+  });
+  for (const { vm, from, to, state, problem } of moves) {
+    const copy = settled.find((each) => each.vm === vm);
+    assert.ok(
+      copy && (state === 'moved' || problem !== null),
+      `the plan says what became of ${vm}`,
+    );
+    assert.equal(copy.node, state === 'moved' ? to : from, `${vm}: ${problem?.message}`);
+    assert.equal((await census.account(copy))?.invariantHeld, true);
+    if (copy.node === from) continue;
+    await found(`the return of ${vm}`, () =>
+      clientOf(cluster, to).migrate(vm, { to: from }, () => {}),
+    );
+  }
+}
+
+async function copies() {
+  const seen = await census.take();
+  const processes = [...guestProcesses('dwcp-guest')];
+  return seen.map((copy) => {
+    const words = processes.find(({ pid }) => pid === copy.pid)?.words ?? [];
+    return { ...copy, vm: words[words.indexOf('--name') + 1] };
+  });
+}
