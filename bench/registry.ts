@@ -6,12 +6,13 @@ import { encodingBench } from './encoding.ts';
 import { encryptionBench } from './encryption.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { failoverBench } from './failover.ts';
-import { forecastBench } from './forecast.ts';
+import { forecastBench } from './placement/forecast.ts';
 import { labBench } from './lab/ceiling.ts';
 import { migrationBench } from './migration.ts';
 import { modeSwitchBench } from './mode-switch.ts';
 import { pbftBench } from './pbft.ts';
-import { placementBench } from './placement.ts';
+import { placementBench } from './placement/placement.ts';
+import { evacuateBench } from './placement/evacuate.ts';
 import { quorumBench } from './quorum.ts';
 import { raftBench } from './raft.ts';
 import { rdmaBench } from './rdma.ts';
@@ -30,6 +31,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     encodingBench,
     encryptionBench,
     enduranceBench,
+    evacuateBench,
     failoverBench,
     forecastBench,
     labBench,

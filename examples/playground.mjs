@@ -67,6 +67,8 @@ export class Playground {
         .filter((peer) => peer !== host)
         .map((id) => ({ id, address: this.addressOf(id) })),
       group: { join: joins },
+      // The hosts share this machine's memory, and would all look empty to a plan.
+      placement: { memoryBytes: '1GiB' },
       dataDir: join(this.folder, host),
       identity: {
         certFile: join(keys, host, `${host}.pem`),
@@ -121,14 +123,15 @@ export class Playground {
     spawn(this.#qemu.binary, words, { env, stdio: 'ignore', detached: true }).unref();
   }
 
-  /** Guests outlive their agents, so the QEMUs that name our folder are ended by themselves. True when all ended well. */
+  /** Guests outlive their agents, so the guests that name our folder are ended by themselves. True when all ended well. */
   async stop() {
     const agents = [...this.#agents.values()];
     for (const { agent } of agents) agent.kill();
     await Promise.all(agents.map(({ ended }) => ended));
     for (const pid of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
       const [program, ...words] = commandLine(pid).split('\0');
-      if (program === this.#qemu.binary && words.join(' ').includes(`${this.folder}/`))
+      const isGuest = program === this.#qemu.binary || program.endsWith('/dwcp-guest');
+      if (isGuest && words.join(' ').includes(`${this.folder}/`))
         process.kill(Number(pid));
     }
     rmSync(this.folder, { recursive: true, maxRetries: 10 });
