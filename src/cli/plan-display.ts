@@ -44,14 +44,18 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
   const { withinMs } = plan.goal;
   if (withinMs === undefined || plan.moves.length === 0) return [];
   const deadline = formatMoment(now, withinMs);
-  const lines = lateMoves(plan).map(({ vm, estimate }) => {
+  const late = lateMoves(plan);
+  const unknown = late.filter(({ estimate }) => estimate?.endMs === null);
+  const lines = late.filter((move) => !unknown.includes(move)).map(({ vm, estimate }) => {
     const { endMs = null, lateMs = null } = estimate ?? {};
     if (endMs !== null && endMs > withinMs) {
       return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
     }
-    if (lateMs === null) return `${vm} may miss ${deadline}: its end cannot be estimated`;
-    return `${vm} may miss ${deadline} by ${formatSpan(lateMs)} if its link is slow`;
+    const by = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
+    return `${vm} may miss ${deadline}${by} if its link is slow`;
   });
+  const names = unknown.map(({ vm }) => vm).join(', ');
+  if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
   return lines.length > 0 ? lines : [`every move should end before ${deadline}`];
 }
 

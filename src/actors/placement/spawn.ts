@@ -16,7 +16,7 @@ export interface PlacementParts
     Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'log'> {
   readonly options: Pick<
     StartNodeOptions,
-    'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth' | 'group'
+    'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth'
   >;
   /** The peers change while the node runs. */
   readonly peers: { list(): readonly { readonly id: string }[] };

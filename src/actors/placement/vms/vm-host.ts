@@ -80,7 +80,7 @@ export class VmHost {
 
   /** Without trust, the word of one host must not start or end a guest on another host. */
   checkTrust(): void {
-    if (this.#parts.options.group?.consensus !== 'pbft') return;
+    if (this.#parts.node.ownership.group().consensus?.engine === 'raft') return;
     const what = 'hosts that do not trust each other define, start and stop no VMs for each other';
     const hint = 'Start QEMU on its host, and then: dwcp vm adopt';
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
