@@ -131,8 +131,7 @@ export class Playground {
     for (const pid of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
       const [program, ...words] = commandLine(pid).split('\0');
       const isGuest = program === this.#qemu.binary || program.endsWith('/dwcp-guest');
-      if (isGuest && words.join(' ').includes(`${this.folder}/`))
-        process.kill(Number(pid));
+      if (isGuest && words.join(' ').includes(`${this.folder}/`)) process.kill(Number(pid));
     }
     rmSync(this.folder, { recursive: true, maxRetries: 10 });
     return agents.every(({ agent }) => agent.exitCode === 0);

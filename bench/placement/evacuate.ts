@@ -7,14 +7,14 @@ import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.t
 import type { Plan, PlannedMove } from '../../src/ports/placement.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { assert } from '../../src/util/assert.ts';
+import { accept } from '../../src/util/input/form.ts';
+import { whole } from '../../src/util/input/number.ts';
 import { formatRate, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
 import { chosen } from '../settings.ts';
 import { atMost, median } from '../statistics.ts';
-import { accept } from '../../src/util/input/form.ts';
-import { whole } from '../../src/util/input/number.ts';
 import { clientOf, ended, found, linked } from './agents.ts';
 
 export const evacuateBench: Bench = {

@@ -5,14 +5,14 @@
 import { join } from 'node:path';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { Ar1, Ewma } from '../../src/protocols/forecast/predictors.ts';
+import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { type Lstm, trainLstm } from './lstm.ts';
-import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
-import { readTraces, type TraceSets } from './link-traces.ts';
 import { chosen } from '../settings.ts';
 import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
+import { readTraces, type TraceSets } from './link-traces.ts';
+import { type Lstm, trainLstm } from './lstm.ts';
 
 export const forecastBench: Bench = {
   name: 'forecast',

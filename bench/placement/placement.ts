@@ -12,12 +12,12 @@ import { Search } from '../../src/protocols/placement/search.ts';
 import { assert } from '../../src/util/assert.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
-import { dqnCost } from './dqn.ts';
-import { leastCost } from './exact.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { type Reassignment, readReassignments } from './reassignment.ts';
 import { chosen } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
+import { dqnCost } from './dqn.ts';
+import { leastCost } from './exact.ts';
+import { type Reassignment, readReassignments } from './reassignment.ts';
 
 export const placementBench: Bench = {
   name: 'placement',

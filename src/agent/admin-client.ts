@@ -16,7 +16,6 @@ import type {
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
-import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type {
   GroupMoves,
   HostVerdict,
@@ -25,6 +24,7 @@ import type {
   PlanGoal,
   VmRules,
 } from '../ports/placement.ts';
+import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { HostPort } from '../ports/transport.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';

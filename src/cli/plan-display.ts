@@ -46,14 +46,16 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
   const deadline = formatMoment(now, withinMs);
   const late = lateMoves(plan);
   const unknown = late.filter(({ estimate }) => estimate?.endMs === null);
-  const lines = late.filter((move) => !unknown.includes(move)).map(({ vm, estimate }) => {
-    const { endMs = null, lateMs = null } = estimate ?? {};
-    if (endMs !== null && endMs > withinMs) {
-      return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
-    }
-    const by = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
-    return `${vm} may miss ${deadline}${by} if its link is slow`;
-  });
+  const lines = late
+    .filter((move) => !unknown.includes(move))
+    .map(({ vm, estimate }) => {
+      const { endMs = null, lateMs = null } = estimate ?? {};
+      if (endMs !== null && endMs > withinMs) {
+        return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
+      }
+      const by = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
+      return `${vm} may miss ${deadline}${by} if its link is slow`;
+    });
   const names = unknown.map(({ vm }) => vm).join(', ');
   if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
   return lines.length > 0 ? lines : [`every move should end before ${deadline}`];

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
 import { Confidence } from '../../src/protocols/forecast/confidence.ts';
 import { evenly, moveMs, timeLeftMs } from '../../src/protocols/forecast/duration.ts';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
-import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
 import { MoveMeter } from '../../src/protocols/forecast/move-meter.ts';
 import { Ar1 } from '../../src/protocols/forecast/predictors.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';

@@ -14,7 +14,8 @@ export class Drift {
   add(value: number): readonly number[] | null {
     this.#samples = [...this.#samples.slice(1 - SAMPLES_MAX), value];
     const [before, run] = [this.#samples.slice(0, -RUN), this.#samples.slice(-RUN)];
-    if (before.length < SAMPLES_MIN || !(isFarBelow(run, before) || isFarBelow(before, run))) return null;
+    if (before.length < SAMPLES_MIN || !(isFarBelow(run, before) || isFarBelow(before, run)))
+      return null;
     this.#samples = run;
     return run;
   }

@@ -22,7 +22,11 @@ function groupOf(sizes: readonly (readonly number[])[], free: readonly number[])
     free.map((room, at) => {
       const own = sizes[at] ?? [];
       const vms = own.map((gib, number) => vm(`v${at}.${number}`, gib));
-      return host(`h${at}`, own.reduce((sum, gib) => sum + gib, room), { vms });
+      return host(
+        `h${at}`,
+        own.reduce((sum, gib) => sum + gib, room),
+        { vms },
+      );
     }),
   );
 }
@@ -49,7 +53,10 @@ test('8 VMs leave a host although the other three have not a byte to spare', () 
     const { moves } = planned(group, { type: 'evacuate', subject: 'h0' });
     for (const { name, memoryBytes } of group.hosts.slice(1)) {
       const arriving = moves.filter(({ to }) => to === name);
-      assert.equal(arriving.reduce((sum, each) => sum + each.memoryBytes, 0), memoryBytes);
+      assert.equal(
+        arriving.reduce((sum, each) => sum + each.memoryBytes, 0),
+        memoryBytes,
+      );
     }
   });
   fc.assert(property, { seed: 18, numRuns: 100 });

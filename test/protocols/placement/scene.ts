@@ -5,7 +5,9 @@ import {
   type Cluster,
   EMPTY_HOST,
   EMPTY_VM,
-  type HostFacts, type LinkRate, type MoveFacts,
+  type HostFacts,
+  type LinkRate,
+  type MoveFacts,
   type VmFacts,
 } from '../../../src/protocols/placement/cluster.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';

@@ -41,7 +41,10 @@ test('a plan says before its start which VM misses the deadline, and by how much
   const plan = planned(group, { ...EMPTY_A, withinMs: 600_000 });
   assert.deepEqual(ways(plan), ['v1 a>b', 'v2 a>b', 'v7 a>b']);
   const lines = describePlan(plan, new Date(2027, 2, 1, 17, 50)).split('\n');
-  assert.deepEqual(lines.filter((line) => line.includes('miss')), ['v7 will miss 18:00 by 4 min']);
+  assert.deepEqual(
+    lines.filter((line) => line.includes('miss')),
+    ['v7 will miss 18:00 by 4 min'],
+  );
 });
 
 test('no duration is invented for a link that nobody measured', () => {
