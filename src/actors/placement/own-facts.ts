@@ -20,7 +20,7 @@ export interface OwnFactsParts {
   readonly limits: HostLimits;
   readonly movesMax: number;
   readonly view: NodeView;
-  readonly capacity: () => HostCapacity;
+  readonly gauge: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
   readonly plans: PlanTable;
   readonly history: MoveHistory;
   readonly rates: LinkRates;
@@ -28,10 +28,8 @@ export interface OwnFactsParts {
 
 export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
   const { self: name, labels, limits, movesMax, view, plans } = parts;
-  const { roomBytes, machine } = parts.capacity();
+  const { memoryBytes: present, machine } = parts.gauge(nowUs);
   const guests = [...view.guests.values()];
-  const taken = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const present = Math.max(0, roomBytes) + taken;
   return {
     ...limits,
     name,

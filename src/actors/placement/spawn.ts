@@ -4,15 +4,16 @@ import { NO_LIMITS } from '../../ports/placement.ts';
 import { RuleBook } from '../../protocols/placement/rule-book.ts';
 import type { ActorHost } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
+import { capacityGauge } from './capacity-gauge.ts';
 import type { SpawnedPlacement } from './face.ts';
 import { LinkRates } from './link-rates.ts';
 import { MoveHistory } from './move-history.ts';
-import { type OwnFactsParts, ownFacts } from './own-facts.ts';
+import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
 import { type PlacementOptions, placementActor } from './placement.ts';
 import { PlanTable } from './plans.ts';
 
 export interface PlacementParts
-  extends Pick<OwnFactsParts, 'self' | 'labels' | 'capacity'>,
+  extends Pick<OwnFactsParts, 'self' | 'labels'>,
     Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'log'> {
   readonly options: Pick<
     StartNodeOptions,
@@ -20,6 +21,7 @@ export interface PlacementParts
   >;
   /** The peers change while the node runs. */
   readonly peers: { list(): readonly { readonly id: string }[] };
+  readonly capacity: () => HostCapacity;
   readonly links: PeerLinks;
   readonly router: Router;
 }
@@ -35,6 +37,8 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const rates = new LinkRates(parts.view, history, migrationBandwidth);
   const limits = { ...NO_LIMITS, ...options.placement };
   const movesMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
+  const gauge = capacityGauge(parts.view, parts.capacity);
+  const own = { ...parts, limits, movesMax, plans, history, rates, gauge };
   const actor = host.spawn(
     placementActor({
       ...parts,
@@ -43,7 +47,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
       history,
       migrationBandwidth,
       peers: () => peers.list().map(({ id }) => id),
-      ownFacts: (nowUs) => ownFacts({ ...parts, limits, movesMax, plans, history, rates }, nowUs),
+      ownFacts: (nowUs) => ownFacts(own, nowUs),
       send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
     }),
   );
