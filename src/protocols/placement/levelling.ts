@@ -53,8 +53,7 @@ export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
 function bestMove(judge: Judge, vms: readonly number[], targets: readonly number[]): Choice | null {
   const { evaluator } = judge;
   const { cost } = evaluator;
-  let least = cost;
-  let best: Choice | null = null;
+  const gains: (Choice & { readonly after: number })[] = [];
   for (const vm of vms) {
     const here = evaluator.hostOf(vm);
     if (evaluator.problem.vms[vm]?.host !== here) continue;
@@ -63,10 +62,9 @@ function bestMove(judge: Judge, vms: readonly number[], targets: readonly number
       evaluator.move(vm, host);
       const after = evaluator.cost;
       evaluator.move(vm, here);
-      if (after >= least || judge.refusals(vm, host).length > 0) continue;
-      least = after;
-      best = { vm, host };
+      if (after < cost) gains.push({ vm, host, after });
     }
   }
-  return best;
+  gains.sort((a, b) => a.after - b.after);
+  return gains.find(({ vm, host }) => judge.refusals(vm, host).length === 0) ?? null;
 }

@@ -21,6 +21,8 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
   const free = hosts.map(({ capacity }, host) =>
     capacity.map((amount, resource) => amount - evaluator.loads.load(host, resource)),
   );
+  // With the emptiest hosts first, most VMs find their place at the first try.
+  const refuges = [...hosts.keys()].sort((a, b) => (free[b]?.[0] ?? 0) - (free[a]?.[0] ?? 0));
   return terms.protectedHosts.filter((lost) => {
     const homeless = residents[lost] ?? [];
     homeless.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
@@ -28,8 +30,9 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
     const fitFrom = (at: number): boolean => {
       const vm = homeless[at];
       if (vm === undefined) return true;
-      return free.some((room, host) => {
+      return refuges.some((host) => {
         if (host === lost || retreats > RETREATS_MAX || !terms.mayRestart(vm, host)) return false;
+        const room = free[host] ?? [];
         const rest = room.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));
         if (rest.some((amount) => amount < 0)) return false;
         free[host] = rest;
