@@ -1,7 +1,7 @@
 /** What this host does for whichever agent was asked to define, start or stop a VM. */
 import { z } from 'zod';
 import type { StartNodeOptions } from '../../../api.ts';
-import { ImageRecords } from '../../../hypervisors/qemu/disks/image-record.ts';
+import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
 import { DEFAULT_QEMU } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed } from '../../../util/errors.ts';
