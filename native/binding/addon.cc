@@ -8,6 +8,7 @@
 #include "binding/memory_binding.h"
 #include "binding/qemu_binding.h"
 #include "binding/rdma_binding.h"
+#include "binding/relay_binding.h"
 
 static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterMemory(env, exports);
@@ -16,6 +17,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterCodec(env, exports);
   dwcp::RegisterCache(env, exports);
   dwcp::RegisterRdma(env, exports);
+  dwcp::RegisterRelay(env, exports);
   dwcp::RegisterDisk(env, exports);
   return exports;
 }

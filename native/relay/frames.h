@@ -1,0 +1,54 @@
+// What the two transcoders of a connection say to each other: u8 kind, u32 length, body.
+//
+//   hello      u8 whether the sender keeps a cache
+//   offer      the hash of each page that a later batch may leave out
+//   held       u8 for each hash of the oldest offer: 1 for a page that the cache holds
+//   batch      u64 barrier, u32 raw bytes, u32 marks, u32 packed bytes, u8 codec, and through the
+//              codec: the marks, then all bytes that were not left out
+//   end        the program ended its stream
+//   delivered  the program was given the oldest batch, or the end
+//
+// A mark is a page of the batch: its offset times two, plus 1 for zeros and 0 for the next page of
+// the offers. A batch waits until the receiving program has written `barrier` bytes in all.
+#pragma once
+#include <stdexcept>
+
+#include "qemu/token_reader.h"
+#include "relay/byte_queue.h"
+
+namespace dwcp::relay {
+
+using qemu::FieldReader;
+
+enum class FrameKind : uint8_t { kHello = 1, kOffer, kHeld, kBatch, kEnd, kDelivered };
+
+constexpr size_t kPage = qemu::kTargetPageBytes;
+constexpr size_t kBatchBytesMax = 256 * 1024;
+constexpr size_t kBatchHeadBytes = 21;
+constexpr size_t kMarkBytes = 4;
+constexpr size_t kFrameBytesMax = kBatchBytesMax + kPage;
+// A sender takes no more from its program while so much is undelivered. A receiver bears twice as
+// much, since the sender's last step overshoots.
+constexpr size_t kUndeliveredBytesMax = 16 << 20;
+constexpr size_t kUndeliveredBatchesMax = 512;
+
+// The connection cannot go on. The message is for the operator.
+struct Broken : std::runtime_error {
+  using std::runtime_error::runtime_error;
+};
+
+inline void Require(bool holds, const char* otherwise) {
+  if (!holds) throw Broken(otherwise);
+}
+
+inline void BeginFrame(ByteQueue* out, FrameKind kind, size_t body_bytes) {
+  out->Put(static_cast<uint8_t>(kind));
+  out->Put(static_cast<uint32_t>(body_bytes));
+}
+
+// Pages and round trips that the link was spared.
+struct Savings {
+  uint64_t zero_pages = 0, known_pages = 0, unchanged_pages = 0, early_writes = 0;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,119 @@
+#include "relay/nbd_handshake.h"
+
+namespace dwcp::relay {
+namespace {
+
+constexpr char kGreeting[] = "NBDMAGICIHAVEOPT";
+constexpr size_t kGreetingMagicBytes = 16, kGreetingBytes = 18;
+constexpr uint64_t kOptionMagic = 0x49484156454f5054, kReplyMagic = 0x3e889045565a9;
+constexpr uint32_t kFixedNewstyle = 1;
+constexpr uint32_t kOptionList = 3, kOptionInfo = 6, kOptionGo = 7;
+// Between these two lie the options for metadata contexts.
+constexpr uint32_t kOptionStructuredReplies = 8, kOptionExtendedHeaders = 11;
+constexpr uint32_t kReplyAck = 1, kReplyInfo = 3, kReplyError = 1u << 31;
+constexpr uint32_t kReplyUnsupported = kReplyError | 1;
+constexpr uint16_t kInfoExport = 0, kInfoBlockSize = 3;
+constexpr size_t kInfoExportBytes = 12;
+constexpr uint16_t kReadOnly = 1 << 1, kSendFlush = 1 << 2, kMultiConnection = 1 << 8;
+constexpr uint32_t kBodyBytesMax = 64 * 1024;
+
+}  // namespace
+
+bool NbdHandshake::Step() {
+  switch (state_) {
+    case State::kGreeting:
+      return TakeGreeting();
+    case State::kClientFlags:
+      return TakeClientFlags();
+    case State::kOption:
+      return ways_.to_server->HasRoom() && TakeOption();
+    case State::kReplies:
+      return TakeReply();
+    default:
+      return false;
+  }
+}
+
+bool NbdHandshake::TakeGreeting() {
+  ByteQueue& in = *ways_.from_server;
+  if (std::memcmp(in.data(), kGreeting, std::min(in.size(), kGreetingMagicBytes)) != 0) {
+    return Become(State::kOpaque);
+  }
+  if (in.size() < kGreetingBytes) return false;
+  in.MoveTo(ways_.to_client, kGreetingBytes);
+  return Become(State::kClientFlags);
+}
+
+bool NbdHandshake::TakeClientFlags() {
+  FieldReader in(ways_.from_client->data(), ways_.from_client->size());
+  const bool is_fixed = (in.Be32() & kFixedNewstyle) != 0;
+  return in.complete() && Forward(in.used(), is_fixed ? State::kOption : State::kOpaque);
+}
+
+bool NbdHandshake::TakeOption() {
+  FieldReader in(ways_.from_client->data(), ways_.from_client->size());
+  const uint64_t magic = in.Be64();
+  const uint32_t option = in.Be32(), bytes = in.Be32();
+  if (!in.complete()) return false;
+  if (magic != kOptionMagic || bytes > kBodyBytesMax) return Become(State::kOpaque);
+  in.Take(bytes);
+  if (!in.complete()) return false;
+  if (option >= kOptionStructuredReplies && option <= kOptionExtendedHeaders) {
+    ways_.from_client->Drop(in.used());
+    Decline(option);
+    return true;
+  }
+  option_ = option;
+  export_flags_ = 0;
+  const bool is_known = option == kOptionGo || option == kOptionInfo || option == kOptionList;
+  return Forward(in.used(), is_known ? State::kReplies : State::kOpaque);
+}
+
+bool NbdHandshake::TakeReply() {
+  FieldReader in(ways_.from_server->data(), ways_.from_server->size());
+  const uint64_t magic = in.Be64();
+  const uint32_t option = in.Be32(), type = in.Be32(), bytes = in.Be32();
+  if (!in.complete()) return false;
+  Require(magic == kReplyMagic && option == option_ && bytes <= kBodyBytesMax,
+          "the NBD server answers an option that nobody asked for");
+  FieldReader body(in.Take(bytes), bytes);
+  if (!in.complete()) return false;
+  const uint16_t info = body.Be16();
+  if (type == kReplyInfo && info == kInfoExport && bytes == kInfoExportBytes) {
+    body.Be64();
+    // A FLUSH on a second connection would not cover the writes that were answered early here.
+    export_flags_ = body.Be16() & ~kMultiConnection;
+    ways_.to_client->Append(ways_.from_server->data(), in.used() - sizeof export_flags_);
+    ways_.to_client->Put(export_flags_);
+    ways_.from_server->Drop(in.used());
+    return true;
+  }
+  if (type == kReplyInfo && info == kInfoBlockSize) block_bytes_min_ = body.Be32();
+  ways_.from_server->MoveTo(ways_.to_client, in.used());
+  if (type == kReplyAck && option == kOptionGo) {
+    const bool flushes = (export_flags_ & (kReadOnly | kSendFlush)) == kSendFlush;
+    return Become(flushes && block_bytes_min_ <= kPage ? State::kMirror : State::kOpaque);
+  }
+  const bool is_last = type == kReplyAck || (type & kReplyError) != 0;
+  return Become(is_last ? State::kOption : State::kReplies);
+}
+
+void NbdHandshake::Decline(uint32_t option) {
+  ways_.to_client->Put(kReplyMagic);
+  ways_.to_client->Put(option);
+  ways_.to_client->Put(kReplyUnsupported);
+  ways_.to_client->Put<uint32_t>(0);
+}
+
+bool NbdHandshake::Forward(size_t bytes, State next) {
+  ways_.to_server->AddBytes(ways_.from_client->data(), bytes);
+  ways_.from_client->Drop(bytes);
+  return Become(next);
+}
+
+bool NbdHandshake::Become(State next) {
+  state_ = next;
+  return true;
+}
+
+}  // namespace dwcp::relay

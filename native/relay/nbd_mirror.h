@@ -1,0 +1,62 @@
+// NBD's requests, beside the client. Writes are answered at once, and only their changed pages go
+// on. NBD allows both: it promises durability only with FLUSH or FUA, which the server answers.
+//
+// A server may perform requests in any order. So a FLUSH, and a request that overlaps an unanswered
+// request, wait at the server's host until all before them were answered: a barrier.
+// A failed write ends the connection. Its reply comes before any later FLUSH reaches the server.
+#pragma once
+#include <map>
+
+#include "relay/disk_ledger.h"
+#include "relay/nbd_handshake.h"
+
+namespace dwcp::relay {
+
+class NbdMirror {
+ public:
+  // `handshake_bytes`: what the server has written so far.
+  NbdMirror(const NbdWays& ways, uint64_t handshake_bytes, Savings* savings)
+      : ways_(ways), savings_(savings), server_bytes_(handshake_bytes) {}
+
+  // Takes one request or reply, or a piece of its data. False when nothing can be taken.
+  bool Step();
+  // False while requests have to wait, even whole ones.
+  bool TakesRequests() const;
+  bool awaits_server() const { return !unanswered_.empty() || read_left_ > 0; }
+  bool awaits_client() const { return write_.bytes > 0 || !ways_.from_client->empty(); }
+
+ private:
+  struct Request {
+    uint16_t flags, type;
+    uint64_t cookie, offset;
+    uint32_t bytes;
+    bool is_early() const;
+    bool may_fail() const;
+  };
+
+  bool TakeRequest();
+  bool TakeEarlyData();
+  bool TakeDurableData();
+  bool TakeReply();
+  bool TakeReadData();
+  void ForwardChanged(uint64_t begin, uint64_t end);
+  void Forward(const Request& request);
+  bool Overlaps(const Request& request) const;
+  void Answer(const Request& request, uint32_t error);
+
+  NbdWays ways_;
+  Savings* savings_;
+  DiskLedger ledger_;
+  ByteQueue head_;
+  Request write_{};  // the part of a WRITE whose data is still to come
+  uint32_t read_left_ = 0;
+  // Requests get cookies of ours, since a client reuses a cookie once it has the answer.
+  uint64_t last_cookie_ = 0, barrier_cookie_ = 0;
+  std::map<uint64_t, Request> unanswered_;
+  // Begin and end of the unanswered requests since the last barrier. No two overlap.
+  std::map<uint64_t, uint64_t> busy_;
+  // What the server will have written once it has answered everything.
+  uint64_t server_bytes_;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,71 @@
+// The sending half of a transcoder: makes batches of a program's bytes, leaves out zeros and pages
+// that the peer holds, and compresses the rest.
+#pragma once
+#include <deque>
+#include <vector>
+
+#include "codec/payload_codec.h"
+#include "relay/frames.h"
+#include "relay/pace.h"
+
+namespace dwcp::relay {
+
+class Packer {
+ public:
+  Packer(ByteQueue* to_peer, Savings* savings);
+
+  // Whoever adds asks first, and then adds about a batch at most.
+  bool HasRoom() const;
+  void AddBytes(const uint8_t* bytes, size_t count);
+  // `may_be_known`: asking the peer's cache for this page is worth a round trip.
+  void AddPage(const uint8_t* page, bool may_be_known);
+  // What is added next waits until the peer's program has written so many bytes in all.
+  void AddBarrier(uint64_t written_bytes);
+  void End();
+  // Sends all that was added and needs no answer of the peer.
+  void Flush(uint64_t now_us);
+  // The peer's program has everything, and the end.
+  bool done() const { return end_sent_ && sent_.empty(); }
+
+  void OnHello(bool peer_caches);
+  void OnHeld(const uint8_t* answers, size_t count);
+  void OnDelivered(uint64_t now_us);
+
+ private:
+  struct Page {
+    uint32_t offset;
+    enum State : uint8_t { kZero, kOffered, kHeld } state;
+  };
+  struct Batch {
+    std::vector<uint8_t> bytes;
+    std::vector<Page> pages;
+    uint64_t barrier = 0;
+    size_t unanswered = 0;  // offered pages
+  };
+  struct Sent {
+    uint64_t raw_bytes, wire_bytes, at_us;
+  };
+
+  void CloseBatch();
+  void Offer(Batch* batch);
+  void Send(const Batch& batch, uint64_t now_us);
+  void Pack(const Batch& batch);
+  // Compresses `packed_` into `compressed_`; kNone where compression gains nothing.
+  Codec Compress();
+  CodecCost TryCodec(CodecChoice choice);
+
+  ByteQueue* to_peer_;
+  Savings* savings_;
+  Pace pace_;
+  Compressor compressor_;
+  ByteQueue packed_, compressed_;
+  Batch open_;
+  std::deque<Batch> waiting_;  // for the answer to an offer, or behind such a batch
+  std::deque<Sent> sent_;
+  uint64_t waiting_bytes_ = 0, sent_raw_bytes_ = 0, sent_wire_bytes_ = 0;
+  double wire_share_ = 1;  // of the raw bytes of the last batches
+  bool greeted_ = false, peer_caches_ = false, was_full_ = false;
+  bool ended_ = false, end_sent_ = false;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,70 @@
+// Finds the pages in QEMU's migration stream and its multifd channels. Every byte goes to the
+// packer in its order, so a stream that is misread costs savings and nothing else.
+#pragma once
+#include <algorithm>
+#include <memory>
+
+#include "qemu/multifd_parser.h"
+#include "qemu/stream_format.h"
+#include "qemu/stream_parser.h"
+#include "relay/packer.h"
+
+namespace dwcp::relay {
+
+class PageFinder final : qemu::TokenSink {
+ public:
+  PageFinder(uint8_t first_byte, Packer* packer) : packer_(packer) {
+    if (first_byte == qemu::kMultifdMagic >> 24) {
+      parser_.reset(new qemu::MultifdParser(this));
+    } else {
+      parser_.reset(new qemu::StreamParser(this));
+    }
+  }
+
+  void Feed(const uint8_t* bytes, size_t count) {
+    unpassed_ = bytes;
+    parser_->Feed(bytes, count);
+    packer_->AddBytes(unpassed_, bytes + count - unpassed_);
+  }
+
+  // The stream ended, perhaps within a page.
+  void Finish() {
+    packer_->AddBytes(page_.data(), page_.size());
+    page_.Clear();
+  }
+
+ private:
+  void OnToken(const qemu::Token& token) override {
+    using Kind = qemu::TokenKind;
+    in_pages_ = token.kind == Kind::kPage || (token.kind == Kind::kMultifdPacket &&
+                                              token.payload_bytes == token.normal_pages * kPage);
+    if (token.kind == Kind::kRamSize) first_round_pages_ = token.value / kPage;
+    if (token.kind == Kind::kSectionEnd) first_round_pages_ = 0;
+    if (token.kind == Kind::kPage || token.kind == Kind::kZero) pages_++;
+  }
+
+  void OnBytes(const uint8_t* bytes, size_t count) override {
+    if (!in_pages_) return;
+    packer_->AddBytes(unpassed_, bytes - unpassed_);
+    unpassed_ = bytes + count;
+    while (bytes < unpassed_) {
+      const size_t taken = std::min<size_t>(unpassed_ - bytes, kPage - page_.size());
+      page_.Append(bytes, taken);
+      bytes += taken;
+      if (page_.size() < kPage) return;
+      // Later rounds carry what the guest has just written, and the last round is downtime.
+      packer_->AddPage(page_.data(), pages_ <= first_round_pages_);
+      page_.Clear();
+    }
+  }
+
+  Packer* packer_;
+  std::unique_ptr<qemu::TokenReader> parser_;
+  const uint8_t* unpassed_ = nullptr;  // within what is being fed
+  ByteQueue page_;
+  bool in_pages_ = false;
+  // A multifd channel tells of no rounds: both counts stay 0 there.
+  uint64_t pages_ = 0, first_round_pages_ = 0;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,117 @@
+#include "relay/pump.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+
+#include <chrono>
+#include <system_error>
+#include <utility>
+
+namespace dwcp::relay {
+namespace {
+
+// The kernel would let a TCP socket's buffer grow to megabytes, which count into the downtime.
+constexpr int kSocketBufferBytes = kBatchBytesMax;
+
+int Checked(int result, const char* what) {
+  if (result < 0) throw std::system_error(errno, std::generic_category(), what);
+  return result;
+}
+
+size_t Moved(ssize_t result) {
+  if (result < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
+  return Checked(static_cast<int>(result), "the program's connection broke");
+}
+
+// A socket of no interest is left out, or its hang-up would wake the thread without end.
+pollfd Interest(int fd, size_t room, const ByteQueue& out) {
+  const auto events = static_cast<short>((room > 0 ? POLLIN : 0) | (out.empty() ? 0 : POLLOUT));
+  return {events == 0 ? -1 : fd, events, 0};
+}
+
+struct Exchanged {
+  size_t read_bytes = 0, written_bytes = 0;
+  bool ended = false;
+};
+
+Exchanged Exchange(const pollfd& ready, size_t room, ByteQueue* in, ByteQueue* out) {
+  Exchanged done;
+  if ((ready.revents & ~POLLIN) != 0 && !out->empty()) {
+    done.written_bytes =
+        Moved(send(ready.fd, out->data(), out->size(), MSG_NOSIGNAL | MSG_DONTWAIT));
+    out->Drop(done.written_bytes);
+  }
+  if ((ready.revents & ~POLLOUT) != 0 && room > 0) {
+    const ssize_t got = recv(ready.fd, in->Room(room), room, MSG_DONTWAIT);
+    done.read_bytes = Moved(got);
+    done.ended = got == 0;
+    in->Grow(done.read_bytes);
+  }
+  return done;
+}
+
+uint64_t NowUs() {
+  return std::chrono::steady_clock::now().time_since_epoch() / std::chrono::microseconds(1);
+}
+
+}  // namespace
+
+Pump::Pump(int program_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken)
+    : cache_(std::move(cache)), on_broken_(std::move(on_broken)), transcoder_(cache_.get()) {
+  program_.fd = Checked(fcntl(program_fd, F_DUPFD_CLOEXEC, 3), "dup");
+  stop_.fd = Checked(eventfd(0, EFD_CLOEXEC), "eventfd");
+  int pair[2];
+  Checked(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair), "socketpair");
+  peer_.fd = pair[0];
+  carried_.fd = pair[1];
+  setsockopt(program_.fd, SOL_SOCKET, SO_RCVBUF, &kSocketBufferBytes, sizeof(int));
+  for (const int fd : pair) setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &kSocketBufferBytes, sizeof(int));
+  thread_ = std::thread([this] { Run(); });
+}
+
+Pump::~Pump() {
+  eventfd_write(stop_.fd, 1);
+  thread_.join();
+}
+
+PumpCounters Pump::counters() {
+  std::lock_guard<std::mutex> lock(mutex_);
+  return counters_;
+}
+
+void Pump::Run() {
+  try {
+    while (!transcoder_.done()) {
+      if (!Turn()) return;
+    }
+    shutdown(peer_.fd, SHUT_WR);
+  } catch (const std::exception& error) {
+    on_broken_(error.what());
+  }
+}
+
+bool Pump::Turn() {
+  Transcoder& ours = transcoder_;
+  const size_t program_room = ours.program_room(), peer_room = peer_ended_ ? 0 : ours.peer_room();
+  pollfd ready[] = {Interest(program_.fd, program_room, ours.to_program),
+                    Interest(peer_.fd, peer_room, ours.to_peer),
+                    {stop_.fd, POLLIN, 0}};
+  Require(ready[0].fd >= 0 || ready[1].fd >= 0, "the peer ended within the stream");
+  if (poll(ready, 3, -1) < 0 && errno != EINTR) Checked(-1, "poll");
+  if (ready[2].revents != 0) return false;
+
+  const Exchanged program = Exchange(ready[0], program_room, &ours.from_program, &ours.to_program);
+  if (program.ended) ours.ProgramEnded();
+  peer_ended_ |= Exchange(ready[1], peer_room, &ours.from_peer, &ours.to_peer).ended;
+  ours.Step(NowUs());
+  if (ours.delivered_all() && !std::exchange(program_shut_, true)) shutdown(program_.fd, SHUT_WR);
+
+  std::lock_guard<std::mutex> lock(mutex_);
+  counters_ = {ours.stage(), counters_.read_bytes + program.read_bytes,
+               counters_.written_bytes + program.written_bytes, ours.savings()};
+  return true;
+}
+
+}  // namespace dwcp::relay

@@ -1,0 +1,57 @@
+// The thread that drives a transcoder, between the program's socket and a socket that a link
+// carries.
+#pragma once
+#include <unistd.h>
+
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <thread>
+
+#include "relay/transcoder.h"
+
+namespace dwcp::relay {
+
+struct PumpCounters {
+  Stage stage = Stage::kSilent;
+  uint64_t read_bytes = 0, written_bytes = 0;  // at the program's socket
+  Savings savings;
+};
+
+class Pump {
+ public:
+  using OnBroken = std::function<void(const std::string& reason)>;
+
+  // Duplicates `program_fd`. `on_broken` runs on the thread, once at most. Throws
+  // std::system_error.
+  Pump(int program_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken);
+  ~Pump();
+
+  // What the link reads and writes in place of the program's socket.
+  int carried_fd() const { return carried_.fd; }
+  PumpCounters counters();
+
+ private:
+  struct Descriptor {
+    int fd = -1;
+    ~Descriptor() {
+      if (fd >= 0) close(fd);
+    }
+  };
+
+  void Run();
+  // False when the pump is to stop.
+  bool Turn();
+
+  std::shared_ptr<PageCache> cache_;
+  OnBroken on_broken_;
+  Transcoder transcoder_;
+  Descriptor program_, peer_, carried_, stop_;
+  bool peer_ended_ = false, program_shut_ = false;
+  std::mutex mutex_;
+  PumpCounters counters_;
+  std::thread thread_;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,65 @@
+// One end of an encoded connection, between a program of this host and the peer's transcoder.
+// The class has no sockets and no thread: a driver fills two queues, steps, and empties two others.
+//
+//   from_program -> PageFinder, or NbdHandshake and NbdMirror -> Packer   -> to_peer
+//   to_program   <-                NbdHandshake and NbdMirror <- Unpacker <- from_peer
+//
+// Whoever speaks first tells what is carried: the sender of memory, or the server of a disk.
+#pragma once
+#include <optional>
+
+#include "relay/nbd_mirror.h"
+#include "relay/page_finder.h"
+#include "relay/unpacker.h"
+
+namespace dwcp::relay {
+
+enum class Stage { kSilent, kHandshake, kDisk, kStream };
+
+class Transcoder {
+ public:
+  // `cache` may be null.
+  explicit Transcoder(PageCache* cache)
+      : packer_(&to_peer, &savings_), unpacker_(&to_peer, cache) {}
+
+  ByteQueue from_program, to_program, from_peer, to_peer;
+
+  // Does all that the queues allow. Throws Broken.
+  void Step(uint64_t now_us);
+  // Nothing more will be added to `from_program`.
+  void ProgramEnded() { program_ended_ = true; }
+
+  // How many bytes the driver may add to `from_program`, and to `from_peer`.
+  size_t program_room() const;
+  size_t peer_room() const;
+  // The program has all that the peer's program wrote before it ended its stream.
+  bool delivered_all() const { return unpacker_.done() && to_program.empty() && unpacked_.empty(); }
+  bool done() const { return delivered_all() && packer_.done() && to_peer.empty(); }
+  Stage stage() const { return stage_; }
+  const Savings& savings() const { return savings_; }
+
+ private:
+  bool TakeFrame(uint64_t now_us);
+  bool Deliver();
+  bool Translate();
+  bool Recognise();
+  bool ShakeHands();
+  bool Mirror();
+  bool PassStream();
+  NbdWays nbd_ways() { return {&from_program, &to_program, &unpacked_, &packer_}; }
+  bool program_lags() const { return to_program.size() >= kBatchBytesMax; }
+
+  Savings savings_;
+  Packer packer_;
+  Unpacker unpacker_;
+  ByteQueue unpacked_;
+  Stage stage_ = Stage::kSilent;
+  std::optional<PageFinder> finder_;
+  std::optional<NbdHandshake> handshake_;
+  std::optional<NbdMirror> mirror_;
+  uint64_t passed_bytes_ = 0;     // of this program's stream: what barriers wait for
+  uint64_t handshake_bytes_ = 0;  // of the peer's program
+  bool program_ended_ = false;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,57 @@
+// The receiving half of a transcoder: answers offers from the cache, and makes the program's bytes
+// of batches. Batches wait here still packed, so that answers behind them are never held up.
+#pragma once
+#include <deque>
+#include <vector>
+
+#include "codec/payload_codec.h"
+#include "relay/frames.h"
+#include "relay/page_cache.h"
+
+namespace dwcp::relay {
+
+class Unpacker {
+ public:
+  // `cache` may be null.
+  Unpacker(ByteQueue* to_peer, PageCache* cache);
+
+  void OnOffer(const uint8_t* hashes, size_t bytes);
+  void OnBatch(const uint8_t* body, size_t bytes);
+  void OnEnd();
+
+  // Appends the next batch to `out`, or takes the end. False when nothing is due for a program
+  // that has written `written_bytes`.
+  bool Deliver(uint64_t written_bytes, ByteQueue* out);
+  bool HasBarrierBeyond(uint64_t written_bytes) const {
+    return !batches_.empty() && batches_.front().barrier > written_bytes;
+  }
+  bool done() const { return done_; }
+
+ private:
+  struct Batch {
+    uint64_t barrier;
+    uint32_t raw_bytes, marks, packed_bytes;
+    Codec codec;
+    std::vector<uint8_t> body;
+  };
+  struct Offered {
+    ContentHash hash;
+    // Empty where the cache lacks the page. A copy, since the cache may evict what was promised.
+    std::vector<uint8_t> page;
+  };
+
+  const uint8_t* Decompress(const Batch& batch);
+  void Unpack(const Batch& batch, ByteQueue* out);
+  void UnpackOffered(FieldReader* rest, ByteQueue* out);
+
+  ByteQueue* to_peer_;
+  PageCache* cache_;
+  Decompressor decompressor_;
+  ByteQueue packed_;
+  std::deque<Batch> batches_;
+  std::deque<Offered> offered_;
+  size_t waiting_bytes_ = 0;
+  bool ended_ = false, done_ = false;
+};
+
+}  // namespace dwcp::relay
