@@ -6,3 +6,4 @@ export * from './native/engine.ts';
 export * from './native/memory.ts';
 export * from './native/qemu.ts';
 export * from './native/rdma.ts';
+export * from './native/relay.ts';

@@ -8,6 +8,7 @@ import type { EngineAddon } from './engine.ts';
 import type { MemoryAddon } from './memory.ts';
 import type { QemuAddon } from './qemu.ts';
 import type { RdmaAddon } from './rdma.ts';
+import type { RelayAddon } from './relay.ts';
 
 type Addon = MemoryAddon &
   EngineAddon &
@@ -15,6 +16,7 @@ type Addon = MemoryAddon &
   CacheAddon &
   QemuAddon &
   RdmaAddon &
+  RelayAddon &
   DiskAddon;
 
 // Seen from dist/src/native/addon.js.
