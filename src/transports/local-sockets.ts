@@ -1,46 +1,80 @@
 /** The real twin of `LocalSockets`: Node accepts and connects, and never reads. */
-import { chmodSync, statSync, unlinkSync } from 'node:fs';
+import { lchownSync, statSync, unlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
+import { type NativePageCache, startTranscoder } from '../native.ts';
 import type { LocalConnection, LocalSockets, Place } from '../ports/local-sockets.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { uidBehind } from './socket-owners.ts';
 
-const OWNER_ONLY = 0o600;
+const OWNER_ONLY_UMASK = 0o177;
+/** NBD's replies and QEMU's requests for pages are small, and somebody waits for each. */
+const CARRIED = { allowHalfOpen: true, noDelay: true } as const;
 
-export function createLocalSockets(): LocalSockets {
+export interface LocalSocketsOptions {
+  readonly cache: NativePageCache | null;
+  /** Who may connect besides root and this process's user. Unix sockets are given to this user. */
+  readonly uid: number | null;
+  /** A TCP connection was refused. `uid` is null for another host. */
+  readonly onStranger: (place: Place, uid: number | null) => void;
+}
+
+export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
+  const { cache, uid, onStranger } = options;
+  const welcome = new Set([0, process.geteuid?.(), uid]);
   return {
     listen: (place, onConnection, done) => {
-      const server = createServer({ pauseOnConnect: true, allowHalfOpen: true }, (socket) => {
-        onConnection(connectionOf(socket));
+      const server = createServer({ ...CARRIED, pauseOnConnect: true }, (socket) => {
+        const connection = connectionOf(socket, cache);
+        if ('path' in place) return onConnection(connection);
+        const caller = uidBehind(connection.fd);
+        if (caller !== null && welcome.has(caller)) return onConnection(connection);
+        connection.close();
+        onStranger(place, caller);
       });
-      listenAt(server, place, done);
+      listenAt(server, place, uid, done);
     },
     dial: (place, done) => {
-      const socket = connect({ ...place, allowHalfOpen: true });
+      const socket = connect({ ...place, ...CARRIED });
       // A paused socket leaves its bytes in the kernel.
       socket.pause();
       socket.once('error', (error) => done(failed(unreachable(place, error))));
       socket.once('connect', () => {
         socket.removeAllListeners('error');
-        done(succeeded(connectionOf(socket)));
+        done(succeeded(connectionOf(socket, cache)));
       });
     },
   };
 }
 
-function connectionOf(socket: Socket): LocalConnection {
+function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
   socket.on('error', () => {});
   // Node has no public name for the descriptor of a socket.
   const { _handle: handle } = socket as unknown as { _handle: { fd: number } | null };
-  return { fd: handle?.fd ?? -1, close: () => socket.destroy() };
+  const fd = handle?.fd ?? -1;
+  return {
+    fd,
+    transcode: (onBroken) => startTranscoder(fd, cache, onBroken),
+    close: () => socket.destroy(),
+  };
 }
 
-function listenAt(server: Server, place: Place, done: Completion<{ close(): void }>): void {
-  const began = (): void => {
-    if ('path' in place) chmodSync(place.path, OWNER_ONLY);
+function listenAt(
+  server: Server,
+  place: Place,
+  uid: number | null,
+  done: Completion<{ close(): void }>,
+): void {
+  server.once('listening', () => {
+    try {
+      if ('path' in place && uid !== null) lchownSync(place.path, uid, -1);
+    } catch (error) {
+      server.close();
+      return done(failed(unusable(place, error as NodeJS.ErrnoException)));
+    }
     server.removeAllListeners('error');
     server.on('error', () => {});
     done(succeeded({ close: () => server.close() }));
-  };
+  });
   server.once('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EADDRINUSE' || !('path' in place) || !isSocket(place.path)) {
       return done(failed(unusable(place, error)));
@@ -49,10 +83,20 @@ function listenAt(server: Server, place: Place, done: Completion<{ close(): void
       if (isAnswered) return done(failed(unusable(place, error)));
       unlinkSync(place.path);
       server.once('error', (again) => done(failed(unusable(place, again))));
-      server.listen(place, began);
+      bind(server, place);
     });
   });
-  server.listen(place, began);
+  bind(server, place);
+}
+
+/** A socket's file has its mode from the first instant: a stranger could connect before a `chmod`. */
+function bind(server: Server, place: Place): void {
+  const before = process.umask(OWNER_ONLY_UMASK);
+  try {
+    server.listen(place);
+  } finally {
+    process.umask(before);
+  }
 }
 
 function isSocket(path: string): boolean {
@@ -83,10 +127,15 @@ function unreachable(place: Place, error: NodeJS.ErrnoException): DwcpError {
   );
 }
 
+const HINTS: Readonly<Record<string, string>> = {
+  EACCES: "Make the socket's directory, and let this user write there. Ports below 1024 need root.",
+  EPERM: 'Only root can give a socket to another user: run the relay as root, or as that user.',
+};
+
 function unusable(place: Place, error: NodeJS.ErrnoException): DwcpError {
   const errno = error.code ?? 'error';
   return new DwcpError('ERR_DWCP_CONFIG', `cannot listen on ${nameOf(place)}: ${errno}`, {
     errno,
-    hint: 'Choose another place, or stop the program that has this one.',
+    hint: HINTS[errno] ?? 'Choose another place, or stop the program that has this one.',
   });
 }

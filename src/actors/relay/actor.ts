@@ -1,22 +1,20 @@
 /** The relay's actor: performs what its core decides, with connections of this host and the links to its peers. */
 import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
 import type { RandomStream } from '../../ports/random.ts';
-import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
+import type { BulkLink } from '../../ports/transport.ts';
 import { parsePlace } from '../../protocols/relay/place.ts';
-import { RelayCore } from '../../protocols/relay/relay.ts';
-import type {
-  Carried,
-  RelayEffect,
-  RelayInput,
-  RelayMessage,
-} from '../../protocols/relay/types.ts';
+import { keyOf, RelayCore } from '../../protocols/relay/relay.ts';
+import { type RelaySettings, shouldEncode } from '../../protocols/relay/settings.ts';
+import type { Carried, RelayEffect, RelayInput } from '../../protocols/relay/types.ts';
 import { assert } from '../../util/assert.ts';
-import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
+import { Carriage } from './carriage.ts';
 import { decodeRelay, encodeRelay } from './wire.ts';
 
 export interface RelayOptions {
+  readonly settings: RelaySettings;
   readonly sockets: LocalSockets;
   readonly random: RandomStream;
   /** Whether peers may have this place dialled. */
@@ -25,33 +23,26 @@ export interface RelayOptions {
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
+/** A program connected here. The sender closes the connection when the mailbox is full. */
+interface Taken {
+  readonly type: 'taken';
+  readonly peer: string;
+  readonly target: string;
+  readonly connection: LocalConnection;
+}
+
 export type RelayMessageIn =
   | PeerNews
-  /** A program connected here; refused with `close` when this is not accepted. */
-  | {
-      readonly type: 'taken';
-      readonly peer: string;
-      readonly target: string;
-      readonly connection: LocalConnection;
-    }
+  | Taken
   | ({ readonly type: 'reached'; readonly outcome: Outcome<LocalConnection> } & Carried)
+  | ({ readonly type: 'handshakeDue' } & Carried)
+  | { readonly type: 'progressDue' }
   | { readonly type: 'input'; readonly input: RelayInput };
 
 type Context = ActorContext<RelayMessageIn>;
 
-/** Both hosts name a connection's two directions alike: the first is that of the host where it began. */
-const FROM_ITS_BEGINNING = 1;
-const BACK = 2;
-const WINDOW_BYTES = 8 * 2 ** 20;
-const ANSWER_US = 10_000_000;
 const NUMBER_MAX = 2 ** 48;
-
-interface Held {
-  readonly local: LocalConnection;
-  readonly beganHere: boolean;
-  receiver: ByteReceiver | null;
-  sender: ByteSender | null;
-}
+const PROGRESS_US = 10_000_000;
 
 export function relayActor(options: RelayOptions): SpawnOptions<Relay, RelayMessageIn> {
   return {
@@ -70,7 +61,7 @@ export class Relay {
   readonly #options: RelayOptions;
   readonly #core: RelayCore;
   readonly #links = new Map<string, BulkLink>();
-  readonly #held = new Map<string, Held>();
+  readonly #carriages = new Map<string, Carriage>();
 
   constructor(options: RelayOptions) {
     this.#options = options;
@@ -78,49 +69,77 @@ export class Relay {
   }
 
   receive(message: RelayMessageIn, context: Context): void {
+    const { settings, log } = this.#options;
     switch (message.type) {
       case 'linkUp': {
-        const { peer, bulk, peerRestarted } = message;
+        const { peer, bulk, link, peerRestarted } = message;
         this.#links.set(peer, bulk);
+        link.tell({ type: 'setMaxBandwidth', bytesPerSec: settings.maxBytesPerSec });
+        log({ peer }, 'a link stands');
         return this.#step({ type: 'linkUp', peer, peerRestarted }, context);
       }
       case 'linkDown':
+        log({ peer: message.peer, why: message.error.message }, 'a link is down');
         return this.#step({ type: 'linkDown', peer: message.peer }, context);
       case 'envelope': {
-        const { peer, envelope } = message;
-        const said = decodeRelay(envelope.body ?? new Uint8Array());
-        return said === null
-          ? undefined
-          : this.#step({ type: 'heard', peer, message: said }, context);
+        const said = decodeRelay(message.envelope.body ?? new Uint8Array());
+        if (said === null) return;
+        return this.#step({ type: 'heard', peer: message.peer, message: said }, context);
       }
-      case 'taken': {
-        const { peer, target, connection: local } = message;
-        const carried = { peer, connection: 1 + this.#options.random.below(NUMBER_MAX) };
-        this.#held.set(keyOf(carried), { local, beganHere: true, receiver: null, sender: null });
-        context.setTimer(keyOf(carried), context.nowUs() + ANSWER_US, {
-          type: 'input',
-          input: { type: 'overdue', ...carried },
-        });
-        return this.#step({ type: 'accepted', ...carried, target }, context);
-      }
+      case 'taken':
+        return this.#taken(message, context);
       case 'reached': {
         const { peer, connection, outcome } = message;
-        const carried = { peer, connection };
-        if (outcome.ok) {
-          const local = outcome.value;
-          this.#held.set(keyOf(carried), { local, beganHere: false, receiver: null, sender: null });
-        }
+        if (outcome.ok) this.#hold({ peer, connection }, outcome.value, false, context);
         const error = outcome.ok ? null : outcome.error.message;
-        return this.#step({ type: 'dialled', ...carried, error }, context);
+        return this.#step({ type: 'dialled', peer, connection, error }, context);
       }
+      case 'handshakeDue': {
+        const stages = new Map(
+          [...this.#carriages].map(([key, each]) => [key, each.counters().stage]),
+        );
+        return this.#step({ ...message, stages }, context);
+      }
+      case 'progressDue':
+        for (const [connection, carriage] of this.#carriages) {
+          log({ connection, ...carriage.counters() }, 'a connection is carried');
+        }
+        return this.#timeProgress(context);
       case 'input':
         return this.#step(message.input, context);
     }
   }
 
   close(): void {
-    for (const held of this.#held.values()) release(held);
-    this.#held.clear();
+    for (const carriage of this.#carriages.values()) carriage.close();
+    this.#carriages.clear();
+  }
+
+  #taken({ peer, target, connection: local }: Taken, context: Context): void {
+    const { random, settings } = this.#options;
+    const carried = { peer, connection: 1 + random.below(NUMBER_MAX) };
+    this.#hold(carried, local, true, context);
+    const dueUs = context.nowUs() + settings.handshakeTimeoutMs * 1000;
+    context.setTimer(keyOf(carried), dueUs, { type: 'handshakeDue', ...carried });
+    const isEncoded = shouldEncode(settings, this.#links.get(peer)?.pathFacts() ?? null);
+    this.#step({ type: 'accepted', ...carried, target, isEncoded }, context);
+  }
+
+  #hold(carried: Carried, local: LocalConnection, beganHere: boolean, context: Context): void {
+    const carriage = new Carriage({
+      local,
+      beganHere,
+      transferId: carried.connection,
+      onSentAll: () => report({ type: 'sentAll', ...carried }, context),
+      onBroken: (reason) => report({ type: 'broke', ...carried, reason }, context),
+    });
+    this.#carriages.set(keyOf(carried), carriage);
+    this.#timeProgress(context);
+  }
+
+  #timeProgress(context: Context): void {
+    if (this.#carriages.size === 0) return;
+    context.setTimer('progress', context.nowUs() + PROGRESS_US, { type: 'progressDue' });
   }
 
   #step(input: RelayInput, context: Context): void {
@@ -130,72 +149,56 @@ export class Relay {
   }
 
   #perform(effect: RelayEffect, context: Context): void {
-    if (effect.type === 'say') return this.#say(effect.peer, effect.message);
-    const { peer, connection } = effect;
-    const carried = { peer, connection };
+    const { send, sockets, settings } = this.#options;
+    const { peer } = effect;
     switch (effect.type) {
+      case 'say':
+        return send(peer, encodeRelay(effect.message));
+      case 'timeCut':
+        return context.setTimer(`cut ${peer}`, context.nowUs() + settings.maxCutMs * 1000, {
+          type: 'input',
+          input: { type: 'cutDue', peer },
+        });
       case 'dial': {
-        const done = context.completion<LocalConnection>((outcome) => ({
-          type: 'reached',
-          ...carried,
-          outcome,
-        }));
-        return this.#options.sockets.dial(parsePlace(effect.target) as Place, done);
+        const done = context.completion<LocalConnection>((outcome) => {
+          return { type: 'reached', peer, connection: effect.connection, outcome };
+        });
+        return sockets.dial(parsePlace(effect.target) as Place, done);
       }
       case 'receive':
       case 'send':
-        return this.#carry(effect.type, carried, context);
+        return this.#carry(effect, context);
       case 'close':
-        return this.#close(carried, effect.reason, context);
+        return this.#close(keyOf(effect), effect, context);
     }
   }
 
-  #carry(direction: 'receive' | 'send', carried: Carried, context: Context): void {
-    const [held, link] = [this.#held.get(keyOf(carried)), this.#links.get(carried.peer)];
-    assert(held !== undefined && link !== undefined, 'a connection is carried over a link');
-    const report = (input: RelayInput): void => void context.self.tell({ type: 'input', input });
-    const broke = (error: DwcpError): void =>
-      report({ type: 'broke', ...carried, reason: error.message });
-    const isForth = held.beganHere === (direction === 'send');
-    const name = {
-      transferId: carried.connection,
-      epoch: isForth ? FROM_ITS_BEGINNING : BACK,
-      windowBytes: WINDOW_BYTES,
-    };
-    const { fd } = held.local;
-    if (direction === 'receive') {
-      held.receiver = link.receiveBytes({ ...name, connectPath: fd }, (event) => {
-        if (event.type === 'failed') broke(event.error);
-      });
-      return;
+  #carry(effect: RelayEffect & { type: 'receive' | 'send' }, context: Context): void {
+    const { peer, connection } = effect;
+    const [carriage, link] = [this.#carriages.get(keyOf(effect)), this.#links.get(peer)];
+    assert(carriage !== undefined && link !== undefined, 'a connection is carried over a link');
+    try {
+      if (effect.type === 'receive') carriage.receive(link, effect.isEncoded);
+      else carriage.send(link);
+    } catch (error) {
+      if (!(error instanceof DwcpError)) throw error;
+      report({ type: 'broke', peer, connection, reason: error.message }, context);
     }
-    held.sender = link.sendBytes({ ...name, listenPath: fd }, (event) => {
-      if (event.type === 'drained') report({ type: 'sentAll', ...carried });
-      if (event.type === 'failed') broke(event.error);
-    });
   }
 
-  #close(carried: Carried, reason: string | null, context: Context): void {
-    const held = this.#held.get(keyOf(carried));
-    if (held === undefined) return;
-    this.#held.delete(keyOf(carried));
-    context.cancelTimer(keyOf(carried));
-    const sentBytes = held.sender?.counters().ackedBytes ?? 0;
-    const receivedBytes = held.receiver?.counters().localBytes ?? 0;
-    release(held);
-    const { peer } = carried;
-    this.#options.log({ peer, sentBytes, receivedBytes, reason }, 'a connection ended');
-  }
-
-  #say(peer: string, message: RelayMessage): void {
-    this.#options.send(peer, encodeRelay(message));
+  #close(
+    connection: string,
+    { peer, reason }: RelayEffect & { type: 'close' },
+    context: Context,
+  ): void {
+    const carriage = this.#carriages.get(connection);
+    this.#carriages.delete(connection);
+    context.cancelTimer(connection);
+    this.#options.log({ peer, connection, ...carriage?.counters(), reason }, 'a connection ended');
+    carriage?.close();
   }
 }
 
-function release({ local, receiver, sender }: Held): void {
-  sender?.close();
-  receiver?.close();
-  local.close();
+function report(input: RelayInput, context: Context): void {
+  context.self.tell({ type: 'input', input });
 }
-
-const keyOf = ({ peer, connection }: Carried): string => `${peer}/${connection}`;

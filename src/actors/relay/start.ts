@@ -1,9 +1,12 @@
 /** A relay on this host's kernel: links to its peers, and nothing else; it needs no group and no data directory. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
-import type { Place } from '../../ports/local-sockets.ts';
+import { type NativePageCache, openPageCache } from '../../native.ts';
+import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { placeName } from '../../protocols/relay/place.ts';
+import { RELAY_DEFAULTS, type RelaySettings } from '../../protocols/relay/settings.ts';
 import { systemClock } from '../../system/clock.ts';
 import { systemRandom } from '../../system/random.ts';
 import { createLocalSockets } from '../../transports/local-sockets.ts';
@@ -12,9 +15,14 @@ import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
+import type { ActorRef } from '../host/system.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from '../link/spawn.ts';
 import { nobody, PeerLinks, Router } from '../router.ts';
-import { relayActor } from './actor.ts';
+import { type RelayMessageIn, relayActor } from './actor.ts';
+import { type AskAgent, gated } from './gate.ts';
+
+/** For the word to the peers, which would otherwise take a stopped relay for a cut and wait. */
+const FAREWELL_MS = 100;
 
 export interface StartRelayOptions {
   readonly identity: NodeIdentity;
@@ -24,6 +32,13 @@ export interface StartRelayOptions {
   readonly forwards: readonly Forward[];
   /** Where peers may have connections made on this host. */
   readonly accept: readonly Place[];
+  readonly settings?: Partial<RelaySettings>;
+  /** Keeps pages that arrive, so that peers need not send them again. */
+  readonly cache?: { readonly dir: string; readonly maxBytes: number } | null;
+  /** Who may connect besides root and this process's user. */
+  readonly uid?: number | null;
+  /** With it, peers reach no QEMU whose VM the group's log gives to another host. */
+  readonly gate?: AskAgent | null;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -40,23 +55,36 @@ export interface StartedRelay {
   stop(): Promise<void>;
 }
 
-/** Rejects with `ERR_DWCP_CONFIG` when a place cannot be listened on; nothing is left behind then. */
+/**
+ * Rejects with `ERR_DWCP_CONFIG` when a place cannot be listened on, and `ERR_DWCP_STORAGE` when the cache cannot be
+ * opened. Nothing is left behind then.
+ */
 export async function startRelay(options: StartRelayOptions): Promise<StartedRelay> {
   const { identity, peers, listen, forwards, log } = options;
-  refuseStrangers(forwards, peers);
+  requirePeers(forwards, peers);
+  const cache = options.cache ? openCache(options.cache.dir, options.cache.maxBytes) : null;
   const host = createNactHost({ clock: systemClock() });
   const open: { close(): void }[] = [];
   const stop = async (): Promise<void> => {
     for (const listener of open.splice(0)) listener.close();
+    relay.tell({ type: 'input', input: { type: 'stopping' } });
+    await delay(FAREWELL_MS);
     await new Promise<void>((resolve) => host.shutdown(resolve));
+    cache?.close();
   };
-  const sockets = createLocalSockets();
+  const sockets = createLocalSockets({
+    cache,
+    uid: options.uid ?? null,
+    onStranger: (place, uid) =>
+      log({ place: placeName(place), uid }, 'a stranger was refused; --user lets a user in'),
+  });
   const random = systemRandom();
   const links = new PeerLinks();
   const accepted = new Set(options.accept.map(placeName));
   const relay = host.spawn(
     relayActor({
-      sockets,
+      sockets: options.gate ? gated(sockets, options.gate) : sockets,
+      settings: { ...RELAY_DEFAULTS, ...options.settings },
       log,
       random: random.stream('relay'),
       accepts: (target) => accepted.has(target),
@@ -64,20 +92,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
     }),
   );
   try {
-    for (const { from, peer, to } of forwards) {
-      const target = placeName(to);
-      const listener = await promised<{ close(): void }>((done) => {
-        sockets.listen(
-          from,
-          (connection) => {
-            const told = relay.tell({ type: 'taken', peer, target, connection });
-            if (told !== 'accepted') connection.close();
-          },
-          done,
-        );
-      });
-      open.push(listener);
-    }
+    for (const forward of forwards) open.push(await listenFor(forward, sockets, relay));
     const report = new Router(nobody(), links).register('relay', relay, 'lose');
     const ports = await promised<ListeningPorts>((done) => {
       spawnLinks(host, {
@@ -105,7 +120,30 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   }
 }
 
-function refuseStrangers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
+function listenFor(
+  { from, peer, to }: Forward,
+  sockets: LocalSockets,
+  relay: ActorRef<RelayMessageIn>,
+): Promise<{ close(): void }> {
+  const take = (connection: LocalConnection): void => {
+    const told = relay.tell({ type: 'taken', peer, target: placeName(to), connection });
+    if (told !== 'accepted') connection.close();
+  };
+  return promised((done) => sockets.listen(from, take, done));
+}
+
+function openCache(dir: string, maxBytes: number): NativePageCache {
+  try {
+    return openPageCache(dir, maxBytes);
+  } catch (cause) {
+    throw new DwcpError('ERR_DWCP_STORAGE', (cause as Error).message, {
+      hint: 'Give --cache a directory that no other relay or agent uses, below one that exists, and --cache-size 1MiB or more.',
+      cause,
+    });
+  }
+}
+
+function requirePeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
   const stranger = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
   if (stranger === undefined) return;
   throw new DwcpError('ERR_DWCP_CONFIG', `"${stranger.peer}" is forwarded to and is no peer`, {

@@ -13,9 +13,12 @@ export function encodeRelay(message: RelayMessage): Uint8Array {
 function toWire(message: RelayMessage): dwcp.IRelayMessage {
   switch (message.type) {
     case 'open':
-      return { connection: message.connection, open: { target: message.target } };
+      return {
+        connection: message.connection,
+        open: { target: message.target, encoded: message.isEncoded },
+      };
     case 'opened':
-      return { connection: message.connection, opened: {} };
+      return { connection: message.connection, opened: { encoded: message.isEncoded } };
     case 'ended':
       return { connection: message.connection, ended: {} };
     case 'closed':
@@ -42,9 +45,10 @@ export function decodeRelay(bytes: Uint8Array): RelayMessage | null {
   if (!Number.isSafeInteger(connection) || connection <= 0) return null;
   if (open) {
     const target = open.target ?? '';
-    return target.length <= TARGET_CHARS_MAX ? { type: 'open', connection, target } : null;
+    if (target.length > TARGET_CHARS_MAX) return null;
+    return { type: 'open', connection, target, isEncoded: open.encoded === true };
   }
-  if (opened) return { type: 'opened', connection };
+  if (opened) return { type: 'opened', connection, isEncoded: opened.encoded === true };
   if (ended) return { type: 'ended', connection };
   if (closed) {
     return { type: 'closed', connection, reason: (closed.reason ?? '').slice(0, REASON_CHARS_MAX) };

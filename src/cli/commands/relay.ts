@@ -1,11 +1,19 @@
 /** `dwcp relay`: carries other programs' connections, such as the migrations of libvirt, between two hosts. */
 import { dirname, join } from 'node:path';
-import type { Command } from 'commander';
-import type { Forward } from '../../actors/relay/start.ts';
+import { type Command, Option } from 'commander';
+import type { AskAgent } from '../../actors/relay/gate.ts';
+import type { Forward, StartRelayOptions } from '../../actors/relay/start.ts';
 import type { Place } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { parsePlace, placeName } from '../../protocols/relay/place.ts';
+import { parsePlace, parsePlaces, placeName } from '../../protocols/relay/place.ts';
+import {
+  ENCODE_CHOICES,
+  RELAY_DEFAULTS,
+  type RelaySettings,
+} from '../../protocols/relay/settings.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { parseBytes } from '../../util/units.ts';
+import { withAgent } from '../agent-connection.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 
 interface RelayCommandOptions extends JsonOption {
@@ -14,8 +22,17 @@ interface RelayCommandOptions extends JsonOption {
   readonly peer: readonly string[];
   readonly forward: readonly string[];
   readonly accept: readonly string[];
+  readonly encode: RelaySettings['encode'];
+  readonly cache?: string;
+  readonly cacheSize: string;
+  readonly maxBandwidth: string;
+  readonly user?: string;
+  readonly handshakeTimeout: string;
+  readonly gate?: string;
+  readonly maxCut: string;
 }
 
+const SECONDS_MAX = 86_400;
 const EXAMPLE =
   'dwcp relay --identity ./dwcp-keys/h1/h1.pem --listen 10.9.0.1:7100 --peer h2=10.9.0.2:7100 --forward /run/dwcp/ram=h2';
 
@@ -34,54 +51,123 @@ export function addRelayCommand(program: Command): void {
       collect,
       [],
     )
-    .action(async (options: RelayCommandOptions) => {
-      const { pino } = await import('pino');
-      const { Credentials } = await import('../../identity/credentials.ts');
-      const { identity } = options;
-      const { identity: own } = Credentials.load({
-        certFile: identity,
-        keyFile: identity.replace(/\.pem$/, '.key.pem'),
-        caFile: join(dirname(identity), 'ca.pem'),
-      });
-      const logger = pino(
-        { base: { relay: own.nodeId } },
-        pino.destination({ dest: 2, sync: true }),
-      );
-      const forwards = options.forward.map(forwardOf);
-      const { startRelay } = await import('../../actors/relay/start.ts');
-      const relay = await startRelay({
-        identity: own,
-        listen: hostPortOf(options.listen, 'listen', 0),
-        peers: options.peer.map((text) => {
-          const [id = '', address = ''] = split(text, 'peer');
-          return { id, address: hostPortOf(address, 'peer', 1) };
-        }),
-        forwards,
-        accept: options.accept.map((text) => placeOf(text, 'accept')),
-        log: (fields, message) => logger.info(fields, message),
-      });
-      const { controlPort } = relay.ports;
-      const says = forwards.map(({ from, peer, to }) => {
-        return `${placeName(from)} leads to ${placeName(to)} on ${peer}`;
-      });
-      printResult(
-        options,
-        { type: 'ready', relay: own.nodeId, controlPort },
-        [`the relay ${own.nodeId} is ready on port ${controlPort}`, ...says].join('\n'),
-      );
-      await new Promise((resolve) => {
-        for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, resolve);
-      });
-      await relay.stop();
-      process.exit(0);
-    });
+    .addOption(
+      new Option('--encode <when>', 'compress, leave out known pages, answer writes early')
+        .choices(ENCODE_CHOICES)
+        .default(RELAY_DEFAULTS.encode),
+    )
+    .option('--cache <dir>', 'keep arriving pages here, so that no peer sends them again')
+    .option('--cache-size <size>', 'the most that the cache takes on disk', '8GiB')
+    .option('--max-bandwidth <rate>', 'to each peer, such as 50MiB/s; 0 for no limit', '0')
+    .option(
+      '--user <user>',
+      'whom QEMU runs as (default: libvirt-qemu or qemu, for a relay of root)',
+    )
+    .option(
+      '--handshake-timeout <seconds>',
+      "how long a guest may wait for a disk's server",
+      `${RELAY_DEFAULTS.handshakeTimeoutMs / 1000}`,
+    )
+    .option(
+      '--max-cut <seconds>',
+      'how long connections wait for a link that is down',
+      `${RELAY_DEFAULTS.maxCutMs / 1000}`,
+    )
+    .option(
+      '--gate <file>',
+      "this host's agent.yaml: refuse VMs that its group gives to another host",
+    )
+    .action(run);
+}
+
+async function run(options: RelayCommandOptions): Promise<void> {
+  const wishes = await wishesOf(options);
+  const { pino } = await import('pino');
+  const { Credentials } = await import('../../identity/credentials.ts');
+  const { identity } = Credentials.load({
+    certFile: options.identity,
+    keyFile: options.identity.replace(/\.pem$/, '.key.pem'),
+    caFile: join(dirname(options.identity), 'ca.pem'),
+  });
+  const name = identity.nodeId;
+  const logger = pino({ base: { relay: name } }, pino.destination({ dest: 2, sync: true }));
+  const { startRelay } = await import('../../actors/relay/start.ts');
+  const relay = await startRelay({
+    ...wishes,
+    identity,
+    log: (fields, message) => logger.info(fields, message),
+  });
+  const { controlPort } = relay.ports;
+  const says = wishes.forwards.map(({ from, peer, to }) => {
+    return `${placeName(from)} leads to ${placeName(to)} on ${peer}`;
+  });
+  printResult(
+    options,
+    { type: 'ready', relay: name, controlPort },
+    [`the relay ${name} is ready on port ${controlPort}`, ...says].join('\n'),
+  );
+  await new Promise((resolve) => {
+    for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, resolve);
+  });
+  await relay.stop();
+  process.exit(0);
+}
+
+async function wishesOf(
+  options: RelayCommandOptions,
+): Promise<Omit<StartRelayOptions, 'identity' | 'log'>> {
+  const { cache, cacheSize } = options;
+  return {
+    listen: hostPortOf(options.listen, 'listen', 0),
+    peers: options.peer.map((text) => {
+      const [id = '', address = ''] = split(text, 'peer');
+      return { id, address: hostPortOf(address, 'peer', 1) };
+    }),
+    forwards: options.forward.flatMap(forwardsOf),
+    accept: options.accept.flatMap((text) => placesOf(text, 'accept')),
+    cache: cache === undefined ? null : { dir: cache, maxBytes: parseBytes(cacheSize) },
+    uid: await welcomeUid(options.user),
+    gate: options.gate === undefined ? null : await gateOf(options.gate),
+    settings: {
+      encode: options.encode,
+      maxBytesPerSec: parseBytes(options.maxBandwidth),
+      handshakeTimeoutMs: millisecondsOf(options.handshakeTimeout, 'handshake-timeout'),
+      maxCutMs: millisecondsOf(options.maxCut, 'max-cut'),
+    },
+  };
+}
+
+async function gateOf(config: string): Promise<AskAgent> {
+  // A wrong file shows now and not at the first migration. The agent itself may start later.
+  await withAgent({ config }, () => Promise.resolve());
+  return () => withAgent({ config }, (client) => client.status());
+}
+
+async function welcomeUid(user: string | undefined): Promise<number | null> {
+  const { QEMU_USERS, uidOf } = await import('../../transports/socket-owners.ts');
+  if (user === undefined) {
+    if (process.geteuid?.() !== 0) return null;
+    return QEMU_USERS.map(uidOf).find((uid) => uid !== null) ?? null;
+  }
+  const uid = uidOf(user);
+  if (uid === null) throw usage('user', user, 'a user of this host');
+  return uid;
+}
+
+function millisecondsOf(text: string, option: string): number {
+  const seconds = Number(text);
+  if (seconds > 0 && seconds <= SECONDS_MAX) return Math.ceil(seconds * 1000);
+  throw usage(option, text, `a number of seconds above 0 and up to ${SECONDS_MAX}`);
 }
 
 const collect = (value: string, all: readonly string[]): readonly string[] => [...all, value];
 
-function forwardOf(text: string): Forward {
-  const [from = '', peer = '', to = from] = split(text, 'forward');
-  return { from: placeOf(from, 'forward'), peer, to: placeOf(to, 'forward') };
+function forwardsOf(text: string): readonly Forward[] {
+  const [here = '', peer = '', there = here] = split(text, 'forward');
+  const [sources, targets] = [placesOf(here, 'forward'), placesOf(there, 'forward')];
+  if (sources.length !== targets.length)
+    throw usage('forward', text, 'as many ports here as there');
+  return sources.map((from, index) => ({ from, peer, to: targets[index] ?? from }));
 }
 
 function split(text: string, option: string): readonly string[] {
@@ -90,10 +176,10 @@ function split(text: string, option: string): readonly string[] {
   throw usage(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'PLACE=PEER');
 }
 
-function placeOf(text: string, option: string): Place {
-  const place = parsePlace(text);
-  if (place === null) throw usage(option, text, 'a path such as /run/dwcp/ram, or HOST:PORT');
-  return place;
+function placesOf(text: string, option: string): readonly Place[] {
+  const places = parsePlaces(text);
+  if (places !== null) return places;
+  throw usage(option, text, 'a path such as /run/dwcp/ram, HOST:PORT or HOST:PORT-PORT');
 }
 
 function hostPortOf(text: string, option: string, portMin: number): HostPort {

@@ -16,6 +16,19 @@ export function parsePlace(text: string): Place | null {
   return named !== undefined && port >= 1 && port <= 65_535 ? { host: named, port } : null;
 }
 
+/** Like `parsePlace`, and `HOST:FIRST-LAST` names a place for each port, 256 at most. */
+export function parsePlaces(text: string): readonly Place[] | null {
+  const [, head = '', last] = /^(.*)-(\d{1,5})$/.exec(text) ?? [];
+  const first = parsePlace(head);
+  if (first === null || 'path' in first) {
+    const place = parsePlace(text);
+    return place === null ? null : [place];
+  }
+  const length = Number(last) - first.port + 1;
+  if (length < 1 || length > RANGE_PORTS_MAX || Number(last) > 65_535) return null;
+  return Array.from({ length }, (_, index) => ({ host: first.host, port: first.port + index }));
+}
+
 /** One spelling for each place. */
 export function placeName(place: Place): string {
   if ('path' in place) return `unix:${place.path}`;
@@ -24,3 +37,4 @@ export function placeName(place: Place): string {
 
 /** What the kernel takes for a unix socket. */
 const PATH_BYTES_MAX = 107;
+const RANGE_PORTS_MAX = 256;

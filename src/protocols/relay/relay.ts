@@ -5,19 +5,17 @@
  *   there              dial -> connected -> receive, send, opened
  *
  * A connection outlives its link: what was under way waits for the next link, and the program at either end notices a
- * pause. Without a link a new connection is refused at once, since a program that is accepted and then left waiting may
- * hold its guest still.
+ * pause. Without a link a new connection is refused at once, unless it may be the memory that follows a disk.
  */
-import type { Carried, RelayEffect, RelayInput, RelayMessage } from './types.ts';
+import type { Stage } from '../../ports/local-sockets.ts';
+import type { Carried, RelayEffect, RelayInput, RelayMessage, Route } from './types.ts';
 
 /** Connections of all peers together. */
 export const CONNECTIONS_MAX = 256;
 
-interface Connection extends Carried {
+interface Connection extends Carried, Route {
   readonly isOurs: boolean;
   state: 'opening' | 'dialling' | 'open';
-  /** Null on the side that was asked. */
-  readonly target: string | null;
   sentAll: boolean;
   peerSentAll: boolean;
 }
@@ -41,38 +39,50 @@ export class RelayCore {
       case 'linkUp':
         return this.#linkUp(input.peer, input.peerRestarted);
       case 'linkDown':
-        this.#links.delete(input.peer);
-        return [];
+        return this.#links.delete(input.peer) ? [{ type: 'timeCut', peer: input.peer }] : [];
       case 'heard':
         return this.#heard(input.peer, input.message);
       case 'accepted':
-        return this.#accepted(input, input.target);
+        return this.#accepted(input);
       case 'dialled':
         return this.#dialled(input, input.error);
       case 'sentAll':
         return this.#sentAll(input);
       case 'broke':
         return this.#end(input, input.reason, true);
-      case 'overdue': {
-        const isOpening = this.#connections.get(keyOf(input))?.state === 'opening';
-        return isOpening ? this.#end(input, `${input.peer} does not answer`, true) : [];
-      }
+      case 'handshakeDue':
+        if (!this.#holdsGuest(input, input.stages)) return [];
+        return this.#end(input, `the program on ${input.peer} did not answer in time`, true);
+      case 'cutDue':
+        if (this.#links.has(input.peer)) return [];
+        return this.#endAll(input.peer, `the link to ${input.peer} stayed down too long`);
+      case 'stopping':
+        return [...this.#connections.values()].flatMap((each) =>
+          this.#end(each, 'a relay was stopped', true),
+        );
     }
+  }
+
+  /** QEMU holds its guest still until a disk's handshake is over, and a disk's client is silent until it is greeted. */
+  #holdsGuest(carried: Carried, stages: ReadonlyMap<string, Stage>): boolean {
+    const stage = stages.get(keyOf(carried));
+    if (stage !== 'silent') return stage === 'handshake';
+    // Post-copy opens a second connection beside the memory's, silent until the guest misses a page.
+    const target = this.#connections.get(keyOf(carried))?.target;
+    return !this.#with(carried.peer).some(
+      (other) => other.isOurs && other.target === target && stages.get(keyOf(other)) === 'stream',
+    );
   }
 
   #linkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
     this.#links.add(peer);
-    const ours = [...this.#connections.values()].filter((carried) => carried.peer === peer);
-    if (peerRestarted) {
-      return ours.flatMap((carried) => this.#end(carried, `${peer} was started anew`, false));
-    }
-    const held = ours.filter(({ state }) => state !== 'opening').map(numberOf);
-    const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held })];
-    for (const { connection, state, target, sentAll } of ours) {
+    if (peerRestarted) return this.#endAll(peer, `${peer} was started anew`);
+    const held = this.#with(peer);
+    const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held.map(numberOf) })];
+    for (const { connection, state, target, isEncoded, sentAll } of held) {
       // What was said into the cut is said again.
-      if (state === 'opening' && target !== null) {
-        effects.push(say(peer, { type: 'open', connection, target }));
-      }
+      if (state === 'opening')
+        effects.push(say(peer, { type: 'open', connection, target, isEncoded }));
       if (state === 'open' && sentAll) effects.push(say(peer, { type: 'ended', connection }));
     }
     return effects;
@@ -84,9 +94,12 @@ export class RelayCore {
     const known = this.#connections.get(keyOf(carried));
     switch (message.type) {
       case 'open':
-        return known === undefined ? this.#asked(carried, message.target) : this.#again(known);
+        return known === undefined ? this.#asked(carried, message) : this.#again(known);
       case 'opened':
         if (known?.state !== 'opening' || !known.isOurs) return [];
+        if (message.isEncoded !== known.isEncoded) {
+          return this.#end(known, `${peer} cannot encode: update it, or say --encode never`, true);
+        }
         known.state = 'open';
         return [{ type: 'send', ...carried }];
       case 'ended':
@@ -98,29 +111,35 @@ export class RelayCore {
     }
   }
 
-  #accepted({ peer, connection }: Carried, target: string): RelayEffect[] {
+  #accepted({ peer, connection, target, isEncoded }: Carried & Route): RelayEffect[] {
     const carried = { peer, connection };
     const refuse = (reason: string): RelayEffect[] => [{ type: 'close', ...carried, reason }];
-    if (!this.#links.has(peer)) return refuse(`no link to ${peer}`);
+    if (!this.#links.has(peer) && this.#with(peer).length === 0)
+      return refuse(`no link to ${peer}`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...carried, isOurs: true, state: 'opening', target });
+    this.#add({ ...carried, isOurs: true, state: 'opening', target, isEncoded });
     // The receiver stands before the peer's local side can say anything.
-    return [{ type: 'receive', ...carried }, say(peer, { type: 'open', connection, target })];
+    return [
+      { type: 'receive', ...carried, isEncoded },
+      say(peer, { type: 'open', connection, target, isEncoded }),
+    ];
   }
 
-  #asked(carried: Carried, target: string): RelayEffect[] {
+  #asked(carried: Carried, { target, isEncoded }: Route): RelayEffect[] {
     const refuse = (reason: string): RelayEffect[] => [
       say(carried.peer, { type: 'closed', connection: carried.connection, reason }),
     ];
     if (!this.#accepts(target)) return refuse(`"${target}" is not among what is accepted there`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...carried, isOurs: false, state: 'dialling', target: null });
+    this.#add({ ...carried, isOurs: false, state: 'dialling', target, isEncoded });
     return [{ type: 'dial', ...carried, target }];
   }
 
   /** An `open` that came twice had its answer lost. */
-  #again({ peer, connection, state, isOurs }: Connection): RelayEffect[] {
-    return state === 'open' && !isOurs ? [say(peer, { type: 'opened', connection })] : [];
+  #again({ peer, connection, state, isOurs, isEncoded }: Connection): RelayEffect[] {
+    return state === 'open' && !isOurs
+      ? [say(peer, { type: 'opened', connection, isEncoded })]
+      : [];
   }
 
   #dialled(carried: Carried, error: string | null): RelayEffect[] {
@@ -129,10 +148,11 @@ export class RelayCore {
     if (known?.state !== 'dialling') return [{ type: 'close', peer, connection, reason: null }];
     if (error !== null) return this.#end(carried, error, true);
     known.state = 'open';
+    const { isEncoded } = known;
     return [
-      { type: 'receive', peer, connection },
+      { type: 'receive', peer, connection, isEncoded },
       { type: 'send', peer, connection },
-      say(peer, { type: 'opened', connection }),
+      say(peer, { type: 'opened', connection, isEncoded }),
     ];
   }
 
@@ -150,10 +170,17 @@ export class RelayCore {
 
   /** Connections of before that the peer does not know any more. */
   #reconcile(peer: string, held: ReadonlySet<number>): RelayEffect[] {
-    return [...this.#connections.values()]
-      .filter((known) => known.peer === peer && known.state === 'open')
-      .filter(({ connection }) => !held.has(connection))
+    return this.#with(peer)
+      .filter(({ state, connection }) => state !== 'opening' && !held.has(connection))
       .flatMap((known) => this.#end(known, known.sentAll ? null : `${peer} gave it up`, false));
+  }
+
+  #with(peer: string): Connection[] {
+    return [...this.#connections.values()].filter((known) => known.peer === peer);
+  }
+
+  #endAll(peer: string, reason: string): RelayEffect[] {
+    return this.#with(peer).flatMap((known) => this.#end(known, reason, false));
   }
 
   #end({ peer, connection }: Carried, reason: string | null, tell: boolean): RelayEffect[] {
@@ -172,6 +199,6 @@ export class RelayCore {
   }
 }
 
-const keyOf = ({ peer, connection }: Carried): string => `${peer}/${connection}`;
+export const keyOf = ({ peer, connection }: Carried): string => `${peer}/${connection}`;
 const numberOf = ({ connection }: Carried): number => connection;
 const say = (peer: string, message: RelayMessage): RelayEffect => ({ type: 'say', peer, message });

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { parsePlace, placeName } from '../../../src/protocols/relay/place.ts';
+import type { Stage } from '../../../src/ports/local-sockets.ts';
+import { parsePlace, parsePlaces, placeName } from '../../../src/protocols/relay/place.ts';
 import { CONNECTIONS_MAX, RelayCore } from '../../../src/protocols/relay/relay.ts';
+import { RELAY_DEFAULTS, shouldEncode } from '../../../src/protocols/relay/settings.ts';
 import type { RelayEffect, RelayInput } from '../../../src/protocols/relay/types.ts';
 
 const TARGET = 'unix:/run/ram';
+const ROUTE = { target: TARGET, isEncoded: true };
+const DOWN: RelayInput = { type: 'linkDown', peer: 'b' };
 const CARRIED = { peer: 'b', connection: 7 };
 const LINK: RelayInput = { type: 'linkUp', peer: 'b', peerRestarted: false };
 
@@ -26,17 +30,18 @@ const heard = (message: (RelayInput & { type: 'heard' })['message']): RelayInput
   peer: 'b',
   message,
 });
-const ACCEPTED: RelayInput = { type: 'accepted', ...CARRIED, target: TARGET };
+const OPENED = heard({ type: 'opened', connection: 7, isEncoded: true });
+const ACCEPTED: RelayInput = { type: 'accepted', ...CARRIED, ...ROUTE };
 
 describe('a relay', () => {
   test('opens a connection at the peer before it reads from the program here', () => {
     const core = relay(LINK);
     assert.deepEqual(words(core.step(ACCEPTED)), ['receive', 'say open']);
-    assert.deepEqual(words(core.step(heard({ type: 'opened', connection: 7 }))), ['send']);
+    assert.deepEqual(words(core.step(OPENED)), ['send']);
   });
 
   test('closes a connection once both sides have everything, and not before', () => {
-    const core = relay(LINK, ACCEPTED, heard({ type: 'opened', connection: 7 }));
+    const core = relay(LINK, ACCEPTED, OPENED);
     assert.deepEqual(words(core.step({ type: 'sentAll', ...CARRIED })), ['say ended']);
     assert.deepEqual(core.step(heard({ type: 'ended', connection: 7 })), [
       { type: 'close', ...CARRIED, reason: null },
@@ -51,23 +56,22 @@ describe('a relay', () => {
   test('dials only what it was told to accept', () => {
     const core = relay(LINK);
     const asked = (target: string): readonly string[] =>
-      words(core.step(heard({ type: 'open', connection: 9, target })));
+      words(core.step(heard({ type: 'open', connection: 9, target, isEncoded: true })));
     assert.deepEqual(asked('tcp:127.0.0.1:22'), ['say closed']);
     assert.deepEqual(asked(TARGET), ['dial']);
   });
 
   test('says again after a cut what may have been lost in the cut', () => {
-    const down: RelayInput = { type: 'linkDown', peer: 'b' };
-    const opening = relay(LINK, ACCEPTED, down);
+    const opening = relay(LINK, ACCEPTED, DOWN);
     assert.deepEqual(words(opening.step(LINK)), ['say held', 'say open']);
-    const opened = relay(LINK, ACCEPTED, heard({ type: 'opened', connection: 7 }));
+    const opened = relay(LINK, ACCEPTED, OPENED);
     opened.step({ type: 'sentAll', ...CARRIED });
-    opened.step(down);
+    opened.step(DOWN);
     assert.deepEqual(words(opened.step(LINK)), ['say held', 'say ended']);
   });
 
   test('gives up what the peer does not hold any more, and all of it when the peer was started anew', () => {
-    const inputs = [LINK, ACCEPTED, heard({ type: 'opened', connection: 7 })];
+    const inputs = [LINK, ACCEPTED, OPENED];
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [7] }))), []);
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [] }))), [
       'close',
@@ -75,14 +79,66 @@ describe('a relay', () => {
     assert.deepEqual(words(relay(...inputs).step({ ...LINK, peerRestarted: true })), ['close']);
   });
 
+  test('holds a connection whose answer was lost, so that the peer does not dial twice', () => {
+    const [said] = relay(LINK, ACCEPTED, DOWN).step(LINK);
+    assert.deepEqual(said, { type: 'say', peer: 'b', message: { type: 'held', connections: [7] } });
+  });
+
+  test('lets the memory that follows a disk wait for the link', () => {
+    const core = relay(LINK, ACCEPTED, OPENED, DOWN);
+    assert.deepEqual(words(core.step({ type: 'accepted', peer: 'b', connection: 8, ...ROUTE })), [
+      'receive',
+      'say open',
+    ]);
+  });
+
+  test('times a cut from its beginning, and gives up only while the cut lasts', () => {
+    const core = relay(LINK, ACCEPTED, OPENED);
+    const due: RelayInput = { type: 'cutDue', peer: 'b' };
+    const steps = [DOWN, DOWN, LINK, due, DOWN, due].map((input) => words(core.step(input)));
+    assert.deepEqual(steps, [['timeCut'], [], ['say held'], [], ['timeCut'], ['close']]);
+  });
+
+  test('ends only those late connections that may hold a guest still', () => {
+    const ends = (stage: Stage, beside: Stage): boolean => {
+      const core = relay(LINK, ACCEPTED, { type: 'accepted', peer: 'b', connection: 8, ...ROUTE });
+      const stages = new Map<string, Stage>().set('b/7', stage).set('b/8', beside);
+      return words(core.step({ type: 'handshakeDue', ...CARRIED, stages })).includes('close');
+    };
+    assert.deepEqual([ends('silent', 'disk'), ends('handshake', 'stream')], [true, true]);
+    assert.deepEqual(
+      [ends('silent', 'stream'), ends('disk', 'disk'), ends('stream', 'disk')],
+      [false, false, false],
+    );
+  });
+
+  test('sends no frames to a peer that cannot decode them', () => {
+    const plain = heard({ type: 'opened', connection: 7, isEncoded: false });
+    assert.deepEqual(words(relay(LINK, ACCEPTED).step(plain)), ['close', 'say closed']);
+  });
+
+  test('encodes unless the way is short and unlimited', () => {
+    const near = { streams: 4, rttMinUs: 50 };
+    assert.equal(shouldEncode(RELAY_DEFAULTS, near), false);
+    assert.equal(shouldEncode(RELAY_DEFAULTS, { streams: 2, rttMinUs: 10_000 }), true);
+    assert.equal(shouldEncode({ ...RELAY_DEFAULTS, maxBytesPerSec: 1e6 }, near), true);
+  });
+
   test('carries a bounded number of connections', () => {
     const core = relay(LINK);
     for (let connection = 1; connection <= CONNECTIONS_MAX; connection += 1) {
-      core.step({ type: 'accepted', peer: 'b', connection, target: TARGET });
+      core.step({ type: 'accepted', peer: 'b', connection, ...ROUTE });
     }
     const next = { peer: 'b', connection: CONNECTIONS_MAX + 1 };
-    assert.deepEqual(words(core.step({ type: 'accepted', ...next, target: TARGET })), ['close']);
+    assert.deepEqual(words(core.step({ type: 'accepted', ...next, ...ROUTE })), ['close']);
   });
+});
+
+test('a range names each of its ports', () => {
+  assert.deepEqual(parsePlaces('h-1:7-8')?.map(placeName), ['tcp:h-1:7', 'tcp:h-1:8']);
+  assert.deepEqual(parsePlaces('/run/vm-1'), [{ path: '/run/vm-1' }]);
+  for (const text of ['h:8-7', 'h:1-999', 'h:65535-65536', 'h:7-'])
+    assert.equal(parsePlaces(text), null, text);
 });
 
 test('a place is a path or a port, in the ways that people write them', () => {

@@ -1,0 +1,35 @@
+/** What an operator may choose of a relay, and which connections are encoded. */
+import type { BulkPathFacts } from '../../ports/transport.ts';
+
+export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
+
+export interface RelaySettings {
+  /** Holds for connections that begin on this host, in both directions. */
+  readonly encode: (typeof ENCODE_CHOICES)[number];
+  /** Of all that is sent to one peer, after encoding; 0 for no limit. */
+  readonly maxBytesPerSec: number;
+  /** How long a program may wait for a disk's server. The guest stands still meanwhile. */
+  readonly handshakeTimeoutMs: number;
+  /** How long connections wait for a link that is down. */
+  readonly maxCutMs: number;
+}
+
+export const RELAY_DEFAULTS: RelaySettings = {
+  encode: 'auto',
+  maxBytesPerSec: 0,
+  handshakeTimeoutMs: 5_000,
+  maxCutMs: 300_000,
+};
+
+/** A way that is shorter lies within one building, where wires are mostly faster than a codec. */
+const NEAR_US = 1_000;
+
+/** `path` is null before the first link. */
+export function shouldEncode(
+  { encode, maxBytesPerSec }: RelaySettings,
+  path: Pick<BulkPathFacts, 'streams' | 'rttMinUs'> | null,
+): boolean {
+  if (encode !== 'auto') return encode === 'always';
+  const isNear = path !== null && path.streams > 0 && path.rttMinUs < NEAR_US;
+  return maxBytesPerSec > 0 || !isNear;
+}

@@ -1,0 +1,87 @@
+/** Which user or program of this host holds a socket, as /proc tells. */
+import { spawnSync } from 'node:child_process';
+import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import type { Place } from '../ports/local-sockets.ts';
+
+/** Whom libvirt runs QEMU as: on Debian and Ubuntu, and elsewhere. */
+export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
+
+const MAPPED_IPV4 = /\b0{16}FFFF0000/g;
+const LISTENING = '0A';
+/** A table that changes while it is read may skip a row. */
+const LOOKS = 3;
+
+/** The uid of a name or a number; null for a name that this host does not know. */
+export function uidOf(user: string): number | null {
+  if (/^\d{1,9}$/.test(user)) return Number(user);
+  const { status, stdout } = spawnSync('id', ['-u', '--', user], { encoding: 'utf8' });
+  return status === 0 ? Number(stdout) : null;
+}
+
+/** Null when no process of this host holds the other end of the TCP socket `fd`. */
+export function uidBehind(fd: number): number | null {
+  const inode = String(fstatSync(fd).ino);
+  for (let look = 0; look < LOOKS; look += 1) {
+    const rows = tcpRows();
+    const ours = rows.find((row) => row.inode === inode);
+    const theirs = rows.find((row) => row.local === ours?.remote && row.remote === ours.local);
+    // The kernel lists a closed socket as root's, whoever made the socket.
+    if (theirs !== undefined) return theirs.inode === '0' ? null : Number(theirs.uid);
+  }
+  return null;
+}
+
+/** The `-name` of each QEMU that listens on this path, or on this port of any address. */
+export function vmsListeningOn(place: Place): readonly string[] {
+  const sockets = new Set(listeners(place).map((inode) => `socket:[${inode}]`));
+  const listens = (pid: string): boolean =>
+    orElse([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
+      sockets.has(orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
+    );
+  return readdirSync('/proc')
+    .filter((name) => /^\d+$/.test(name))
+    .flatMap((pid) => {
+      const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(textOf(`/proc/${pid}/cmdline`))?.[1];
+      return name !== undefined && listens(pid) ? [name] : [];
+    });
+}
+
+function listeners(place: Place): readonly string[] {
+  const look = (): string[] =>
+    'path' in place
+      ? rowsOf('unix')
+          .filter((row) => row.slice(7).join(' ') === place.path)
+          .map((row) => row[6] ?? '')
+      : tcpRows()
+          .filter(
+            ({ local, state }) =>
+              state === LISTENING && Number.parseInt(local.slice(-4), 16) === place.port,
+          )
+          .map(({ inode }) => inode);
+  let inodes: string[] = [];
+  for (let looks = 0; looks < LOOKS && inodes.length === 0; looks += 1) inodes = look();
+  return inodes;
+}
+
+function tcpRows(): Record<'local' | 'remote' | 'state' | 'uid' | 'inode', string>[] {
+  return [...rowsOf('tcp'), ...rowsOf('tcp6')].map((row) => {
+    const [, local = '', remote = '', state = '', , , , uid = '', , inode = ''] = row;
+    return { local, remote, state, uid, inode };
+  });
+}
+
+function rowsOf(table: string): string[][] {
+  const lines = textOf(`/proc/net/${table}`).replace(MAPPED_IPV4, '').trim().split('\n');
+  return lines.slice(1).map((line) => line.trim().split(/\s+/));
+}
+
+const textOf = (path: string): string => orElse('', () => readFileSync(path, 'utf8'));
+
+/** A process may end while it is looked at, and a kernel may lack IPv6. */
+function orElse<T>(otherwise: T, read: () => T): T {
+  try {
+    return read();
+  } catch {
+    return otherwise;
+  }
+}
