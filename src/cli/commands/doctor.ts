@@ -4,6 +4,7 @@ import { addCommand, type JsonOption, printResult } from '../output.ts';
 
 interface DoctorOptions extends JsonOption {
   readonly dataDir: string;
+  readonly libvirt?: true;
 }
 
 export function addDoctorCommand(program: Command): void {
@@ -14,10 +15,13 @@ export function addDoctorCommand(program: Command): void {
     'dwcp doctor --json',
   )
     .option('--data-dir <dir>', "where this host's agent keeps its data", '/var/lib/dwcp')
+    .option('--libvirt', "instead: what libvirt's migrations need to ride on a relay")
     .action(async (options: DoctorOptions) => {
       const { thisHost } = await import('../doctor/host.ts');
-      const { examine, formatReport } = await import('../doctor/report.ts');
-      const report = examine(thisHost(), { dataDir: options.dataDir });
+      const { examine, examineLibvirt, formatReport } = await import('../doctor/report.ts');
+      const report = options.libvirt
+        ? examineLibvirt(thisHost())
+        : examine(thisHost(), { dataDir: options.dataDir });
       printResult(options, report, formatReport(report));
       if (!report.ok) process.exitCode = 1;
     });

@@ -3,6 +3,7 @@ import { probeDataDirectory } from './data-directory.ts';
 import type { Finding } from './finding.ts';
 import { probeGuests } from './guests.ts';
 import type { DoctorHost } from './host.ts';
+import { probeLibvirt } from './libvirt.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
@@ -21,13 +22,21 @@ export interface ExamineOptions {
 }
 
 export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport {
-  const findings = [
+  return reportOf([
     ...probeMachine(host),
     ...probeMemory(host),
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
     ...probeGuests(host),
-  ];
+  ]);
+}
+
+/** A relay needs nothing of what an agent needs, so libvirt's findings stand alone. */
+export function examineLibvirt(host: DoctorHost): DoctorReport {
+  return reportOf(probeLibvirt(host));
+}
+
+function reportOf(findings: readonly Finding[]): DoctorReport {
   const ok = findings.every((finding) => !finding.required || finding.status !== 'missing');
   return { ok, findings };
 }

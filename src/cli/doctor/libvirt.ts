@@ -1,0 +1,125 @@
+/** What libvirt's migrations need of this host to ride on a relay. */
+import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
+import { type Finding, fine, missing, warning } from './finding.ts';
+import type { DoctorHost } from './host.ts';
+
+const QEMU_CONF = '/etc/libvirt/qemu.conf';
+const DAEMON_CONF = '/etc/libvirt/libvirtd.conf';
+/** libvirt's own defaults. */
+const PORT_MIN = '49152';
+const PORT_MAX = '49215';
+const KEEPALIVE_SECONDS = 5;
+const KEEPALIVE_COUNT = 5;
+
+type Conf = ReadonlyMap<string, string>;
+
+export function probeLibvirt(host: DoctorHost): readonly Finding[] {
+  const relayWords = wordsOfRelays(host);
+  const found = [probeDaemon(host), probeRelay(relayWords)];
+  if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
+    return [
+      ...found,
+      warning('qemu.conf', `${QEMU_CONF} is not ours to read`, 'sudo dwcp doctor --libvirt'),
+    ];
+  }
+  const qemu = confOf(host, QEMU_CONF);
+  return [
+    ...found,
+    probeAddress(qemu, relayWords),
+    probeTls(qemu),
+    probeKeepalive(confOf(host, DAEMON_CONF)),
+  ];
+}
+
+function probeDaemon(host: DoctorHost): Finding {
+  const virsh = host.run({ command: 'virsh', args: ['--version'] });
+  if (!virsh.succeeded) {
+    return missing(
+      'libvirt',
+      'no virsh on this machine',
+      'apt-get install libvirt-daemon-system libvirt-clients',
+      true,
+    );
+  }
+  const { succeeded, errors } = host.run({
+    command: 'virsh',
+    args: ['--readonly', '-c', 'qemu:///system', 'uri'],
+  });
+  if (succeeded) return fine('libvirt', `${virsh.output.trim()} answers`);
+  const why = errors.trim().split('\n').at(-1) || 'no answer';
+  return missing('libvirt', why, 'systemctl start libvirtd (or virtqemud)', true);
+}
+
+function probeRelay(words: readonly string[]): Finding {
+  if (words.length === 0) return missing('relay', 'none runs on this host', 'dwcp relay --help');
+  const list = (option: string): string => valuesOf(words, option).join(' ') || 'nothing';
+  return fine('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
+}
+
+function probeAddress(qemu: Conf, relayWords: readonly string[]): Finding {
+  const name = 'migration address';
+  const [told = '', address = ''] = [qemu.get('migration_host'), qemu.get('migration_address')];
+  if (!told.startsWith('127.') || !address.startsWith('127.')) {
+    return warning(
+      name,
+      'a migration to this host takes the relay only with --migrateuri and --listen-address',
+      `Set migration_host and migration_address in ${QEMU_CONF} to an address such as 127.0.1.2.`,
+    );
+  }
+  const range = `${address}:${qemu.get('migration_port_min') ?? PORT_MIN}-${qemu.get('migration_port_max') ?? PORT_MAX}`;
+  const accepted = new Set(
+    valuesOf(relayWords, '--accept')
+      .flatMap((text) => parsePlaces(text) ?? [])
+      .map(placeName),
+  );
+  return parsePlaces(range)?.every((place) => accepted.has(placeName(place)))
+    ? fine(name, `sources dial ${told}, and the relay accepts ${range}`)
+    : missing(
+        name,
+        `QEMUs listen on ${range}, which no relay accepts`,
+        `dwcp relay ... --accept ${range}`,
+        true,
+      );
+}
+
+function probeTls(qemu: Conf): Finding {
+  return qemu.get('migrate_tls_force') === '1'
+    ? warning(
+        'migration tls',
+        'forced: the relay can neither compress nor leave out pages',
+        `Set migrate_tls_force = 0 in ${QEMU_CONF} if all migrations take the relay, which encrypts.`,
+      )
+    : fine('migration tls', 'not forced; the relay encrypts');
+}
+
+function probeKeepalive(daemon: Conf): Finding {
+  const seconds = Number(daemon.get('keepalive_interval') ?? KEEPALIVE_SECONDS);
+  if (seconds <= 0) return fine('keepalive', 'off: libvirtd outlasts a cut');
+  const count = Number(daemon.get('keepalive_count') ?? KEEPALIVE_COUNT);
+  return warning(
+    'keepalive',
+    `libvirtd gives up its own connection after a cut of ${seconds * (count + 1)} s`,
+    `Set keepalive_interval = -1 in ${DAEMON_CONF}, and say virsh --keepalive-interval 0.`,
+  );
+}
+
+function confOf(host: DoctorHost, path: string): Conf {
+  const settings = (host.readText(path) ?? '').matchAll(
+    /^[ \t]*(\w+)[ \t]*=[ \t]*["']?([^"'#\s]*)/gm,
+  );
+  return new Map([...settings].map(([, key = '', value = '']) => [key, value]));
+}
+
+/** The command lines of all relays of this host in a row, with `--option=value` as two words. */
+function wordsOfRelays(host: DoctorHost): readonly string[] {
+  return host
+    .names('/proc')
+    .filter((name) => /^\d+$/.test(name))
+    .map((pid) => host.readText(`/proc/${pid}/cmdline`) ?? '')
+    .filter((line) => /dwcp(?:\.js)?\0relay\0/.test(line))
+    .flatMap((line) => line.replace(/(\0--[\w-]+)=/g, '$1\0').split('\0'));
+}
+
+function valuesOf(words: readonly string[], option: string): readonly string[] {
+  return [...new Set(words.filter((_, index) => words[index - 1] === option))];
+}
