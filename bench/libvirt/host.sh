@@ -1,8 +1,9 @@
 #!/bin/sh
-# host.sh NAME FOLDER PEER_ADDRESS: a host with a libvirtd of its own, in the namespaces that it is started in.
+# host.sh NAME FOLDER ADDRESS LOOPBACK FIRST_PORT LAST_PORT
+# A host with a libvirtd of its own, in the namespaces that it is started in.
 # FOLDER holds what libvirt keeps; /run and /etc/libvirt are private, so that the machine's own libvirt sees nothing.
 set -e
-name=$1 folder=$2 peer=$3
+name=$1 folder=$2 address=$3 loopback=$4 first_port=$5 last_port=$6
 mount --make-rprivate /
 mount -t tmpfs tmpfs /run
 mkdir -p /run/libvirt /run/lock "$folder"/etc "$folder"/lib "$folder"/log "$folder"/cache
@@ -12,6 +13,8 @@ cat > "$folder/etc/libvirtd.conf" <<CONF
 host_uuid = "$(cat /proc/sys/kernel/random/uuid)"
 listen_tls = 0
 listen_tcp = 1
+listen_addr = "$address"
+keepalive_interval = -1
 auth_tcp = "none"
 auth_unix_rw = "none"
 log_outputs = "3:file:/var/log/libvirt/libvirtd.log"
@@ -24,6 +27,10 @@ cgroup_controllers = []
 namespaces = []
 remember_owner = 0
 stdio_handler = "file"
+migration_host = "$loopback"
+migration_address = "$loopback"
+migration_port_min = $first_port
+migration_port_max = $last_port
 CONF
 mount --bind "$folder/etc" /etc/libvirt
 mount --bind "$folder/lib" /var/lib/libvirt
@@ -36,8 +43,9 @@ for table in passwd group; do
   mount --bind "$folder/$table" /etc/$table
 done
 
-# libvirt asks the destination for its name, and the source has to find the destination by that name.
-printf '127.0.0.1 localhost %s\n%s peer\n' "$name" "$peer" > "$folder/hosts"
+# libvirt looks up its own name.
+printf '127.0.0.1 localhost %s\n' "$name" > "$folder/hosts"
 mount --bind "$folder/hosts" /etc/hosts
 hostname "$name"
+echo apart
 exec libvirtd --listen

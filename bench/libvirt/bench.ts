@@ -1,0 +1,176 @@
+/** `virsh migrate --live --copy-storage-all` through two relays, in turns with the same command without them. */
+import { assert } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { formatBytes, parseBytes } from '../../src/util/units.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, sideResult } from '../harness.ts';
+import { chosen } from '../settings.ts';
+import { atLeast, atMost, pairwise } from '../statistics.ts';
+import { type GuestPlan, VM } from './domain.ts';
+import { type LibvirtLab, type Move, type Way, withLibvirtLab } from './lab.ts';
+
+/** `patience`: seconds after which the move of the busy guest is given up. */
+const FULL = {
+  cases: 'wan,busy,loopback',
+  memory: '1GiB',
+  disk: '4GiB',
+  used: '1536MiB',
+  runs: '3',
+  patience: '600',
+};
+const QUICK = {
+  ...FULL,
+  cases: 'loopback',
+  memory: '128MiB',
+  disk: '128MiB',
+  used: '48MiB',
+  runs: '1',
+  patience: '60',
+};
+
+const CASES = {
+  wan: { link: 'wan', writesPerSec: 5, timeRatio: 0.5 },
+  busy: { link: 'wan', writesPerSec: 200, timeRatio: null },
+  loopback: { link: 'loopback', writesPerSec: 5, timeRatio: 1.1 },
+} as const;
+type Case = (typeof CASES)[keyof typeof CASES];
+
+/** Of the used part of the disk, so much is where the guest writes. */
+const WORK_SHARE = 1 / 6;
+const MIB = 2 ** 20;
+
+interface Turns {
+  readonly peer: string;
+  readonly relay: Move[];
+  readonly direct: Move[];
+}
+
+export const libvirtBench: Bench = {
+  name: 'libvirt',
+  describe:
+    'virsh migrate of a VM with its disk, through two relays and without them (needs root and libvirt)',
+  takesSettings: true,
+  async run({ quick, settings, onProgress }) {
+    const asked = chosen(quick ? QUICK : FULL, settings);
+    const [runs, patienceMs] = [Number(asked.runs), Number(asked.patience) * 1000];
+    const [diskBytes, usedBytes] = [parseBytes(asked.disk), parseBytes(asked.used)];
+    if (!(runs >= 1 && patienceMs > 0 && usedBytes > 0 && usedBytes <= diskBytes)) {
+      throw new DwcpError(
+        'ERR_DWCP_USAGE',
+        'runs, patience and used must be above 0, and used within disk',
+      );
+    }
+    const workBytes = Math.ceil((usedBytes * WORK_SHARE) / MIB) * MIB;
+    const results: BenchResult[] = [];
+    for (const each of asked.cases.split(',').map(caseOf)) {
+      const { link, writesPerSec, timeRatio } = each;
+      const guest: GuestPlan = {
+        memoryBytes: parseBytes(asked.memory),
+        diskBytes,
+        usedBytes,
+        workBytes,
+        writesPerSec,
+      };
+      const name = `${link} memory=${asked.memory} disk=${asked.disk} used=${asked.used} writes=${writesPerSec}/s`;
+      const turns = await withLibvirtLab(link, guest, (lab) =>
+        takeTurns(lab, runs, timeRatio === null ? patienceMs : null, (line) =>
+          onProgress(`${name}: ${line}`),
+        ),
+      );
+      results.push(
+        ...(timeRatio === null
+          ? finishing(name, turns, asked.patience)
+          : compared(name, turns, each)),
+      );
+    }
+    return benchDocument('libvirt', results);
+  },
+};
+
+function caseOf(name: string): Case {
+  if (Object.hasOwn(CASES, name)) return CASES[name as keyof typeof CASES];
+  throw new DwcpError('ERR_DWCP_USAGE', `this benchmark has no case "${name}"`, {
+    hint: `It has: ${FULL.cases}.`,
+  });
+}
+
+async function takeTurns(
+  lab: LibvirtLab,
+  runs: number,
+  patienceMs: number | null,
+  say: BenchRunOptions['onProgress'],
+): Promise<Turns> {
+  const congestion = await lab.source.run('cat', '/proc/sys/net/ipv4/tcp_congestion_control');
+  const peer = `libvirt ${await lab.source.virsh('--version')} alone, ${congestion}`;
+  const turns: Turns = { peer, relay: [], direct: [] };
+  for (let run = 1; run <= runs; run += 1) {
+    await lab.startRelays();
+    for (const way of ['relay', 'direct'] as const) {
+      const move = await moveWithin(lab, way === 'relay' ? 'sockets' : way, patienceMs);
+      const end = move.error === null ? `downtime ${Math.round(move.downtimeMs)} ms` : 'given up';
+      say(
+        `${way} run ${run}: ${Math.round(move.totalMs)} ms, ${formatBytes(move.linkBytes)}, ${end}`,
+      );
+      turns[way].push(move);
+    }
+  }
+  return turns;
+}
+
+async function moveWithin(lab: LibvirtLab, way: Way, patienceMs: number | null): Promise<Move> {
+  const { source } = lab;
+  let isGivenUp = false;
+  const giveUp = (): void => {
+    isGivenUp = true;
+    // The move may have ended in this very moment.
+    source.virsh('domjobabort', VM).catch(() => {});
+  };
+  const timer = patienceMs === null ? undefined : setTimeout(giveUp, patienceMs);
+  const move = await lab.move(way).finally(() => clearTimeout(timer));
+  assert(move.error === null || isGivenUp, `a move failed: ${move.error}`);
+  return move;
+}
+
+function compared(name: string, turns: Turns, { link, timeRatio }: Case): BenchResult[] {
+  const figure = (
+    what: string,
+    unit: string,
+    key: Exclude<keyof Move, 'error'>,
+    target: number | null,
+  ): BenchResult => {
+    const ours = turns.relay.map((move) => move[key]);
+    const peer = pairwise(
+      turns.peer,
+      ours,
+      turns.direct.map((move) => move[key]),
+    );
+    const targets =
+      target === null ? [] : [atMost('ratio to libvirt alone', target, peer.ratio.median)];
+    return { ...sideResult(`${name}: ${what}`, unit, false, ours, [peer]), targets };
+  };
+  return [
+    figure('total time', 'ms', 'totalMs', timeRatio),
+    figure('downtime', 'ms', 'downtimeMs', link === 'wan' ? 1 : null),
+    ...(link === 'wan' ? [figure('on the link', 'bytes', 'linkBytes', null)] : []),
+  ];
+}
+
+function finishing(name: string, turns: Turns, seconds: string): BenchResult[] {
+  const finished = (moves: readonly Move[]): number =>
+    moves.filter(({ error }) => error === null).length;
+  const times = (moves: readonly Move[]): number[] => moves.map(({ totalMs }) => totalMs);
+  const { relay, direct } = turns;
+  const peer = pairwise(
+    `${turns.peer}: ${finished(direct)} of ${direct.length} finished`,
+    times(relay),
+    times(direct),
+  );
+  const result = sideResult(
+    `${name}: time until done, or given up after ${seconds} s`,
+    'ms',
+    false,
+    times(relay),
+    [peer],
+  );
+  return [{ ...result, targets: [atLeast('moves that finish', relay.length, finished(relay))] }];
+}

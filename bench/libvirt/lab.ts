@@ -1,0 +1,183 @@
+/** Two hosts with libvirt and one VM, which `virsh migrate` moves to and fro with its disk. Every move is checked. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { saveNode } from '../../src/identity/files.ts';
+import { cleanedUp } from '../interruption.ts';
+import type { WanProfile } from '../lab/profiles.ts';
+import { type Wan, type WanSide, withWan } from '../lab/wan.ts';
+import { defineGuest, type GuestPlan, VM } from './domain.ts';
+import { LibvirtHost, until } from './hosts.ts';
+import { badBlocks, writeImage } from './image.ts';
+
+/** The command names the relay's `sockets` or `ports`; `configured` leaves that to qemu.conf; `direct` uses no relay. */
+export type Way = 'sockets' | 'ports' | 'configured' | 'direct';
+
+export interface Move {
+  /** What virsh complained of; null when the VM has moved. */
+  readonly error: string | null;
+  readonly totalMs: number;
+  /** From the guest's last word at the source to its first word at the destination. */
+  readonly downtimeMs: number;
+  /** IP packets in both directions; 0 over loopback. */
+  readonly linkBytes: number;
+}
+
+/** The guest reads pages and blocks again while it counts, and says BAD for each that is not as written. */
+const CHECKED_TICKS = 50;
+const LISTEN_MS = 5;
+
+export async function withLibvirtLab<T>(
+  link: WanProfile | 'loopback',
+  guest: GuestPlan,
+  work: (lab: LibvirtLab) => Promise<T>,
+): Promise<T> {
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-libvirt-'));
+  const authority = await createAuthority();
+  const isLoopback = link === 'loopback';
+  const start = async (wan: Wan, side: WanSide, number: number): Promise<LibvirtHost> => {
+    const name = `dwcp-${side}`;
+    const host = new LibvirtHost({
+      name,
+      number,
+      folder: join(folder, side),
+      certFile: saveNode(join(folder, name), await issueNode(authority, name)).certFile,
+      address: isLoopback ? `127.0.3.${number}` : wan.addresses[side],
+      enterNetwork: wan.enter[isLoopback ? 'a' : side],
+    });
+    await host.ready();
+    return host;
+  };
+  const inWan = async (wan: Wan): Promise<T> => {
+    const [a, b] = await Promise.all([start(wan, 'a', 1), start(wan, 'b', 2)]);
+    writeImage(imageOf(a), guest);
+    await a.virsh('create', defineGuest(folder, guest));
+    await countsOn(a);
+    return await work(new LibvirtLab(wan, guest, a, b));
+  };
+  return await cleanedUp(
+    () => rmSync(folder, { recursive: true, maxRetries: 3 }),
+    () => withWan({ profile: isLoopback ? 'metro' : link }, inWan),
+  );
+}
+
+export class LibvirtLab {
+  readonly wan: Wan;
+  /** Where the VM runs, and where it goes next. */
+  source: LibvirtHost;
+  destination: LibvirtHost;
+  readonly #guest: GuestPlan;
+
+  constructor(wan: Wan, guest: GuestPlan, source: LibvirtHost, destination: LibvirtHost) {
+    this.wan = wan;
+    this.#guest = guest;
+    this.source = source;
+    this.destination = destination;
+  }
+
+  /** New relays, with empty caches. */
+  async startRelays(): Promise<void> {
+    const hosts = [this.source, this.destination];
+    for (const host of hosts) {
+      await host.killRelay();
+      rmSync(cacheOf(host), { recursive: true, force: true });
+    }
+    await Promise.all(hosts.map((host) => this.startRelay(host)));
+  }
+
+  startRelay(host: LibvirtHost): Promise<void> {
+    return host.startRelay(host === this.source ? this.destination : this.source, [
+      '--cache',
+      cacheOf(host),
+    ]);
+  }
+
+  /** Rejects unless the guest runs whole in exactly one place afterwards: the place that virsh's answer implies. */
+  async move(way: Way, flags: readonly string[] = []): Promise<Move> {
+    const { source, destination } = this;
+    writeImage(imageOf(destination), { ...this.#guest, usedBytes: 0 });
+    writeFileSync(serialOf(destination), '');
+    let heardMs = Number.NaN;
+    const listening = setInterval(() => {
+      const { size, mtimeMs } = statSync(serialOf(destination));
+      if (size > 0 && Number.isNaN(heardMs)) heardMs = mtimeMs;
+    }, LISTEN_MS);
+    try {
+      const [bytesBefore, beganMs] = [await this.linkBytes(), performance.now()];
+      const error = await source
+        .virsh('migrate', '--live', '--copy-storage-all', ...flags, ...wordsOf(way, destination))
+        .then(
+          () => null,
+          (failure: { stderr: string }) => failure.stderr.trim(),
+        );
+      const totalMs = performance.now() - beganMs;
+      const linkBytes = (await this.linkBytes()) - bytesBefore;
+      if (error === null) [this.source, this.destination] = [destination, source];
+      await this.#checkGuest();
+      if (error === null) assert.equal(await this.badBlocks(), 0, 'blocks of the disk differ');
+      return {
+        error,
+        totalMs,
+        linkBytes,
+        downtimeMs: heardMs - statSync(serialOf(source)).mtimeMs,
+      };
+    } finally {
+      clearInterval(listening);
+    }
+  }
+
+  /** Of the VM's disk, beside the image that the last move left behind. */
+  async badBlocks(): Promise<number> {
+    await this.source.virsh('suspend', VM);
+    const bad = badBlocks(imageOf(this.destination), imageOf(this.source), this.#guest);
+    await this.source.virsh('resume', VM);
+    return bad;
+  }
+
+  async linkBytes(): Promise<number> {
+    const { ab, ba } = await this.wan.stats();
+    return ab.bytes + ba.bytes;
+  }
+
+  async #checkGuest(): Promise<void> {
+    assert.equal(await this.source.virsh('list', '--name', '--state-running'), VM);
+    assert.equal(await this.destination.virsh('list', '--name'), '', 'the VM is on both hosts');
+    await countsOn(this.source);
+    for (const host of [this.source, this.destination])
+      assert.equal(/BAD.*/.exec(wordsOn(host))?.[0], undefined);
+  }
+}
+
+function wordsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost): string[] {
+  const uris = (memory: string, disks: string): string[] => [
+    '--migrateuri',
+    memory,
+    '--disks-uri',
+    disks,
+  ];
+  const ports = (host: string, port: number): string[] => [
+    ...uris(`tcp://${host}:${port}`, `tcp://${host}:${port + 1}`),
+    '--listen-address',
+    host,
+  ];
+  const words = {
+    sockets: uris(`unix://${sockets.ram}`, `unix://${sockets.nbd}`),
+    ports: ports(loopback, firstPort),
+    configured: [],
+    direct: ports(plan.address, firstPort),
+  };
+  return [...words[way], VM, `qemu+tcp://${plan.address}/system`];
+}
+
+function countsOn(host: LibvirtHost): Promise<void> {
+  const ticks = (): number => wordsOn(host).split('tick ').length;
+  const wanted = ticks() + CHECKED_TICKS;
+  return until(`the guest counts on ${host.plan.name}`, () => ticks() >= wanted);
+}
+
+export const imageOf = ({ plan }: LibvirtHost): string => join(plan.folder, `lib/${VM}.raw`);
+const cacheOf = ({ plan }: LibvirtHost): string => join(plan.folder, 'pages');
+const serialOf = ({ plan }: LibvirtHost): string => join(plan.folder, `log/${VM}.serial`);
+const wordsOn = (host: LibvirtHost): string => readFileSync(serialOf(host), 'latin1');

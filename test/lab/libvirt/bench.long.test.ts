@@ -1,0 +1,14 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { libvirtBench } from '../../../bench/libvirt/bench.ts';
+
+test('bench libvirt moves a VM with and without relays, and compares the two', async (t) => {
+  const { results } = await libvirtBench.run({
+    quick: true,
+    onProgress: (line) => t.diagnostic(line),
+  });
+  assert.deepEqual(
+    results.map(({ peers }) => (peers[0]?.ratio.median ?? 0) > 0),
+    [true, true],
+  );
+});

@@ -1,0 +1,75 @@
+/**
+ * `node dist/test/lab/libvirt/campaign.js [FIRST..LAST]`: a VM of libvirt is moved once for each seed, while the link is
+ * cut or a relay is killed. A seed decides mode, fault and moment; the machine decides how far the move has come by then.
+ */
+import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
+import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
+import type { LibvirtHost } from '../../../bench/libvirt/hosts.ts';
+import { type LibvirtLab, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import { randomOf } from '../../../bench/wan-guest-content.ts';
+
+/** Post-copy is left out: there a relay's death costs the guest, by design. */
+const MODES = [[], ['--parallel'], ['--copy-storage-synchronous-writes']];
+const SHORT_CUT_MS = 1_500;
+/** Longer than any link bears silence, so that the relays have to find each other again. */
+const LONG_CUT_MS = 17_000;
+const FAULTS = [
+  'cut',
+  'cut',
+  'cut',
+  'long cut',
+  'source',
+  'source',
+  'destination',
+  'destination',
+] as const;
+
+async function cut({ wan }: LibvirtLab, forMs: number): Promise<void> {
+  await wan.set({ cut: true });
+  await delay(forMs);
+  await wan.set({ cut: false });
+}
+
+async function kill(lab: LibvirtLab, host: LibvirtHost): Promise<void> {
+  await host.killRelay();
+  await lab.startRelay(host);
+}
+
+/** True when the VM has moved. */
+async function moveUnderFault(lab: LibvirtLab, seed: number, usualMs: number): Promise<boolean> {
+  const random = randomOf(seed);
+  const flags = MODES[random() % MODES.length] ?? [];
+  const fault = FAULTS[random() % FAULTS.length] ?? 'cut';
+  const atMs = Math.round((random() / 2 ** 32) * usualMs);
+  const victim = fault === 'source' || fault === 'destination' ? lab[fault] : null;
+  const strike = (): Promise<void> =>
+    victim === null ? cut(lab, fault === 'cut' ? SHORT_CUT_MS : LONG_CUT_MS) : kill(lab, victim);
+  const [{ error, totalMs }] = await Promise.all([
+    lab.move('sockets', flags),
+    delay(atMs).then(strike),
+  ]);
+  console.log(JSON.stringify({ seed, flags, fault, atMs, totalMs: Math.round(totalMs), error }));
+  // After a long cut libvirt may begin before the link is back, and is refused.
+  assert.ok(error === null || fault !== 'cut', 'a short cut ended a move');
+  await Promise.all([lab.source.linked(), lab.destination.linked()]);
+  return error === null;
+}
+
+const [first = 0, last = first] = (process.argv[2] ?? '1..100').split('..').map(Number);
+assert.ok(first <= last, 'seeds are written as FIRST..LAST');
+await withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
+  await lab.startRelays();
+  // The third move meets a filled cache, as all later moves do.
+  await lab.move('sockets');
+  await lab.move('sockets');
+  const usual = await lab.move('sockets');
+  assert.equal(usual.error, null);
+  let moved = 0;
+  for (let seed = first; seed <= last; seed += 1) {
+    if (await moveUnderFault(lab, seed, usual.totalMs)) moved += 1;
+  }
+  console.log(
+    `${moved} moved, ${last - first + 1 - moved} stayed: no bad block, the guest in one place each time`,
+  );
+});

@@ -1,0 +1,147 @@
+/** A disk through two relays. The test plays both the NBD client and the server, word by word. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import type { Socket } from 'node:net';
+import { describe, type TestContext, test } from 'node:test';
+import { until } from '../../bench/libvirt/hosts.ts';
+import { type Pair, startPair } from './pair.ts';
+
+const PAGE = 4096;
+const [READ, WRITE, FLUSH, WRITE_ZEROES, WRITE_FUA] = [0, 1, 3, 6, 0x10001];
+const [GO, EXTENDED_HEADERS] = [7, 11];
+const ENOSPC = 28;
+
+function words(...numbers: readonly number[]): Buffer {
+  const bytes = Buffer.alloc(4 * numbers.length);
+  for (const [index, number] of numbers.entries()) bytes.writeUInt32BE(number, 4 * index);
+  return bytes;
+}
+
+const option = (which: number): Buffer => words(0x49484156, 0x454f5054, which, 0);
+const optionReply = (...rest: number[]): Buffer => words(0x3e889, 0x045565a9, ...rest);
+const request = (command: number, cookie: number, offset = 0, bytes = 0): Buffer =>
+  words(0x25609513, command, 0, cookie, 0, offset, bytes);
+const write = (cookie: number, offset: number, data: Buffer, command = WRITE): Buffer =>
+  Buffer.concat([request(command, cookie, offset, data.length), data]);
+const reply = (cookie: number, error = 0): Buffer => words(0x67446698, error, 0, cookie);
+
+class Speaker {
+  readonly socket: Socket;
+  unread = Buffer.alloc(0);
+
+  constructor(socket: Socket) {
+    this.socket = socket.on('data', (piece) => {
+      this.unread = Buffer.concat([this.unread, piece]);
+    });
+  }
+
+  says(...parts: readonly Buffer[]): void {
+    this.socket.write(Buffer.concat(parts));
+  }
+
+  /** Exactly these bytes, and nothing behind them. */
+  async hears(...parts: readonly Buffer[]): Promise<void> {
+    const wanted = Buffer.concat(parts);
+    await until(
+      'the bytes have come',
+      () => this.unread.length >= wanted.length || !this.socket.readable,
+    );
+    assert.ok(
+      this.unread.equals(wanted),
+      `heard ${this.unread.length} bytes: ${this.unread.toString('hex', 0, 64)}`,
+    );
+    this.unread = Buffer.alloc(0);
+  }
+}
+
+/** The server never hears the wish for extended headers. */
+async function shakeHands(
+  t: TestContext,
+): Promise<{ pair: Pair; client: Speaker; server: Speaker }> {
+  const served: Socket[] = [];
+  const pair = await startPair(t, (socket) => served.push(socket));
+  const client = new Speaker(pair.dial());
+  await until('the server is dialled', () => served.length > 0);
+  const server = new Speaker(served[0] as Socket);
+  const greeting = Buffer.from('NBDMAGICIHAVEOPT\x00\x03');
+  server.says(greeting);
+  await client.hears(greeting);
+  client.says(words(3), option(EXTENDED_HEADERS));
+  await client.hears(optionReply(EXTENDED_HEADERS, 0x80000001, 0));
+  client.says(option(GO));
+  await server.hears(words(3), option(GO));
+  // 1 GiB, with FLUSH and FUA.
+  const exported = [optionReply(GO, 3, 12, 0, 0x4000, 0x000d), optionReply(GO, 1, 0)];
+  server.says(...exported);
+  await client.hears(...exported);
+  return { pair, client, server };
+}
+
+describe('a disk behind two relays', () => {
+  const block = randomBytes(16 * PAGE);
+
+  test('has a write answered at once, and a FLUSH only after the server has done both', async (t) => {
+    const { client, server } = await shakeHands(t);
+    client.says(write(70, 0, block), request(FLUSH, 71));
+    await server.hears(write(1, 0, block));
+    server.says(reply(1));
+    await server.hears(request(FLUSH, 2));
+    await client.hears(reply(70));
+    server.says(reply(2));
+    await client.hears(reply(71));
+  });
+
+  test('never has a FLUSH answered after a write that failed', async (t) => {
+    const { pair, client, server } = await shakeHands(t);
+    client.says(write(70, PAGE, block), request(FLUSH, 71));
+    await server.hears(write(1, PAGE, block));
+    server.says(reply(1, ENOSPC), reply(2));
+    assert.match(`${(await pair.ended()).reason}`, /WRITE at byte 4096: No space left/);
+    await until('the client is cut off', () => !client.socket.readable);
+    await client.hears(reply(70));
+  });
+
+  test('gets one page of sixteen, and only after the write that the page overlaps', async (t) => {
+    const { client, server } = await shakeHands(t);
+    const changed = Buffer.from(block).fill(7, 5 * PAGE, 6 * PAGE);
+    client.says(write(70, 0, block), write(71, 0, changed));
+    await client.hears(reply(70), reply(71));
+    await server.hears(write(1, 0, block));
+    server.says(reply(1));
+    await server.hears(write(2, 5 * PAGE, Buffer.alloc(PAGE, 7)));
+  });
+
+  test('gets a page again that was zeroed in part meanwhile', async (t) => {
+    const { client, server } = await shakeHands(t);
+    client.says(write(70, 0, block), request(WRITE_ZEROES, 71, 512, 512), write(72, 0, block));
+    await server.hears(write(1, 0, block));
+    server.says(reply(1));
+    await server.hears(request(WRITE_ZEROES, 2, 512, 512));
+    server.says(reply(2));
+    await server.hears(write(3, 0, block.subarray(0, PAGE)));
+  });
+
+  test('has reads and forced writes answered by the server', async (t) => {
+    const { client, server } = await shakeHands(t);
+    client.says(write(70, 0, block, WRITE_FUA), request(READ, 71, 2 ** 20, 4));
+    await server.hears(write(1, 0, block, WRITE_FUA), request(READ, 2, 2 ** 20, 4));
+    server.says(reply(2), words(42), reply(1));
+    await client.hears(reply(71), words(42), reply(70));
+  });
+
+  test('gets zeros, and pages that came before, without their bytes on the link', async (t) => {
+    const { pair, client, server } = await shakeHands(t);
+    for (const [index, data] of [block, block, Buffer.alloc(block.length)].entries()) {
+      client.says(write(70, index * data.length, data));
+      await server.hears(write(index + 1, index * data.length, data));
+      server.says(reply(index + 1));
+    }
+    for (const { socket } of [client, server]) socket.end();
+    const { knownPages, zeroPages, wireBytes, reason } = await pair.ended();
+    assert.deepEqual(
+      { knownPages, zeroPages, reason },
+      { knownPages: 16, zeroPages: 16, reason: null },
+    );
+    assert.ok(wireBytes < 1.5 * block.length);
+  });
+});

@@ -1,0 +1,99 @@
+/** Two relays with a real link, and a server behind the second. Everything ends with the test. */
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { connect, createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { type RelayLine, until } from '../../bench/libvirt/hosts.ts';
+import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
+import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
+
+export interface Pair {
+  /** `here` leads to the server, and `refused` to a place that the second relay does not accept. */
+  readonly here: string;
+  readonly refused: string;
+  readonly first: StartedRelay;
+  dial(path?: string): Socket;
+  /** What the first relay logs of the next connection that ends. */
+  ended(): Promise<Required<RelayLine>>;
+}
+
+const authority = await createAuthority();
+const [a, b] = [await issueNode(authority, 'a'), await issueNode(authority, 'b')];
+
+export async function startPair(
+  t: TestContext,
+  serve: (socket: Socket) => unknown,
+  settings: Partial<RelaySettings> = {},
+): Promise<Pair> {
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-relay-'));
+  const [here, there, refused] = [
+    join(folder, 'here'),
+    join(folder, 'there'),
+    join(folder, 'refused'),
+  ];
+  const sockets: Socket[] = [];
+  const kept = (socket: Socket): Socket => {
+    sockets.push(socket);
+    return socket.on('error', () => {});
+  };
+  const server = createServer({ allowHalfOpen: true }, (socket) => serve(kept(socket)));
+  await once(server.listen(there), 'listening');
+  const listen = { host: '127.0.0.1', port: 0 };
+  const ends: unknown[] = [];
+  let links = 0;
+  const count = (_: unknown, message: string): void => {
+    if (message === 'a link stands') links += 1;
+  };
+  // The relay with the lower name dials, so its peer's port has to be known first.
+  const second = await startRelay({
+    identity: b,
+    listen,
+    forwards: [],
+    log: count,
+    accept: [{ path: there }],
+    cache: { dir: join(folder, 'cache'), maxBytes: 2 ** 26 },
+    peers: [{ id: 'a', address: { ...listen, port: 1 } }],
+  });
+  const first = await startRelay({
+    identity: a,
+    listen,
+    accept: [],
+    log: (fields, message) =>
+      message === 'a connection ended' ? ends.push(fields) : count(fields, message),
+    settings: { encode: 'always', handshakeTimeoutMs: 120_000, ...settings },
+    peers: [{ id: 'b', address: { ...listen, port: second.ports.controlPort } }],
+    forwards: [
+      { from: { path: here }, peer: 'b', to: { path: there } },
+      { from: { path: refused }, peer: 'b', to: { path: join(folder, 'elsewhere') } },
+    ],
+  });
+  t.after(async () => {
+    await Promise.all([first.stop(), second.stop()]);
+    for (const socket of sockets) socket.destroy();
+    server.close();
+    rmSync(folder, { recursive: true });
+  });
+  await until('the link stands', () => links >= 2);
+  return {
+    here,
+    refused,
+    first,
+    dial: (path = here) => kept(connect({ path, allowHalfOpen: true })),
+    ended: async () => {
+      await until('a connection ends', () => ends.length > 0);
+      return ends.shift() as Required<RelayLine>;
+    },
+  };
+}
+
+/** Resolves at the end of what the other side writes; this side may go on. */
+export function all(socket: Socket): Promise<Buffer> {
+  const pieces: Buffer[] = [];
+  socket.on('data', (piece) => pieces.push(piece));
+  return new Promise((resolve) => {
+    for (const event of ['end', 'close']) socket.once(event, () => resolve(Buffer.concat(pieces)));
+  });
+}
