@@ -7,6 +7,7 @@ import { encryptionBench } from './encryption.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { failoverBench } from './failover.ts';
 import { labBench } from './lab/ceiling.ts';
+import { libvirtBench } from './libvirt/bench.ts';
 import { migrationBench } from './migration.ts';
 import { modeSwitchBench } from './mode-switch.ts';
 import { pbftBench } from './pbft.ts';
@@ -35,6 +36,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     failoverBench,
     forecastBench,
     labBench,
+    libvirtBench,
     migrationBench,
     modeSwitchBench,
     pbftBench,

@@ -91,6 +91,21 @@ const runs = [
     args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
   },
   {
+    name: 'transcoder_fuzz',
+    sanitize: 'fuzzer,address,undefined',
+    files: [
+      ...['native/fuzz/transcoder_fuzz.cc', 'native/engine/frame.cc', ...sources('native/relay')],
+      ...[...qemu, ...codec, ...cache, ...memory],
+    ],
+    seconds: 10,
+    args: (time) => [
+      `-max_total_time=${time}`,
+      '-max_len=600',
+      '-len_control=0',
+      `-artifact_prefix=${out}/`,
+    ],
+  },
+  {
     name: 'codec_property',
     sanitize: 'address,undefined',
     files: ['native/fuzz/codec_property.cc', 'native/engine/frame.cc', ...codec, ...memory],
