@@ -1,4 +1,6 @@
-/** A fleet: the shipped core of membership on each of many hosts, which join, leave, crash and come back. */
+/** A fleet: the shipped cores of membership and records on each of many hosts, which join, leave, crash and come back. */
+import type { Notary } from '../../src/ports/notary.ts';
+import { INCARNATIONS_PER_LIFE } from '../../src/protocols/membership/incarnation.ts';
 import { INTERVAL_US, Membership } from '../../src/protocols/membership/membership.ts';
 import { Rings } from '../../src/protocols/membership/rings.ts';
 import type {
@@ -10,26 +12,44 @@ import type {
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
+import { forge } from './forger.ts';
+import { simNotary } from './notary.ts';
+import { FleetRecords, type FleetRecordsOptions } from './records.ts';
 import { FleetWatch } from './watch.ts';
 
 export interface FleetOptions {
   /** Plants a bug. */
   readonly make: (options: ConstructorParameters<typeof Membership>[0]) => Membership;
+  readonly notaryOf: (host: string) => Notary;
+  /** All hosts are in the group and stay there, and no host forges. */
+  readonly isSteady: boolean;
+  readonly onSend: (message: MembershipMessage) => void;
+  /** Larger fleets run without records, whose number in one process is the square of the size. */
+  readonly recordHostsMax: number;
+  readonly records: FleetRecordsOptions;
 }
+
+const DEFAULTS: FleetOptions = {
+  make: (options) => new Membership(options),
+  notaryOf: simNotary,
+  isSteady: false,
+  onSend: () => {},
+  recordHostsMax: 100,
+  records: { bodyOf: ({ incarnation }) => Uint8Array.of(incarnation), onSend: () => {} },
+};
 
 /** One in ten hosts is not in the group at first. */
 const OUTSIDE_SHARE = 10;
 const CHANGE_EVERY_US = [2_000_000, 20_000_000] as const;
 /** Until a host has heard an entry of the log, under faults. */
 const LOG_DELAY_MAX_US = 1_000_000;
-/** As a host's durable count of its starts makes of it. */
-const INCARNATIONS_PER_LIFE = 2 ** 20;
 /** How often the truth is looked at. */
 const WATCH_EVERY_US = INTERVAL_US / 4;
 
 export class Fleet {
   readonly world: World;
   readonly watch: FleetWatch;
+  readonly records: FleetRecords;
   /** All are there, and all know it; looked at now and then. */
   isSettledNow = false;
   readonly #options: FleetOptions;
@@ -39,13 +59,15 @@ export class Fleet {
 
   constructor(world: World, options: Partial<FleetOptions> = {}) {
     this.world = world;
-    this.#options = { make: (given) => new Membership(given), ...options };
+    this.#options = { ...DEFAULTS, ...options };
+    const { isSteady, records } = this.#options;
+    this.records = new FleetRecords(records);
     const names = world.hosts.map(({ name }) => name);
     const inside = Math.max(2, names.length - Math.floor(names.length / OUTSIDE_SHARE));
-    this.#rings = new Rings(names.slice(0, inside));
+    this.#rings = new Rings(isSteady ? names : names.slice(0, inside));
     this.watch = new FleetWatch(world, this);
     world.schedule(world.nowUs, 'watch', 'fleet', null, () => this.#look());
-    this.#changeLater();
+    if (!isSteady) this.#changeLater();
   }
 
   get members(): ReadonlySet<string> {
@@ -59,7 +81,10 @@ export class Fleet {
 
   boot(host: SimHost): void {
     const { name, incarnation } = host;
+    const notary = this.#options.notaryOf(name);
+    if (this.world.hosts.length <= this.#options.recordHostsMax) this.records.boot(host, notary);
     const core = this.#options.make({
+      notary,
       self: name,
       incarnation: (incarnation - 1) * INCARNATIONS_PER_LIFE,
       random: host.random('membership'),
@@ -72,8 +97,12 @@ export class Fleet {
     host.on<MembershipMessage>('membership', (message, from) => {
       step({ type: 'heard', from, message, nowUs: host.clock.nowUs() });
     });
-    host.on<Rings>('log', (rings) => step({ type: 'hosts', rings, nowUs: host.clock.nowUs() }));
-    step({ type: 'hosts', rings: this.#rings, nowUs: host.clock.nowUs() });
+    const hostsAre = (rings: Rings): void => {
+      this.records.step(host, { type: 'hosts', hosts: rings.hosts });
+      step({ type: 'hosts', rings, nowUs: host.clock.nowUs() });
+    };
+    host.on<Rings>('log', hostsAre);
+    hostsAre(this.#rings);
   }
 
   #perform(
@@ -84,7 +113,8 @@ export class Fleet {
   ): void {
     switch (effect.type) {
       case 'send':
-        this.watch.sent(host, effect.message);
+        this.#options.onSend(effect.message);
+        this.watch.sent(host);
         return host.send(`${effect.to}/membership`, effect.message);
       case 'setTimer': {
         const { timer, atUs } = effect;
@@ -99,7 +129,7 @@ export class Fleet {
       case 'changed':
         return this.watch.changed(host, effect);
       case 'neighbours':
-        return;
+        return this.records.step(host, { type: 'peers', peers: effect.hosts });
     }
   }
 
@@ -108,14 +138,20 @@ export class Fleet {
     const [first] = cores;
     if (first === undefined || first === null) return false;
     if ([...this.members].some((name) => first.healthOf(name) !== 'alive')) return false;
-    return cores.every(
+    const isAgreed = cores.every(
       (core) => core !== null && core.suspects === 0 && core.digest === first.digest,
     );
+    if (!isAgreed || this.records.cores.size === 0) return isAgreed;
+    return this.records.areSpread([...this.members].map((name) => this.world.hostNamed(name)));
   }
 
   #look(): void {
     const { world } = this;
-    for (const { name, up } of world.hosts) if (!up) this.#cores.delete(name);
+    for (const { name, up } of world.hosts) {
+      if (up) continue;
+      this.#cores.delete(name);
+      this.records.cores.delete(name);
+    }
     this.watch.look();
     this.isSettledNow = this.#isSettled();
     world.schedule(world.nowUs + WATCH_EVERY_US, 'watch', 'fleet', null, () => this.#look());
@@ -126,6 +162,7 @@ export class Fleet {
     const random = world.random('fleet');
     world.schedule(world.nowUs + random.between(...CHANGE_EVERY_US), 'log', 'fleet', null, () => {
       this.#change();
+      forge(world);
       this.#changeLater();
     });
   }

@@ -1,5 +1,5 @@
 /** What is true of a fleet, beside what its hosts hold for true: the notes that its checkers judge by. */
-import type { MembershipEffect, MembershipMessage } from '../../src/protocols/membership/types.ts';
+import type { MembershipEffect } from '../../src/protocols/membership/types.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { Fleet } from './fleet.ts';
@@ -33,8 +33,8 @@ export class FleetWatch {
   readonly deaths: Death[] = [];
   /** Messages of each host within the running second, and the most in one. */
   readonly sentMost: { host: string; messages: number } = { host: '', messages: 0 };
-  messages = 0;
-  statements = 0;
+  /** The highest incarnation that any host acted on. */
+  incarnationMax = 0;
   readonly #world: World;
   readonly #fleet: Fleet;
   readonly #truths = new Map<string, Truth>();
@@ -53,7 +53,7 @@ export class FleetWatch {
     }
   }
 
-  sent({ name }: SimHost, { statements }: MembershipMessage): void {
+  sent({ name }: SimHost): void {
     const { nowUs } = this.#world;
     if (nowUs - this.#secondUs >= 1_000_000) {
       this.#secondUs = nowUs;
@@ -64,14 +64,13 @@ export class FleetWatch {
     if (absentUs !== null || nowUs - presentUs < JUST_BACK_US) return;
     const messages = (this.#sent.get(name) ?? 0) + 1;
     this.#sent.set(name, messages);
-    this.messages += 1;
-    this.statements += statements.length;
     if (messages > this.sentMost.messages) Object.assign(this.sentMost, { host: name, messages });
   }
 
   changed({ name: by }: SimHost, effect: MembershipEffect & { type: 'changed' }): void {
     const { member, health, incarnation } = effect;
     const { nowUs } = this.#world;
+    this.incarnationMax = Math.max(this.incarnationMax, incarnation);
     this.#world.sometimes('a host was suspected', health === 'suspect');
     if (health !== 'dead') return;
     this.#world.sometimes('a host was declared dead');

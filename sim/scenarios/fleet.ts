@@ -1,5 +1,6 @@
-/** Depth `core`: membership in groups of up to a thousand hosts. */
+/** Depth `core`: membership and host records in groups of up to a thousand hosts. */
 import { falseDeath } from '../checkers/membership/false-deaths.ts';
+import { believedForgery } from '../checkers/membership/forgeries.ts';
 import { unknownDeath } from '../checkers/membership/known-deaths.ts';
 import { tooMuchTraffic } from '../checkers/membership/traffic.ts';
 import { Fleet, type FleetOptions } from '../fleet/fleet.ts';
@@ -41,6 +42,7 @@ export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
     timing: { chaosUs: 150_000_000, progressUs: 120_000_000 },
     progressed: ({ world }) => fleetIn(world).isSettledNow,
     checkers: [
+      checker('forgeries', believedForgery),
       checker('false-deaths', falseDeath),
       checker('known-deaths', unknownDeath),
       checker('traffic', tooMuchTraffic),
@@ -49,6 +51,7 @@ export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
       [...fleetIn(world).members].map((name) => fleetIn(world).core(name)?.digest),
     probes: [
       ...['a host joined', 'a host left', 'a host was suspected', 'a host was declared dead'],
+      'a host spoke for another',
     ],
   };
 }

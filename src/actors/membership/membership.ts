@@ -1,4 +1,5 @@
 /** The actor of membership: who of the group's hosts is there, as far as this one can tell. */
+import { INCARNATIONS_PER_LIFE } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';
 import { Rings } from '../../protocols/membership/rings.ts';
 import type {
@@ -9,34 +10,27 @@ import type {
 import type { ActorContext } from '../host/system.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
+import { type HostsNews, spawnRoom } from './room.ts';
 import { decodeMembership, encodeMembership } from './wire.ts';
 
 type MembershipNews =
   | PeerNews
-  | { readonly type: 'hosts' }
+  | HostsNews
+  | { readonly type: 'renewed' }
   | { readonly type: 'timer'; readonly timer: MembershipTimer };
 
 type Context = ActorContext<MembershipNews>;
 
-const MAILBOX_LIMIT = 1_024;
-/** A host raises its incarnation by one with each objection, and starts above all that it had before. */
-const INCARNATIONS_PER_LIFE = 2 ** 20;
-
 export const membershipProtocol: Protocol = {
   prefix: 'membership',
   spawn: (host, parts) => {
-    const actor = host.spawn<MembershipRoom, MembershipNews>({
-      name: 'membership',
-      mailboxLimit: MAILBOX_LIMIT,
-      initialState: () => new MembershipRoom(parts),
-      behavior: (room, news, context) => {
-        room.receive(news, context);
-        return room;
-      },
-    });
-    // Where the actor has no room for it, the next change brings this one as well.
-    parts.group.onHosts(() => actor.tell({ type: 'hosts' }));
-    actor.tell({ type: 'hosts' });
+    const actor = spawnRoom<MembershipNews>(
+      host,
+      'membership',
+      parts.group,
+      () => new MembershipRoom(parts),
+    );
+    parts.notary.onRenewed(() => actor.tell({ type: 'renewed' }));
     return actor;
   },
 };
@@ -46,10 +40,11 @@ class MembershipRoom {
   readonly #core: Membership;
 
   constructor(parts: ProtocolParts) {
-    const { self, random, group } = parts;
+    const { self, random, group, notary } = parts;
     this.#parts = parts;
     this.#core = new Membership({
       self,
+      notary,
       incarnation: group.life * INCARNATIONS_PER_LIFE,
       random: random.stream('membership'),
     });
@@ -70,6 +65,7 @@ class MembershipRoom {
         this.#parts.view.membersAre(hosts);
         return { type: 'hosts', rings: new Rings(hosts) };
       }
+      case 'renewed':
       case 'timer':
         return news;
       case 'linkUp':

@@ -3,15 +3,16 @@ import { dwcp } from '#wire';
 import type { Health, MembershipMessage, Statement } from '../../protocols/membership/types.ts';
 import { nodeId } from '../../util/input/name.ts';
 
+const PROOF_BYTES_MAX = 8 * 1024;
 const HEALTH: readonly Health[] = ['alive', 'suspect', 'dead'];
 
 export function encodeMembership(message: MembershipMessage): Uint8Array {
-  const { incarnation, digest, statements } = message;
+  const { incarnation, proof, digest, statements } = message;
   const said = statements.map(({ health, ...rest }) => ({
     ...rest,
     health: HEALTH.indexOf(health),
   }));
-  const wire = { incarnation, digest, statements: said, ...whatToWire(message) };
+  const wire = { incarnation, proof, digest, statements: said, ...whatToWire(message) };
   return dwcp.MembershipMessage.encode(wire).finish();
 }
 
@@ -35,17 +36,18 @@ function whatToWire(message: MembershipMessage): Partial<dwcp.MembershipMessage.
 
 /** Null for what no host says, or only a newer one. */
 export function decodeMembership(body: Uint8Array): MembershipMessage | null {
-  let wire: dwcp.MembershipMessage;
-  try {
-    wire = dwcp.MembershipMessage.decode(body);
-  } catch {
-    return null;
-  }
+  const wire = decoded(dwcp.MembershipMessage, body);
+  if (wire === null) return null;
   const statements = (wire.statements ?? []).map(statementIn);
   const incarnation = wire.incarnation ?? 0;
   const known = statements.filter((statement) => statement !== null);
   if (known.length < statements.length || !isCount(incarnation)) return null;
-  const head = { incarnation, digest: wire.digest ?? 0, statements: known };
+  const head = {
+    incarnation,
+    proof: proofIn(wire.proof),
+    digest: wire.digest ?? 0,
+    statements: known,
+  };
   const { ping, ack, ask, asked, news, table } = wire;
   if (news) return { type: 'news', ...head };
   if (table) return { type: 'table', wantsAnswer: table.wantsAnswer ?? false, ...head };
@@ -65,15 +67,32 @@ function statementIn(wire: dwcp.IMemberStatement): Statement | null {
   const health = HEALTH[wire.health ?? 0];
   const incarnation = wire.incarnation ?? 0;
   if (!isName(member) || health === undefined || !isCount(incarnation)) return null;
-  if (!accuser) return { member, health, incarnation };
-  return isName(accuser) ? { member, health, incarnation, accuser } : null;
+  const statement = { member, health, incarnation, proof: proofIn(wire.proof) };
+  if (!accuser) return statement;
+  return isName(accuser) ? { ...statement, accuser } : null;
 }
 
-function isName(text: string | null | undefined): text is string {
+/** The bytes are copied: a view would keep its whole frame alive. */
+function proofIn(bytes: Uint8Array | null | undefined): Uint8Array | null {
+  return bytes && bytes.length > 0 && bytes.length <= PROOF_BYTES_MAX
+    ? new Uint8Array(bytes)
+    : null;
+}
+
+/** Null for bytes that are no message of that type. */
+export function decoded<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | null {
+  try {
+    return type.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+export function isName(text: string | null | undefined): text is string {
   return text !== null && text !== undefined && nodeId.read(text) !== null;
 }
 
-/** One that another host still can count beyond. */
-function isCount(value: number): boolean {
+/** A count that another host still can count beyond. */
+export function isCount(value: number): boolean {
   return Number.isSafeInteger(value + 1) && value >= 0;
 }

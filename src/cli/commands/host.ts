@@ -1,10 +1,25 @@
 /** `dwcp host`: a host comes into a group with one address, and leaves it; who is there. */
 import type { Command } from 'commander';
+import type { GroupMember } from '../../api.ts';
 import { address } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
+import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { addCommand, printResult } from '../output.ts';
+import { addCommand, formatTable, printResult } from '../output.ts';
 import { describe } from './group.ts';
+
+const COLUMNS = [
+  'HOST',
+  'VOTES',
+  'HEALTH',
+  'ADDRESS',
+  'VMS',
+  'ROOM',
+  'LOAD',
+  'DWCP',
+  'AGE',
+  'LABELS',
+];
 
 export function addHostCommands(program: Command): void {
   const host = program.command('host').description('the hosts of the group come and go');
@@ -37,11 +52,32 @@ export function addHostCommands(program: Command): void {
   const list = addCommand(
     host,
     'list',
-    'the hosts of the group, where they listen and what they run',
+    'the hosts of the group, how they are, what they have and what they run',
     'dwcp host list --config agent.yaml',
   );
   addConnectionOptions(list).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
-    printResult(options, members, describe(members));
+    printResult(options, members, formatTable(COLUMNS, members.map(rowOf)));
   });
+}
+
+function rowOf({
+  host,
+  vote,
+  health,
+  address: listens,
+  vms,
+  record,
+}: GroupMember): readonly string[] {
+  const logged = [host, vote, health, listens ?? '-', `${vms.length}`];
+  if (!record) return COLUMNS.map((_, column) => logged[column] ?? '-');
+  const labels = Object.entries(record.labels).map(([key, value]) => `${key}=${value}`);
+  return [
+    ...logged,
+    `${formatBytes(record.roomBytes)} of ${formatBytes(record.memoryBytes)}`,
+    `${record.load.toFixed(1)} of ${record.processors}`,
+    record.versions['dwcp'] ?? '-',
+    `${Math.round(record.ageMs / 1_000)} s${record.isStale ? ', stale' : ''}`,
+    labels.join(',') || '-',
+  ];
 }

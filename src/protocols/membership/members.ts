@@ -1,16 +1,18 @@
 /** What this host holds for true of every other one. */
+import { countHash } from './name-hash.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { Health, Statement } from './types.ts';
 
 export interface Member {
   readonly health: Health;
   readonly incarnation: number;
+  readonly proof: Statement['proof'];
   readonly suspicion: Suspicion | null;
 }
 
 const STRENGTH: Readonly<Record<Health, number>> = { alive: 0, suspect: 1, dead: 2 };
 /** Of whom nothing was said yet: whoever joined the group lived then. */
-const UNHEARD: Member = { health: 'alive', incarnation: 0, suspicion: null };
+const UNHEARD: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
 
 export class Members {
   /** By suspected host. */
@@ -59,20 +61,15 @@ export class Members {
 
   /** What a host that just came does not know. */
   statements(): readonly Statement[] {
-    return [...this.#members].map(([member, { health, incarnation }]) => {
+    return [...this.#members].map(([member, { health, incarnation, proof }]) => {
       // A suspicion is told by whoever has it, with its accuser.
-      return { member, health: health === 'dead' ? health : 'alive', incarnation };
+      return { member, health: health === 'dead' ? health : 'alive', incarnation, proof };
     });
   }
 }
 
 function fingerprint(host: string, { health, incarnation }: Member): number {
   if (incarnation === 0 && health !== 'dead') return 0;
-  let hash = health === 'dead' ? 0x2545f491 : 0x811c9dc5;
-  for (let at = 0; at < host.length; at += 1) {
-    hash = Math.imul(hash ^ host.charCodeAt(at), 0x01000193);
-  }
-  hash = Math.imul(hash ^ (incarnation | 0), 0x21f0aaad);
-  hash = Math.imul(hash ^ Math.floor(incarnation / 2 ** 32), 0x735a2d97);
-  return hash ^ (hash >>> 15);
+  const hash = countHash(host, incarnation);
+  return health === 'dead' ? ~hash : hash;
 }

@@ -8,8 +8,10 @@
  * Only a host that asked in vain itself may say that another one is dead, and only while it hears anybody at all:
  * whoever hears nobody cannot tell whether the others died or its own network did.
  */
+import type { Notary } from '../../ports/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import { Gossip } from './gossip.ts';
+import { incarnationText, isProven } from './incarnation.ts';
 import { Members } from './members.ts';
 import { PROBE_STEPS, type Probe, Turns } from './probe.ts';
 import { Rings } from './rings.ts';
@@ -27,6 +29,7 @@ export interface MembershipOptions {
   /** Above that of every earlier life of this host. */
   readonly incarnation: number;
   readonly random: RandomStream;
+  readonly notary: Notary;
 }
 
 export const INTERVAL_US = 1_000_000;
@@ -39,14 +42,18 @@ const ALONE_INTERVALS = 3;
 /** News are under way that long; a difference that lasts longer is one that got lost. */
 const DIFFERENCE_US = 3_000_000;
 const TABLE_EVERY_US = 10_000_000;
-const TABLE_STATEMENTS = 512;
+/** Statements in one message. Their proofs are checked in one turn of the event loop. */
+const TABLE_STATEMENTS = 64;
 
-type Said<T> = T extends unknown ? Omit<T, 'incarnation' | 'digest' | 'statements'> : never;
+type Said<T> = T extends unknown
+  ? Omit<T, 'incarnation' | 'proof' | 'digest' | 'statements'>
+  : never;
 type Difference = { readonly mine: number; readonly theirs: number; readonly atUs: number };
 
 export class Membership {
   readonly #self: string;
   readonly #random: RandomStream;
+  readonly #notary: Notary;
   readonly #members = new Members();
   readonly #gossip = new Gossip();
   readonly #turns: Turns;
@@ -62,12 +69,15 @@ export class Membership {
   /** Asked in vain once. */
   readonly #doubted = new Set<string>();
   readonly #differences = new Map<string, Difference>();
+  /** Peers whose last digest was this host's own: they hold the proof of its incarnation. */
+  readonly #agreeing = new Set<string>();
   #tableUs = Number.NEGATIVE_INFINITY;
   #hasTable = false;
   #nowUs = 0;
   #effects: MembershipEffect[] = [];
 
-  constructor({ self, incarnation, random }: MembershipOptions) {
+  constructor({ self, incarnation, random, notary }: MembershipOptions) {
+    this.#notary = notary;
     this.#self = self;
     this.#be(incarnation);
     this.#random = random;
@@ -103,6 +113,10 @@ export class Membership {
       case 'linkDown':
         this.#turns.hurry(input.peer);
         break;
+      case 'renewed':
+        this.#be(this.#incarnation + 1);
+        this.#tellOfSelf();
+        break;
       case 'timer':
         if (input.timer === 'news') this.#tellNews();
         else this.#probeOn();
@@ -116,7 +130,15 @@ export class Membership {
   }
 
   #be(incarnation: number): void {
-    this.#members.set(this.#self, { health: 'alive', incarnation, suspicion: null });
+    const proof = this.#notary.sign(incarnationText(this.#self, incarnation));
+    this.#members.set(this.#self, { health: 'alive', incarnation, proof, suspicion: null });
+    this.#agreeing.clear();
+  }
+
+  /** A statement about the newest incarnation of `member` that is known here. */
+  #about(member: string, health: Health): Statement {
+    const { incarnation, proof } = this.#members.get(member);
+    return { member, health, incarnation, proof };
   }
 
   // ---- who is next to this host --------------------------------------------------------------------
@@ -124,9 +146,10 @@ export class Membership {
   #hostsAre(rings: Rings): void {
     const wasIn = this.#rings.hosts.has(this.#self);
     this.#rings = rings;
-    const incarnation = this.#incarnation;
+    const own = this.#members.get(this.#self);
     this.#members.keepOnly(rings.hosts);
-    this.#be(incarnation);
+    this.#members.set(this.#self, own);
+    this.#agreeing.clear();
     this.#lookAround();
     if (wasIn || !rings.hosts.has(this.#self)) return;
     this.#hasTable = false;
@@ -242,9 +265,8 @@ export class Membership {
   }
 
   #accuse(member: string): void {
-    const { health, incarnation } = this.#members.get(member);
-    if (health === 'dead' || !this.#rings.hosts.has(member)) return;
-    this.#take({ member, health: 'suspect', incarnation, accuser: this.#self }, null);
+    if (this.#members.isDead(member) || !this.#rings.hosts.has(member)) return;
+    this.#take({ ...this.#about(member, 'suspect'), accuser: this.#self }, null);
   }
 
   #declareDeaths(): void {
@@ -253,8 +275,7 @@ export class Membership {
       if (!accusers.has(this.#self)) continue;
       const waitUs = patienceUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
       if (this.#nowUs - sinceUs < waitUs) continue;
-      const { incarnation } = this.#members.get(member);
-      this.#take({ member, health: 'dead', incarnation }, null);
+      this.#take(this.#about(member, 'dead'), null);
     }
   }
 
@@ -266,12 +287,15 @@ export class Membership {
 
   #hear(from: string, message: MembershipMessage): void {
     this.#heardUs = this.#nowUs;
-    this.#take({ member: from, health: 'alive', incarnation: message.incarnation }, from);
+    const { incarnation, proof } = message;
+    this.#take({ member: from, health: 'alive', incarnation, proof }, from);
     const isTable = message.type === 'table';
     for (const statement of message.statements) {
       this.#gossip.knows(from, statement);
       this.#take(isTable ? this.#doubtful(statement) : statement, from);
     }
+    if (message.digest === this.digest) this.#agreeing.add(from);
+    else this.#agreeing.delete(from);
     switch (message.type) {
       case 'ping':
         this.#compare(from, message.digest);
@@ -303,9 +327,7 @@ export class Membership {
   #answered(from: string, message: MembershipMessage & { type: 'ack' }): void {
     const { sequence, origin } = message;
     if (origin !== null && origin !== this.#self) {
-      const { incarnation } = message;
-      const alive: Statement = { member: from, health: 'alive', incarnation };
-      return this.#send(origin, { type: 'ack', sequence, origin }, [alive]);
+      return this.#send(origin, { type: 'ack', sequence, origin }, [this.#about(from, 'alive')]);
     }
     const probe = this.#probe;
     if (probe === null || probe.sequence !== sequence || probe.isAnswered) return;
@@ -315,20 +337,20 @@ export class Membership {
 
   /** What this host holds against `host`, for it to object. */
   #charges(host: string): readonly Statement[] {
-    const { health, incarnation, suspicion } = this.#members.get(host);
+    const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];
     const [accuser] = suspicion?.accusers ?? [];
-    return [{ member: host, health, incarnation, ...(accuser === undefined ? {} : { accuser }) }];
+    return [{ ...this.#about(host, health), ...(accuser === undefined ? {} : { accuser }) }];
   }
 
   /** A table may be that of a host that was cut off: whom it holds for dead gets time to object. */
   #doubtful(statement: Statement): Statement {
-    const { member, health, incarnation } = statement;
+    const { member, health } = statement;
     if (health !== 'dead' || member === this.#self) return statement;
     const { suspicion } = this.#members.get(member);
     const waitUs = patienceUs(this.#rings.hosts.size, 1 + CONFIRMATIONS, this.#intervalUs);
     const hadTime = suspicion !== null && this.#nowUs - suspicion.sinceUs >= waitUs;
-    return hadTime ? statement : { member, health: 'suspect', incarnation };
+    return hadTime ? statement : { ...statement, health: 'suspect' };
   }
 
   #take(statement: Statement, from: string | null): void {
@@ -341,9 +363,12 @@ export class Membership {
       if (isSame && known.incarnation === incarnation) this.#confirm(statement, from);
       return;
     }
+    const isRaised = incarnation > known.incarnation;
+    if (isRaised && !isProven(this.#notary, statement)) return;
+    const { proof } = isRaised ? statement : known;
     const accusers = new Set(accuser === undefined ? [] : [accuser]);
     const suspicion = health === 'suspect' ? { sinceUs: this.#nowUs, accusers } : null;
-    this.#members.set(member, { health, incarnation, suspicion });
+    this.#members.set(member, { health, incarnation, proof, suspicion });
     this.#doubted.delete(member);
     if (health === 'suspect') this.#turns.hurry(member);
     this.#tell(statement, from);
@@ -363,9 +388,11 @@ export class Membership {
   }
 
   /** Somebody takes this host for dead, or remembers a life of it that this one does not. */
-  #object({ health, incarnation }: Statement): void {
+  #object(statement: Statement): void {
+    const { health, incarnation } = statement;
     if (incarnation < this.#incarnation) return;
     if (health === 'alive' && incarnation === this.#incarnation) return;
+    if (incarnation > this.#incarnation && !isProven(this.#notary, statement)) return;
     this.#be(incarnation + 1);
     if (health !== 'alive') this.#feel(1);
     this.#tellOfSelf();
@@ -374,11 +401,13 @@ export class Membership {
   // ---- telling -------------------------------------------------------------------------------------
 
   #tellOfSelf(): void {
-    this.#tell({ member: this.#self, health: 'alive', incarnation: this.#incarnation }, null);
+    this.#tell(this.#about(this.#self, 'alive'), null);
   }
 
   #tell(statement: Statement, heardFrom: string | null): void {
-    this.#gossip.add(statement, heardFrom);
+    // Only a proof that was checked here is passed on.
+    const { proof } = this.#members.get(statement.member);
+    this.#gossip.add({ ...statement, proof }, heardFrom);
     if (this.#isTelling || this.#gossip.isEmpty) return;
     this.#isTelling = true;
     const atUs = this.#nowUs + NEWS_US;
@@ -422,7 +451,8 @@ export class Membership {
   }
 
   #send(to: string, said: Said<MembershipMessage>, statements: readonly Statement[] = []): void {
-    const head = { incarnation: this.#incarnation, digest: this.#members.digest, statements };
+    const proof = this.#agreeing.has(to) ? null : this.#members.get(this.#self).proof;
+    const head = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
     this.#effects.push({ type: 'send', to, message: { ...said, ...head } as MembershipMessage });
   }
 }

@@ -4,6 +4,8 @@
  * also know each other and can ask for it. On the others it knows one on either side: news cross the group in a few
  * steps. So a host has twelve neighbours, however many there are, and one that comes or goes changes those of few.
  */
+import { nameHash } from './name-hash.ts';
+
 const PROBED_REACH = 3;
 const SHORTCUT_RINGS = [1, 2, 3] as const;
 
@@ -36,7 +38,7 @@ export class Rings {
 }
 
 function ringOf(hosts: ReadonlySet<string>, number: number): Ring {
-  const placed = [...hosts].map((host) => ({ host, at: placeOf(host, number) }));
+  const placed = [...hosts].map((host) => ({ host, at: nameHash(host, number) }));
   placed.sort((a, b) => a.at - b.at || (a.host < b.host ? -1 : 1));
   const order = placed.map(({ host }) => host);
   return { order, places: new Map(order.map((host, at) => [host, at])) };
@@ -62,15 +64,4 @@ function around(
     }
   }
   return found.filter((other) => other !== host);
-}
-
-/** Part of the protocol: all hosts have to place a name alike. FNV-1a, then a mixer, so that like names part. */
-function placeOf(host: string, ring: number): number {
-  let hash = 0x811c9dc5 ^ Math.imul(ring, 0x9e3779b1);
-  for (let at = 0; at < host.length; at += 1) {
-    hash = Math.imul(hash ^ host.charCodeAt(at), 0x01000193);
-  }
-  hash = Math.imul(hash ^ (hash >>> 16), 0x21f0aaad);
-  hash = Math.imul(hash ^ (hash >>> 15), 0x735a2d97);
-  return (hash ^ (hash >>> 15)) >>> 0;
 }

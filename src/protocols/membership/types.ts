@@ -12,6 +12,8 @@ export interface Statement {
   readonly member: string;
   readonly health: Health;
   readonly incarnation: number;
+  /** The member's signature of the incarnation. Incarnation 0 needs none: every member had it. */
+  readonly proof: Uint8Array | null;
   /** Of a suspicion: who asked in vain. */
   readonly accuser?: string;
 }
@@ -19,6 +21,8 @@ export interface Statement {
 export type MembershipMessage = {
   /** Of the sender, which lives as it says so. */
   readonly incarnation: number;
+  /** The proof of that incarnation; null where the receiver is known to have it. */
+  readonly proof: Uint8Array | null;
   /** Of all that the sender holds for true. */
   readonly digest: number;
   readonly statements: readonly Statement[];
@@ -46,6 +50,8 @@ export type MembershipInput = {
   | { readonly type: 'hosts'; readonly rings: Rings }
   | { readonly type: 'heard'; readonly from: string; readonly message: MembershipMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
+  /** This host has another certificate. */
+  | { readonly type: 'renewed' }
   | { readonly type: 'timer'; readonly timer: MembershipTimer }
 );
 

@@ -1,15 +1,16 @@
 /** The scenario `fleet`: seeds hold, and each of its checkers finds the bug that it is there for. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { simulate } from '../../sim/index.ts';
-import { fleetScenario } from '../../sim/scenarios/fleet.ts';
-import { Membership } from '../../src/protocols/membership/membership.ts';
+import { simNotary } from '../../../sim/fleet/notary.ts';
+import { simulate } from '../../../sim/index.ts';
+import { fleetScenario } from '../../../sim/scenarios/fleet.ts';
+import { Membership } from '../../../src/protocols/membership/membership.ts';
 import type {
   MembershipEffect,
   MembershipInput,
   Statement,
-} from '../../src/protocols/membership/types.ts';
-import { assertFound } from './planted.ts';
+} from '../../../src/protocols/membership/types.ts';
+import { assertFound } from '../planted.ts';
 
 const HOSTS = 12;
 
@@ -67,6 +68,25 @@ describe('the scenario of a fleet', () => {
     const Core = forgetful(({ health }) => health !== 'dead');
     assertFound({ checker: 'known-deaths', seeds: 30, run: (seed) => run(seed, Core) });
   });
+
+  for (const what of ['incarnation', 'record']) {
+    it(`finds hosts that take any signature of a forged ${what}`, () => {
+      const scenario = fleetScenario({
+        notaryOf: (self) => ({
+          ...simNotary(self),
+          isSignedBy: (host, text, proof) =>
+            Buffer.from(text).includes(what) || simNotary(self).isSignedBy(host, text, proof),
+        }),
+      });
+      const words = new RegExp(what);
+      assertFound({
+        checker: 'forgeries',
+        words,
+        seeds: 3,
+        run: (seed) => simulate(scenario, { seed, hosts: HOSTS }),
+      });
+    });
+  }
 
   it('finds hosts that talk too much', () => {
     assertFound({ checker: 'traffic', seeds: 3, run: (seed) => run(seed, Talkative) });

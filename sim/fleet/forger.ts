@@ -1,0 +1,36 @@
+/** Now and then a host of the fleet speaks in the name of another, under the only signature that it has: its own. */
+import { incarnationText } from '../../src/protocols/membership/incarnation.ts';
+import type { MembershipMessage } from '../../src/protocols/membership/types.ts';
+import { recordText } from '../../src/protocols/sync/record-table.ts';
+import type { RecordMessage } from '../../src/protocols/sync/record-types.ts';
+import type { SimHost } from '../world/host.ts';
+import type { World } from '../world/world.ts';
+import { simNotary } from './notary.ts';
+
+/** An incarnation and a version that no honest host reaches. */
+export const FORGED: number = 2 ** 50;
+
+export function forge(world: World): void {
+  const anyHost = (): SimHost => world.hostAt(world.random('forger').below(world.hosts.length));
+  const [forger, { name: victim }, { name: reader }] = [anyHost(), anyHost(), anyHost()];
+  if (!forger.up || forger.paused || forger.name === victim || forger.name === reader) return;
+  world.sometimes('a host spoke for another');
+  const { sign } = simNotary(forger.name);
+  const proof = sign(incarnationText(victim, FORGED));
+  const statements = [{ member: victim, health: 'dead', incarnation: FORGED, proof } as const];
+  const news: MembershipMessage = {
+    type: 'news',
+    incarnation: 0,
+    proof: null,
+    digest: 0,
+    statements,
+  };
+  forger.send(`${reader}/membership`, news);
+  const said = { host: victim, version: FORGED, body: new Uint8Array() };
+  const records = [{ ...said, proof: sign(recordText(said)), ageMs: 0 }];
+  forger.send(`${reader}/records`, {
+    type: 'records',
+    records,
+    wanted: [],
+  } satisfies RecordMessage);
+}

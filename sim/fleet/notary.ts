@@ -1,0 +1,24 @@
+/** The simulated twin of `Notary`: a checksum over signer and text, which a simulated liar does not compute. */
+import type { Notary } from '../../src/ports/notary.ts';
+import { nameHash } from '../../src/protocols/membership/name-hash.ts';
+
+const SHIFTS = [0, 8, 16, 24] as const;
+
+/** `proofBytes` pads each proof, for whoever counts bytes on the wire. */
+export function simNotary(self: string, proofBytes: number = SHIFTS.length): Notary {
+  return {
+    sign: (text) => {
+      const proof = new Uint8Array(proofBytes);
+      proof.set(checksum(self, text));
+      return proof;
+    },
+    isSignedBy: (host, text, proof) => checksum(host, text).every((byte, at) => byte === proof[at]),
+    onRenewed: () => {},
+  };
+}
+
+function checksum(host: string, text: Uint8Array): readonly number[] {
+  let sum = nameHash(host, 0);
+  for (const byte of text) sum = Math.imul(sum ^ byte, 0x01000193);
+  return SHIFTS.map((shift) => (sum >>> shift) & 0xff);
+}

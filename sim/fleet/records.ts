@@ -1,0 +1,61 @@
+/** The shipped core of host records on each host of a fleet, beside what each host truly wrote. */
+import type { Notary } from '../../src/ports/notary.ts';
+import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
+import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
+import type { SimHost } from '../world/host.ts';
+
+export interface FleetRecordsOptions {
+  /** The body of a host's record. It may differ from life to life, and only then. */
+  readonly bodyOf: (host: SimHost) => Uint8Array;
+  readonly onSend: (message: RecordMessage) => void;
+}
+
+export class FleetRecords {
+  /** By host, while the host is up. */
+  readonly cores: Map<string, Records> = new Map();
+  /** The highest version that each host wrote in any of its lives. */
+  readonly written: Map<string, number> = new Map();
+  readonly #options: FleetRecordsOptions;
+
+  constructor(options: FleetRecordsOptions) {
+    this.#options = options;
+  }
+
+  boot(host: SimHost, notary: Notary): void {
+    const { name: self, incarnation: life } = host;
+    const random = host.random('records');
+    const core = new Records({ self, life, notary, random });
+    this.cores.set(self, core);
+    host.on<RecordMessage>('records', (message, from) =>
+      this.step(host, { type: 'heard', from, message }),
+    );
+    const body = this.#options.bodyOf(host);
+    const round = (): void => {
+      this.step(host, { type: 'round', body, isNews: false });
+      this.written.set(self, Math.max(this.written.get(self) ?? 0, core.get(self)?.version ?? 0));
+      host.after(ROUND_US, 'round', round);
+    };
+    host.after(random.below(ROUND_US), 'round', round);
+  }
+
+  step(host: SimHost, input: RecordInput): void {
+    for (const effect of this.cores.get(host.name)?.step({ ...input, nowUs: host.clock.nowUs() }) ??
+      []) {
+      if (effect.type !== 'send') continue;
+      this.#options.onSend(effect.message);
+      host.send(`${effect.to}/records`, effect.message);
+    }
+  }
+
+  /** Every host holds a record of the present life of every other, and none is stale. */
+  areSpread(hosts: readonly SimHost[]): boolean {
+    return hosts.every((writer) => {
+      const body = this.cores.get(writer.name)?.get(writer.name)?.body;
+      return hosts.every(({ name, clock }) => {
+        const core = this.cores.get(name);
+        const held = core?.get(writer.name) ?? null;
+        return held !== null && held.body === body && core?.isStale(held, clock.nowUs()) === false;
+      });
+    });
+  }
+}

@@ -1,0 +1,89 @@
+/** Host records as bytes. What a peer sends is checked here, once. */
+import { dwcp } from '#wire';
+import type { HostRecord, HostReport } from '../../ports/host-record.ts';
+import type { RecordVersion } from '../../protocols/sync/record-table.ts';
+import type { RecordMessage, TravellingRecord } from '../../protocols/sync/record-types.ts';
+import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';
+import { decoded, isCount } from '../membership/wire.ts';
+
+/** Body and proof together. A full batch fits into a frame of the control channel. */
+const RECORD_BYTES_MAX = 12 * 1024;
+
+export function encodeRecords({ type, ...fields }: RecordMessage): Uint8Array {
+  return dwcp.RecordMessage.encode({ [type]: fields }).finish();
+}
+
+/** Null for what no host says, or only a newer one. */
+export function decodeRecords(body: Uint8Array): RecordMessage | null {
+  const { digest, versions, records } = decoded(dwcp.RecordMessage, body) ?? {};
+  if (digest) {
+    const sums = digest.sums ?? [];
+    return isBucketCount(sums.length) ? { type: 'digest', sums } : null;
+  }
+  if (versions) {
+    const bucketCount = versions.bucketCount ?? 0;
+    const listed = (versions.versions ?? []).map(versionIn);
+    if (!isBucketCount(bucketCount)) return null;
+    return { type: 'versions', bucketCount, buckets: versions.buckets ?? [], versions: listed };
+  }
+  if (!records) return null;
+  return {
+    type: 'records',
+    records: (records.records ?? []).slice(0, RECORDS_MAX).flatMap((each) => recordIn(each) ?? []),
+    wanted: (records.wanted ?? []).slice(0, RECORDS_MAX),
+  };
+}
+
+function isBucketCount(count: number): boolean {
+  return count >= 1 && count <= BUCKETS_MAX;
+}
+
+function versionIn({ host, version }: dwcp.IRecordVersion): RecordVersion {
+  return { host: host ?? '', version: version ?? 0 };
+}
+
+/** The bytes are copied: a view would keep its whole frame alive for as long as the record. */
+function recordIn(wire: dwcp.ISignedRecord): TravellingRecord | null {
+  const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];
+  const record = { ...versionIn(wire), body, proof, ageMs: wire.ageMs ?? 0 };
+  const fits = body.length + proof.length <= RECORD_BYTES_MAX;
+  return fits && isCount(record.version) && isCount(record.ageMs * 1_000) ? record : null;
+}
+
+export function encodeReport(report: HostReport): Uint8Array {
+  return new Uint8Array(dwcp.RecordReport.encode(report).finish());
+}
+
+/** Null for a body that is no report. */
+export function decodeReport(body: Uint8Array): HostReport | null {
+  const wire = decoded(dwcp.RecordReport, body);
+  return wire === null ? null : reportIn(wire);
+}
+
+export function recordToWire({ ageMs, isStale, ...report }: HostRecord): dwcp.IShownRecord {
+  return { report, ageMs, isStale };
+}
+
+export function recordFromWire({ report, ageMs, isStale }: dwcp.IShownRecord): HostRecord {
+  return { ...reportIn(report ?? {}), ageMs: ageMs ?? 0, isStale: isStale ?? false };
+}
+
+function reportIn(wire: dwcp.IRecordReport): HostReport {
+  const load = wire.load ?? 0;
+  return {
+    labels: printable(wire.labels ?? {}),
+    processors: wire.processors ?? 0,
+    load: Number.isFinite(load) ? load : 0,
+    memoryBytes: wire.memoryBytes ?? 0,
+    roomBytes: wire.roomBytes ?? 0,
+    guests: wire.guests ?? 0,
+    guestBytes: wire.guestBytes ?? 0,
+    versions: printable(wire.versions ?? {}),
+  };
+}
+
+/** Another host's text ends up in terminals, where control characters would act. */
+function printable(texts: Readonly<Record<string, string>>): Record<string, string> {
+  const clean = (text: string): string => text.replace(/\p{Cc}/gu, '?');
+  return Object.fromEntries(Object.entries(texts).map(([key, text]) => [clean(key), clean(text)]));
+}

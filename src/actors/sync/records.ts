@@ -1,0 +1,91 @@
+/** The actor of host records: writes the record of this host, and holds those of all others. */
+import type { HostRecord } from '../../ports/host-record.ts';
+import type { RecordInput } from '../../protocols/sync/record-types.ts';
+import { Records, ROUND_US } from '../../protocols/sync/records.ts';
+import type { ActorContext } from '../host/system.ts';
+import { type HostsNews, spawnRoom } from '../membership/room.ts';
+import type { Protocol, ProtocolParts } from '../protocols.ts';
+import type { PeerNews } from '../router.ts';
+import { isNews, ownReport } from './own-report.ts';
+import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
+
+type RecordNews = PeerNews | HostsNews | { readonly type: 'round' };
+type Context = ActorContext<RecordNews>;
+
+export const recordsProtocol: Protocol = {
+  prefix: 'records',
+  spawn: (host, parts) =>
+    spawnRoom<RecordNews>(
+      host,
+      'records',
+      parts.group,
+      (context) => new RecordRoom(parts, context),
+    ),
+};
+
+class RecordRoom {
+  readonly #parts: ProtocolParts;
+  readonly #core: Records;
+  readonly #peers = new Set<string>();
+  /** Peers whose forgery is in the log already: each link gets one line. */
+  readonly #named = new Set<string>();
+
+  constructor(parts: ProtocolParts, context: Context) {
+    const { self, group, notary, random, view } = parts;
+    this.#parts = parts;
+    this.#core = new Records({ self, notary, life: group.life, random: random.stream('records') });
+    view.recordOf = (host) => this.#recordOf(host, context.nowUs());
+    context.setTimer('round', context.nowUs(), { type: 'round' });
+  }
+
+  receive(news: RecordNews, context: Context): void {
+    const input = this.#inputOf(news, context);
+    if (input === null) return;
+    for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() })) {
+      if (effect.type === 'forged') this.#name(effect.from, effect.host);
+      else context.effect(() => this.#parts.send(effect.to, encodeRecords(effect.message)));
+    }
+  }
+
+  #inputOf(news: RecordNews, context: Context): RecordInput | null {
+    switch (news.type) {
+      case 'hosts':
+        return { type: 'hosts', hosts: new Set(this.#parts.group.hosts()) };
+      case 'round': {
+        context.setTimer('round', context.nowUs() + ROUND_US, news);
+        const before = this.#recordOf(this.#parts.self, context.nowUs());
+        const now = ownReport(this.#parts);
+        return {
+          type: 'round',
+          body: encodeReport(now),
+          isNews: before === null || isNews(before, now),
+        };
+      }
+      case 'linkUp':
+        return { type: 'peers', peers: [...this.#peers.add(news.peer)] };
+      case 'linkDown':
+        this.#peers.delete(news.peer);
+        this.#named.delete(news.peer);
+        return { type: 'peers', peers: [...this.#peers] };
+      case 'envelope': {
+        const message = decodeRecords(news.envelope.body ?? new Uint8Array());
+        return message === null ? null : { type: 'heard', from: news.peer, message };
+      }
+    }
+  }
+
+  #name(peer: string, host: string): void {
+    if (this.#named.has(peer)) return;
+    this.#named.add(peer);
+    const what = `refused: ${peer} passed on a record that ${host} has not signed`;
+    this.#parts.log({ peer, host, code: 'ERR_DWCP_IDENTITY' }, what);
+  }
+
+  #recordOf(host: string, nowUs: number): HostRecord | null {
+    const held = this.#core.get(host);
+    const report = held === null ? null : decodeReport(held.body);
+    if (held === null || report === null) return null;
+    const ageMs = Math.round((nowUs - held.writtenUs) / 1_000);
+    return { ...report, ageMs, isStale: this.#core.isStale(held, nowUs) };
+  }
+}

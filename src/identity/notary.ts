@@ -1,0 +1,81 @@
+/**
+ * The real twin of `Notary`: signatures by the key of a host's certificate.
+ *
+ *   proof = | length of the certificate, 2 bytes | certificate, DER | signature |
+ *
+ * Dates and revocation are not asked. A revoked host has no link, and its last word must stay checkable: the news of
+ * its death rests on that word.
+ */
+import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
+import type { Notary } from '../ports/notary.ts';
+import type { Credentials } from './credentials.ts';
+import { nodeIdOf } from './node-id.ts';
+
+const LENGTH_BYTES = 2;
+const KEYS_MAX = 16_384;
+const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+export class CertificateNotary implements Notary {
+  readonly #credentials: Credentials;
+  /** Checked certificates by host: a certificate costs several times as much as a signature. */
+  readonly #keys = new Map<string, { readonly der: Buffer; readonly key: KeyObject }>();
+  #authorities: readonly KeyObject[] | null = null;
+
+  constructor(credentials: Credentials) {
+    this.#credentials = credentials;
+    credentials.onChange(() => {
+      this.#keys.clear();
+      this.#authorities = null;
+    });
+  }
+
+  sign(text: Uint8Array): Uint8Array {
+    const { certificatePem, privateKeyPem } = this.#credentials.identity;
+    const { raw } = new X509Certificate(certificatePem);
+    const key = createPrivateKey(privateKeyPem);
+    const length = Buffer.alloc(LENGTH_BYTES);
+    length.writeUInt16BE(raw.length);
+    return Buffer.concat([length, raw, sign(digestFor(key), text, key)]);
+  }
+
+  isSignedBy(host: string, text: Uint8Array, proof: Uint8Array): boolean {
+    try {
+      const end = LENGTH_BYTES + Buffer.from(proof.subarray(0, LENGTH_BYTES)).readUInt16BE();
+      const key = this.#keyOf(host, proof.subarray(LENGTH_BYTES, end));
+      return key !== null && verify(digestFor(key), text, key, proof.subarray(end));
+    } catch {
+      return false;
+    }
+  }
+
+  onRenewed(listener: () => void): void {
+    let before = this.#credentials.identity.certificatePem;
+    this.#credentials.onChange(() => {
+      const { certificatePem } = this.#credentials.identity;
+      if (certificatePem !== before) listener();
+      before = certificatePem;
+    });
+  }
+
+  #keyOf(host: string, der: Uint8Array): KeyObject | null {
+    const known = this.#keys.get(host);
+    if (known?.der.equals(der) === true) return known.key;
+    const certificate = new X509Certificate(der);
+    this.#authorities ??= keysIn(this.#credentials.identity.authorityPem);
+    const isOurs = this.#authorities.some((authority) => certificate.verify(authority));
+    if (!isOurs || nodeIdOf(certificate) !== host) return null;
+    if (this.#keys.size >= KEYS_MAX) this.#keys.clear();
+    this.#keys.set(host, { der: certificate.raw, key: certificate.publicKey });
+    return certificate.publicKey;
+  }
+}
+
+/** The authority's file holds two certificates while one authority replaces another. */
+function keysIn(pem: string): readonly KeyObject[] {
+  return (pem.match(PEM_CERTIFICATE) ?? []).map((each) => new X509Certificate(each).publicKey);
+}
+
+/** Edwards curves bring their own digest. */
+function digestFor({ asymmetricKeyType }: KeyObject): string | null {
+  return asymmetricKeyType === 'ed25519' || asymmetricKeyType === 'ed448' ? null : 'sha256';
+}

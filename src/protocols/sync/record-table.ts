@@ -1,0 +1,77 @@
+/** The newest record of each host, and the digest by which two tables find their differences. */
+import { countHash, nameHash } from '../membership/name-hash.ts';
+
+/** A record has one writer, so the higher version wins and nothing is merged. */
+export interface RecordVersion {
+  readonly host: string;
+  readonly version: number;
+}
+
+export interface SignedRecord extends RecordVersion {
+  readonly body: Uint8Array;
+  readonly proof: Uint8Array;
+}
+
+export interface HeldRecord extends SignedRecord {
+  /** When the record was written, on the clock of the host that holds it. */
+  readonly writtenUs: number;
+}
+
+interface Row {
+  readonly record: HeldRecord;
+  readonly place: number;
+  readonly fingerprint: number;
+}
+
+const encoder = new TextEncoder();
+
+export function recordText({ host, version, body }: Omit<SignedRecord, 'proof'>): Uint8Array {
+  const head = encoder.encode(`dwcp-record-1\n${host}\n${version}\n`);
+  const text = new Uint8Array(head.length + body.length);
+  text.set(head);
+  text.set(body, head.length);
+  return text;
+}
+
+export class RecordTable {
+  readonly #rows = new Map<string, Row>();
+
+  get(host: string): HeldRecord | null {
+    return this.#rows.get(host)?.record ?? null;
+  }
+
+  isNews({ host, version }: RecordVersion): boolean {
+    return version > (this.get(host)?.version ?? 0);
+  }
+
+  set(record: HeldRecord): void {
+    const { host, version } = record;
+    this.#rows.set(host, {
+      record,
+      place: nameHash(host, 0) >>> 2,
+      fingerprint: countHash(host, version) | 0,
+    });
+  }
+
+  keepOnly(isKept: (host: string) => boolean): void {
+    for (const host of this.#rows.keys()) if (!isKept(host)) this.#rows.delete(host);
+  }
+
+  /** A sum for each bucket. A host's name decides its bucket. */
+  digest(bucketCount: number): readonly number[] {
+    const sums = new Array<number>(bucketCount).fill(0);
+    for (const { place, fingerprint } of this.#rows.values()) {
+      sums[place % bucketCount] = ((sums[place % bucketCount] ?? 0) + fingerprint) | 0;
+    }
+    return sums;
+  }
+
+  inBuckets(buckets: readonly number[], bucketCount: number): readonly HeldRecord[] {
+    const wanted = new Set(buckets);
+    const found: HeldRecord[] = [];
+    for (const { place, record } of this.#rows.values()) {
+      if (wanted.has(place % bucketCount)) found.push(record);
+    }
+    return found;
+  }
+}

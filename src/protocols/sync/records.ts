@@ -1,0 +1,183 @@
+/**
+ * Host records reach all hosts by anti-entropy. In each round a host compares its table with that of one peer:
+ *
+ *   digest -->   <-- versions in the buckets that differ   newer records, and wishes -->   <-- wished records
+ *
+ * No step remembers the one before, so a lost message costs a round and nothing else.
+ */
+import type { Notary } from '../../ports/notary.ts';
+import type { RandomStream } from '../../ports/random.ts';
+import { type HeldRecord, RecordTable, recordText } from './record-table.ts';
+import type { RecordEffect, RecordInput, RecordMessage, TravellingRecord } from './record-types.ts';
+
+export interface RecordsOptions {
+  readonly self: string;
+  /** How often this host has started. */
+  readonly life: number;
+  readonly notary: Notary;
+  readonly random: RandomStream;
+}
+
+/** The time between two inputs of type `round`. */
+export const ROUND_US = 2_000_000;
+/** Records in one message. Their signatures are checked in one turn of the event loop. */
+export const RECORDS_MAX = 64;
+export const BUCKETS_MAX = 1_024;
+
+const VERSIONS_PER_LIFE = 2 ** 28;
+const RENEWAL_MIN_US = 10_000_000;
+const RENEWAL_PER_HOST_US = 1_000_000;
+const NEWS_PER_RENEWAL = 10;
+const STALE_RENEWALS = 3;
+/** Peers that get a new record from its writer, without a round. */
+const TOLD_MAX = 12;
+
+/** Renewals grow rarer with the group, so that an idle host takes in one record a second at any size. */
+export function renewalUs(hosts: number): number {
+  return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
+}
+
+export class Records {
+  readonly #options: RecordsOptions;
+  readonly #table = new RecordTable();
+  #hosts: ReadonlySet<string> = new Set();
+  #peers: readonly string[] = [];
+  #version: number;
+  /** The first renewal comes after a random share of its time: hosts that start together do not renew together. */
+  #renewalShare = 1;
+  #nowUs = 0;
+
+  constructor(options: RecordsOptions) {
+    this.#options = options;
+    this.#version = options.life * VERSIONS_PER_LIFE;
+  }
+
+  get(host: string): HeldRecord | null {
+    return this.#table.get(host);
+  }
+
+  isStale({ writtenUs }: HeldRecord, nowUs: number): boolean {
+    return nowUs - writtenUs > STALE_RENEWALS * renewalUs(this.#hosts.size);
+  }
+
+  step(input: RecordInput & { readonly nowUs: number }): readonly RecordEffect[] {
+    this.#nowUs = input.nowUs;
+    switch (input.type) {
+      case 'hosts':
+        this.#hosts = input.hosts;
+        this.#table.keepOnly((host) => host === this.#options.self || input.hosts.has(host));
+        return [];
+      case 'peers':
+        this.#peers = input.peers;
+        return [];
+      case 'round':
+        return [...(this.#isDue(input.isNews) ? this.#write(input.body) : []), ...this.#compare()];
+      case 'heard':
+        return this.#hosts.has(input.from) ? this.#hear(input.from, input.message) : [];
+    }
+  }
+
+  #isDue(isNews: boolean): boolean {
+    const own = this.get(this.#options.self);
+    if (own?.version !== this.#version) return true;
+    const share = Math.min(this.#renewalShare, isNews ? 1 / NEWS_PER_RENEWAL : 1);
+    return this.#nowUs - own.writtenUs >= share * renewalUs(this.#hosts.size);
+  }
+
+  #write(body: Uint8Array): readonly RecordEffect[] {
+    const { self: host, notary, random } = this.#options;
+    this.#renewalShare = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
+    this.#version += 1;
+    const said = { host, version: this.#version, body };
+    const record = { ...said, proof: notary.sign(recordText(said)), writtenUs: this.#nowUs };
+    this.#table.set(record);
+    return this.#members()
+      .slice(0, TOLD_MAX)
+      .flatMap((peer) => this.#give(peer, [record], []));
+  }
+
+  #members(): readonly string[] {
+    return this.#peers.filter((peer) => this.#hosts.has(peer));
+  }
+
+  #compare(): readonly RecordEffect[] {
+    const peers = this.#members();
+    const to = peers[this.#options.random.below(Math.max(1, peers.length))];
+    if (to === undefined) return [];
+    // The root balances the bytes of the sums against those of the versions in a bucket.
+    const bucketCount = Math.min(BUCKETS_MAX, Math.ceil(6 * Math.sqrt(this.#hosts.size)));
+    return [
+      { type: 'send', to, message: { type: 'digest', sums: this.#table.digest(bucketCount) } },
+    ];
+  }
+
+  #hear(from: string, message: RecordMessage): readonly RecordEffect[] {
+    switch (message.type) {
+      case 'digest':
+        return this.#listDifferences(from, message.sums);
+      case 'versions': {
+        const { buckets, bucketCount, versions } = message;
+        const theirs = new Map(versions.map(({ host, version }) => [host, version]));
+        const newer = this.#table
+          .inBuckets(buckets, bucketCount)
+          .filter(({ host, version }) => version > (theirs.get(host) ?? 0));
+        const lacking = versions.filter(
+          (each) => this.#hosts.has(each.host) && this.#table.isNews(each),
+        );
+        return this.#give(
+          from,
+          newer,
+          lacking.map(({ host }) => host),
+        );
+      }
+      case 'records': {
+        const wished = message.wanted.flatMap((host) => this.get(host) ?? []);
+        return [
+          ...message.records.flatMap((record) => this.#take(from, record)),
+          ...this.#give(from, wished, []),
+        ];
+      }
+    }
+  }
+
+  #listDifferences(to: string, sums: readonly number[]): readonly RecordEffect[] {
+    const bucketCount = sums.length;
+    const mine = this.#table.digest(bucketCount);
+    const buckets = [...sums.keys()].filter((bucket) => sums[bucket] !== mine[bucket]);
+    if (buckets.length === 0) return [];
+    const versions = this.#table
+      .inBuckets(buckets, bucketCount)
+      .map(({ host, version }) => ({ host, version }));
+    return [{ type: 'send', to, message: { type: 'versions', bucketCount, buckets, versions } }];
+  }
+
+  #give(
+    to: string,
+    held: readonly HeldRecord[],
+    wanted: readonly string[],
+  ): readonly RecordEffect[] {
+    if (held.length === 0 && wanted.length === 0) return [];
+    const records = held.slice(0, RECORDS_MAX).map(({ host, version, body, proof, writtenUs }) => {
+      return { host, version, body, proof, ageMs: Math.ceil((this.#nowUs - writtenUs) / 1_000) };
+    });
+    return [
+      {
+        type: 'send',
+        to,
+        message: { type: 'records', records, wanted: wanted.slice(0, RECORDS_MAX) },
+      },
+    ];
+  }
+
+  #take(from: string, record: TravellingRecord): readonly RecordEffect[] {
+    const { self, notary } = this.#options;
+    const { host, version, body, proof, ageMs } = record;
+    if (!this.#hosts.has(host) || !this.#table.isNews(record)) return [];
+    if (!notary.isSignedBy(host, recordText(record), proof))
+      return [{ type: 'forged', from, host }];
+    // A host with a new disk has forgotten its earlier lives. Its next record outbids them.
+    if (host === self) this.#version = Math.max(this.#version, version);
+    else this.#table.set({ host, version, body, proof, writtenUs: this.#nowUs - ageMs * 1_000 });
+    return [];
+  }
+}

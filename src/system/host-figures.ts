@@ -1,0 +1,18 @@
+/** What the kernel and the installation tell of this host. */
+import { readFileSync } from 'node:fs';
+import { availableParallelism, loadavg, release, totalmem } from 'node:os';
+import type { HostFigures } from '../ports/host-record.ts';
+
+/** Versions are read once: an upgrade replaces the files under a running agent. */
+export function hostFigures(roomBytes: () => number): () => HostFigures {
+  const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
+  const { version } = JSON.parse(manifest) as { version: string };
+  const versions = { dwcp: version, node: process.versions.node, kernel: release() };
+  return () => ({
+    processors: availableParallelism(),
+    load: loadavg()[0] ?? 0,
+    memoryBytes: totalmem(),
+    roomBytes: roomBytes(),
+    versions,
+  });
+}

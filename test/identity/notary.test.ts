@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { Credentials } from '../../src/identity/credentials.ts';
+import { CertificateNotary } from '../../src/identity/notary.ts';
+
+const TEXT = Uint8Array.of(1, 2, 3);
+const [ours, other] = [await createAuthority(), await createAuthority()];
+
+async function notaryOf(
+  authority: Authority,
+  host: string,
+  authorityPem = authority.certificatePem,
+) {
+  return new CertificateNotary(
+    Credentials.of({ ...(await issueNode(authority, host)), authorityPem }),
+  );
+}
+
+test('a proof holds for its host and its text alone, and no part of a proof holds', async () => {
+  const proof = (await notaryOf(ours, 'a')).sign(TEXT);
+  const reader = await notaryOf(ours, 'b');
+  assert.equal(reader.isSignedBy('a', TEXT, proof), true);
+  assert.equal(reader.isSignedBy('c', TEXT, proof), false);
+  assert.equal(reader.isSignedBy('a', TEXT.subarray(1), proof), false);
+  for (let end = 0; end < proof.length; end += 7) {
+    assert.equal(reader.isSignedBy('a', TEXT, proof.subarray(0, end)), false);
+  }
+});
+
+test('a namesake of another authority is believed only where that authority is trusted too', async () => {
+  const proof = (await notaryOf(other, 'a')).sign(TEXT);
+  const reader = await notaryOf(ours, 'b');
+  assert.equal(reader.isSignedBy('a', TEXT, (await notaryOf(ours, 'a')).sign(TEXT)), true);
+  assert.equal(reader.isSignedBy('a', TEXT, proof), false);
+  const trusting = await notaryOf(ours, 'b', ours.certificatePem + other.certificatePem);
+  assert.equal(trusting.isSignedBy('a', TEXT, proof), true);
+});

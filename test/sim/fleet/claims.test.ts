@@ -1,0 +1,74 @@
+/** What docs/fleet.md claims of membership and records, one fault at a time. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SteadyFleet } from '../../../sim/fleet/steady-fleet.ts';
+import type { MembershipMessage } from '../../../src/protocols/membership/types.ts';
+
+const HOSTS = 24;
+
+function settled(options: ConstructorParameters<typeof SteadyFleet>[2] = {}): SteadyFleet {
+  const fleet = new SteadyFleet(HOSTS, 1, options);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 60) < 15);
+  return fleet;
+}
+
+test('an idle host sends two messages a second, and no proof', () => {
+  const sent: MembershipMessage[] = [];
+  const fleet = settled({ onSend: (message) => sent.push(message) });
+  fleet.run(15);
+  sent.length = 0;
+  fleet.run(10);
+  assert.equal(Math.round(sent.length / HOSTS), 20);
+  assert.deepEqual(
+    sent.filter(({ proof }) => proof !== null),
+    [],
+  );
+});
+
+test('a crashed host is dead to all, its record goes stale, and its next life mends both', () => {
+  const fleet = settled();
+  const [host, reader] = [fleet.world.hostAt(3), fleet.world.hostAt(4)];
+  const records = fleet.records.cores.get(reader.name) ?? assert.fail();
+  const isStale = () =>
+    records.isStale(records.get(host.name) ?? assert.fail(), reader.clock.nowUs());
+  host.crash();
+  assert.ok(fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 60) < 15);
+  assert.equal(isStale(), false);
+  assert.ok(fleet.secondsUntil(isStale, 100) < 3 * HOSTS);
+  host.restart();
+  fleet.boot(host);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 60) < 15);
+  assert.equal(isStale(), false);
+});
+
+test('neither loss, nor a way that is cut in one direction, nor a pause of 5 s kills a host', () => {
+  const fleet = settled();
+  fleet.lose(0.3);
+  fleet.run(60);
+  fleet.lose(0);
+  for (let from = 1; from < HOSTS; from += 3) fleet.world.network.addLoss(from, 0, 10_000);
+  fleet.world.hostAt(5).pause();
+  fleet.run(5);
+  fleet.world.hostAt(5).resume();
+  fleet.run(45);
+  assert.ok(fleet.world.network.lost > 1_000);
+  assert.deepEqual(fleet.watch.deaths, []);
+});
+
+test('two halves that buried each other find together again, and old messages change nothing', () => {
+  const sent: MembershipMessage[] = [];
+  const fleet = settled({ onSend: (message) => sent.push(message) });
+  const half = Array.from({ length: HOSTS / 2 }, (_, index) => index);
+  fleet.world.network.cut(half, false, 1);
+  fleet.run(120);
+  assert.equal(fleet.core('host-0')?.healthOf(`host-${HOSTS - 1}`), 'dead');
+  fleet.world.network.cut(half, false, -1);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 120) < 60);
+  const statements = sent.flatMap((message) => message.statements);
+  const message = { type: 'news', incarnation: 0, proof: null, digest: 0, statements } as const;
+  const nowUs = fleet.world.hostAt(0).clock.nowUs();
+  assert.deepEqual(
+    fleet.core('host-0')?.step({ type: 'heard', from: 'host-1', message, nowUs }),
+    [],
+  );
+});
