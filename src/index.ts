@@ -33,6 +33,7 @@ export type {
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
 export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
+export type { HostRecord } from './ports/host-record.ts';
 export { DwcpError, type ErrorCode } from './util/errors.ts';
 
 /** Starts a node on this host's kernel; rejects with a coded error and leaves nothing running. */

@@ -19,6 +19,7 @@ import { Landings } from '../checkers/landings.ts';
 import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
 import { Nonces } from '../checkers/nonces.ts';
+import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
@@ -91,6 +92,13 @@ const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];
 
 /** Of a host, for guests. */
 const GUEST_MEMORY_BYTES = 2 ** 30;
+const FIGURES = {
+  processors: 1,
+  load: 0,
+  memoryBytes: GUEST_MEMORY_BYTES,
+  roomBytes: GUEST_MEMORY_BYTES,
+  versions: {},
+};
 const CONTROL_PORT = 7_000;
 const BULK_PORT = 7_001;
 /** As a service manager would. */
@@ -216,6 +224,8 @@ export class SimAgents {
           if (this.hurt.has(host) || this.dismissed.has(host.name)) return;
           world.violate('owner-halted', `${host.name}: ${error.message}`);
         },
+        notary: simNotary(host.name),
+        figures: () => FIGURES,
         control: simControl(tcp, host),
         bulk: simBulk({
           tcp,

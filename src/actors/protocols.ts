@@ -2,6 +2,8 @@
  * The protocols that hosts speak with each other beside links, migrations and the log of the group. A new protocol is a
  * pure core, an actor, a `.proto` file of its own, and a line in `PROTOCOLS`.
  */
+import type { HostFigures } from '../ports/host-record.ts';
+import type { Notary } from '../ports/notary.ts';
 import type { Ownership } from '../ports/ownership.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
@@ -9,6 +11,7 @@ import type { ActorHost, ActorRef } from './host/system.ts';
 import { membershipProtocol } from './membership/membership.ts';
 import type { NodeView } from './node/view.ts';
 import type { PeerNews } from './router.ts';
+import { recordsProtocol } from './sync/records.ts';
 
 export interface Protocol {
   /** The first part of the paths that its envelopes name. */
@@ -24,6 +27,9 @@ export interface ProtocolParts {
   readonly storage: Storage;
   readonly ownership: Ownership;
   readonly view: NodeView;
+  readonly notary: Notary;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly figures: () => HostFigures;
   readonly group: ProtocolGroup;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /** `body` is a message of the protocol's own `.proto` file. Lost while no link to `peer` stands. */
@@ -41,4 +47,4 @@ export interface ProtocolGroup {
   readonly neighboursAre: (hosts: readonly string[]) => void;
 }
 
-export const PROTOCOLS: readonly Protocol[] = [membershipProtocol];
+export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];

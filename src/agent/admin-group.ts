@@ -1,5 +1,6 @@
 /** The group's hosts, and changes of them, between an agent and the command line. */
 import type { dwcp } from '#wire';
+import { recordFromWire, recordToWire } from '../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember } from '../api.ts';
 import type { GroupConsensus } from '../ports/group.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -12,18 +13,20 @@ export function membersToWire(members: readonly GroupMember[]): {
       ...member,
       vms: [...member.vms],
       address: member.address ?? '',
+      record: member.record ? recordToWire(member.record) : null,
     })),
   };
 }
 
 export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
-  return members.map(({ host, vote, connected, health, vms, address }) => ({
+  return members.map(({ host, vote, connected, health, vms, address, record }) => ({
     host: host ?? '',
     vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
     address: address || null,
     connected: connected ?? null,
     health: health === 'dead' || health === 'suspect' ? health : 'alive',
     vms: vms ?? [],
+    ...(record ? { record: recordFromWire(record) } : {}),
   }));
 }
 

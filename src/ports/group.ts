@@ -1,4 +1,5 @@
 /** Who is in the group that decides which host runs which VM, and what an operator may change about it. */
+import type { HostRecord } from './host-record.ts';
 
 /** `suspect` was asked in vain, and may still answer; `dead` did not. A dead host owns its VMs as before. */
 export type HostHealth = 'alive' | 'suspect' | 'dead';
@@ -15,6 +16,8 @@ export interface GroupMember {
   readonly health: HostHealth;
   /** What the group needs it for: the VMs that it owns, and those on their way to it. */
   readonly vms: readonly string[];
+  /** What the host last said of itself; null or absent until that has come here. */
+  readonly record?: HostRecord | null;
 }
 
 /** How the group agrees. */

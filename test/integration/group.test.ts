@@ -41,6 +41,13 @@ test('a VM moves to a host without a vote', async () => {
   );
 });
 
+test('the signed record of that host tells the others of its new guest', async () => {
+  const record = () => fleet.node('b').groupMembers().at(-1)?.record;
+  await until(() => record()?.guests === 1, 'b holds the new record of d');
+  assert.equal(record()?.guestBytes, 2 ** 20);
+  assert.equal(record()?.versions['node'], process.versions.node);
+});
+
 test('a voter is replaced through a learner', async () => {
   const a = fleet.node('a');
   await fleet.stop('c');

@@ -13,6 +13,7 @@ import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemClock } from '../../system/clock.ts';
+import { hostFigures } from '../../system/host-figures.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { openContentCache } from '../../transports/content-cache.ts';
@@ -45,6 +46,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     capacity: () => ({ roomBytes: capacityBytes(), machine: machine() }),
     rdmaAbsent,
     sharedGroup,
+    figures: hostFigures(capacityBytes),
   };
 }
 

@@ -38,7 +38,7 @@ import type { PbftParts } from '../pbft/options.ts';
 import type { SpawnedPlacement } from '../placement/face.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { spawnPlacement } from '../placement/spawn.ts';
-import { PROTOCOLS, type Protocol } from '../protocols.ts';
+import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { Adoption } from './adoption.ts';
 import type { CpuBudget } from './governor.ts';
@@ -57,7 +57,7 @@ export interface SpawnNodeOptions
 }
 
 /** Open, and closed by the caller once the actors have stopped; `bulk` closes with them. */
-export interface SpawnNodeParts {
+export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
   readonly random: Random;
   readonly storage: Storage;
   readonly control: ControlTransport;
@@ -158,15 +158,15 @@ function spawnActors(
   for (const { prefix, spawn } of options.protocols ?? PROTOCOLS) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: prefix, to: prefix, body });
-    const { random, storage } = parts;
-    const shared = { self: options.id, random, storage, ownership, view };
+    const { random, storage, notary, figures } = parts;
+    const shared = { self: options.id, random, storage, ownership, view, notary, figures };
     const group = {
       life,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
       neighboursAre: () => {},
     };
-    const given = { ...shared, group, log: options.log, send };
+    const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
     report.register(prefix, spawn(host, given), 'lose');
   }
   const placement = spawnPlacement(host, {
@@ -190,7 +190,8 @@ function spawnActors(
   const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
   const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
   const changes = spawnChanges(host, group);
-  const members = (): readonly GroupMember[] => membersOf(group);
+  const members = (): readonly GroupMember[] =>
+    membersOf(group).map((member) => ({ ...member, record: view.recordOf(member.host) }));
   const spawned = { view, actor, adoption, ownership, placement, changes, members, peers };
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);

@@ -29,8 +29,10 @@ import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { Credentials } from '../../identity/credentials.ts';
 import { expiringSoon } from '../../identity/expiry.ts';
+import { CertificateNotary } from '../../identity/notary.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { HostFigures } from '../../ports/host-record.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -85,6 +87,7 @@ export interface NodeParts {
   readonly makePbft: (dataDir: string) => NodePbft;
   readonly digest: SnapshotDigest;
   readonly capacity: () => HostCapacity;
+  readonly figures: () => HostFigures;
   /** Why this host has no RDMA, or null. */
   readonly rdmaAbsent: () => string | null;
   /** Why guests that this process started end with its control group, or null. */
@@ -145,6 +148,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         control,
         digest,
         cpuUsedUs: processCpuUs,
+        notary: new CertificateNotary(credentials),
+        figures: parts.figures,
         openRaftLog: raftLog.open,
         capacity: parts.capacity,
         pbft: pbft.open(storage, credentials.identity),

@@ -1,6 +1,7 @@
 /** What the outside may read of a node at any time; written by the node's actors only. */
 import { Subject } from 'rxjs';
 import type { GroupView, GuestStatus, HostHealth, MigrationStatus, NodeEvent } from '../../api.ts';
+import type { HostRecord } from '../../ports/host-record.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
@@ -26,6 +27,8 @@ export class NodeView {
   readonly flags: FlagChoices = new FlagChoices();
   /** Of hosts that do not answer; all others are alive. */
   readonly unwell: Map<string, HostHealth> = new Map();
+  /** What a host last said of itself; null until that has come here. */
+  recordOf: (host: string) => HostRecord | null = () => null;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;
