@@ -24,8 +24,8 @@ export class LinkCalls {
     this.#onCall = onCall;
   }
 
-  call(address: HostPort, own: HostPort, done: Completion<string>): void {
-    this.#control.dial(address, null, (outcome) => {
+  call(address: HostPort, peer: string | null, own: HostPort, done: Completion<string>): void {
+    this.#control.dial(address, peer, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const channel = outcome.value;
       const linkCall = { host: own.host, port: own.port };

@@ -9,6 +9,7 @@ import type {
 } from '../../ports/transport.ts';
 import { claimedNode } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
+import { formatAddress } from '../../util/input/address.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { BulkInbox } from './bulk-inbox.ts';
 import { LinkCalls } from './calls.ts';
@@ -25,10 +26,14 @@ export type TransportMessage =
   /** A peer from now on, or one that is reached elsewhere. */
   | { readonly type: 'meet'; readonly peer: PeerOptions }
   | { readonly type: 'part'; readonly peer: string }
+  /** As `part`, a moment later: the link may still have to bring the peer the news of its removal. */
+  | { readonly type: 'dismiss'; readonly peer: string }
   /** Tells whoever listens at `address` where this host does; answered with who that is. */
   | {
       readonly type: 'call';
       readonly address: HostPort;
+      /** Who has to answer there; absent: any host of our authority. */
+      readonly peer?: string;
       readonly own: HostPort;
       readonly done: Completion<string>;
     };
@@ -36,6 +41,7 @@ export type TransportMessage =
 const JOIN_TIMEOUT_US = 5_000_000;
 /** Streams that have not said yet whose they are; a peer may dial all of its 512 at once. */
 const MAX_STRANGERS = 512;
+const FAREWELL_US = 2_000_000;
 const MAILBOX_LIMIT = 1024;
 const INCARNATION_BYTES = 16;
 
@@ -62,9 +68,9 @@ class Transport {
   readonly #options: LinksOptions;
   readonly #control: OwnedControl;
   readonly #links = new Map<string, ActorRef<LinkMessage>>();
+  readonly #addresses = new Map<string, string>();
   readonly #strangers = new Map<number, BulkInbox>();
   readonly #calls: LinkCalls;
-  readonly #incarnation: Uint8Array;
   #bulkPort = 0;
   #isListening = false;
   /** Met before there was a port to tell them. */
@@ -76,7 +82,6 @@ class Transport {
     // Links dial through it as well, so that the sockets have one owner.
     this.#options = { ...options, control: this.#control };
     this.#calls = new LinkCalls(this.#control, options.onCall ?? null);
-    this.#incarnation = options.random.bytes(INCARNATION_BYTES);
   }
 
   start(context: Context): void {
@@ -119,23 +124,22 @@ class Transport {
       case 'listening':
         this.#onListening(message.outcome, context);
         return;
-      case 'channel': {
-        const { channel } = message;
-        const link = this.#links.get(channel.peer);
-        // A peer that we dial does not dial us: it calls, as a stranger does.
-        if (link === undefined || this.#options.nodeId < channel.peer) {
-          return this.#calls.answer(channel);
-        }
-        if (link.tell({ type: 'accepted', channel }) !== 'accepted') channel.close();
-        return;
-      }
+      case 'channel':
+        return this.#onChannel(message.channel, context);
       case 'meet':
         return this.#meetPeer(message.peer, context);
       case 'part':
         return this.#part(message.peer, context);
+      case 'dismiss': {
+        const { peer } = message;
+        return context.setTimer(`part-${peer}`, context.nowUs() + FAREWELL_US, {
+          type: 'part',
+          peer,
+        });
+      }
       case 'call': {
-        const { address, own, done } = message;
-        return context.effect(() => this.#calls.call(address, own, done));
+        const { address, peer = null, own, done } = message;
+        return context.effect(() => this.#calls.call(address, peer, own, done));
       }
       case 'stream':
         this.#meet(message.stream, context);
@@ -148,6 +152,17 @@ class Transport {
         this.#strangers.delete(message.number);
         return;
     }
+  }
+
+  #onChannel(channel: ControlChannel, context: Context): void {
+    const { nodeId, onDial } = this.#options;
+    // A peer that we dial does not dial us: it calls, as a stranger does.
+    if (nodeId < channel.peer) return this.#calls.answer(channel);
+    const woken = this.#links.has(channel.peer) ? null : (onDial?.(channel.peer) ?? null);
+    if (woken !== null) this.#meetPeer(woken, context);
+    const link = this.#links.get(channel.peer);
+    if (link === undefined) this.#calls.answer(channel);
+    else if (link.tell({ type: 'accepted', channel }) !== 'accepted') channel.close();
   }
 
   #onListening(outcome: Outcome<ControlListener>, context: Context): void {
@@ -165,11 +180,16 @@ class Transport {
 
   #meetPeer(peer: PeerOptions, context: Context): void {
     if (!this.#isListening) return void this.#early.push(peer);
+    context.cancelTimer(`part-${peer.id}`);
+    const address = formatAddress(peer.address);
+    if (this.#addresses.get(peer.id) === address) return;
     this.#part(peer.id, context);
+    this.#addresses.set(peer.id, address);
     const options = {
       links: this.#options,
       peer,
-      incarnation: this.#incarnation,
+      // A new link has none of the transfers that the peer may have kept of the last link.
+      incarnation: this.#options.random.bytes(INCARNATION_BYTES),
       bulkPort: this.#bulkPort,
     };
     this.#links.set(peer.id, context.spawn(linkActor(options)));
@@ -179,8 +199,12 @@ class Transport {
     const link = this.#links.get(peer);
     if (link === undefined) return;
     this.#links.delete(peer);
+    this.#addresses.delete(peer);
     context.stop(link as ActorRef<never>);
-    const error = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" is no peer any more`);
+    const error = new DwcpError(
+      'ERR_DWCP_PEER_UNREACHABLE',
+      `the link to "${peer}" is not needed any more`,
+    );
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));
   }
 

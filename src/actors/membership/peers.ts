@@ -1,5 +1,5 @@
 /**
- * Whom this host has links to: the peers in its configuration, and the hosts of its group by the addresses that they
+ * Whom this host can have links to: the peers in its configuration, and the hosts of its group by the addresses that they
  * gave the log. What was learnt is kept: a host that follows a voter has to find one before it can hear the log.
  */
 import type { PeerAddress } from '../../api.ts';
@@ -13,25 +13,64 @@ import type { PeerOptions } from '../link/spawn.ts';
 import type { TransportMessage } from '../link/transport.ts';
 
 const KEY = 'peers/met';
+/** Up to this size every host of a group keeps a link to every other. */
+const MESH_HOSTS_MAX = 32;
+
+interface MetPeer extends PeerAddress {
+  /** The peer voted, or was about to, when this host last heard the log. */
+  readonly isSeated?: boolean;
+}
 
 export interface PeerBookOptions {
   readonly self: string;
   readonly configured: readonly PeerAddress[];
   /** Of an earlier life; see {@link readPeers}. */
-  readonly met: readonly PeerAddress[];
+  readonly met: readonly MetPeer[];
+  /** In the place of {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
+  readonly meshHostsMax?: number | undefined;
   readonly storage: Storage;
   readonly linkTo: (peer: PeerAddress) => PeerOptions;
 }
 
 export class PeerBook {
   readonly #options: PeerBookOptions;
-  readonly #met: Map<string, PeerAddress>;
+  readonly #met: Map<string, MetPeer>;
+  /** Met peers to which no link stands or is being tried. */
+  readonly #closed: Set<string>;
   #links: { readonly transport: ActorRef<TransportMessage>; readonly own: HostPort } | null = null;
 
   constructor(options: PeerBookOptions) {
     this.#options = options;
     this.#met = new Map(options.met.map((peer) => [peer.id, peer]));
     for (const { id } of options.configured) this.#met.delete(id);
+    this.#closed = new Set(this.isLarge ? this.#met.keys() : []);
+  }
+
+  /** Links to met peers stand only where they are used. */
+  get isLarge(): boolean {
+    const { configured, meshHostsMax = MESH_HOSTS_MAX } = this.#options;
+    return this.#met.size > 0 && 1 + configured.length + this.#met.size > meshHostsMax;
+  }
+
+  isConfigured(id: string): boolean {
+    return this.#options.configured.some((peer) => peer.id === id);
+  }
+
+  isOnDemand(id: string): boolean {
+    return this.isLarge && this.#met.has(id);
+  }
+
+  isClosed(id: string): boolean {
+    return this.#closed.has(id);
+  }
+
+  /** The peers to which a link stands or is being tried. */
+  opened(): readonly PeerAddress[] {
+    return this.list().filter(({ id }) => !this.#closed.has(id));
+  }
+
+  seated(): readonly string[] {
+    return [...this.#met.values()].flatMap(({ id, isSeated }) => (isSeated === true ? [id] : []));
   }
 
   /** The configured ones first. */
@@ -46,33 +85,77 @@ export class PeerBook {
 
   linksAre(transport: ActorRef<TransportMessage>, own: HostPort): void {
     this.#links = { transport, own };
+    for (const { id } of this.opened()) this.#meet(id);
   }
 
-  /** Somebody says where it listens, or an operator does. A configured address stays as it is. */
-  met(id: string, { host, port }: HostPort): void {
-    const { self, configured } = this.#options;
-    const known = this.#met.get(id);
-    if (id === self || configured.some((peer) => peer.id === id)) return;
-    if (known?.host === host && known.port === port) return;
-    const peer = { id, host, port };
-    this.#met.set(id, peer);
-    this.#links?.transport.tell({ type: 'meet', peer: this.#options.linkTo(peer) });
-    this.#keep();
+  open(id: string): void {
+    if (this.#closed.delete(id)) this.#meet(id);
+  }
+
+  close(id: string): void {
+    if (!this.isOnDemand(id)) return;
+    this.#closed.add(id);
+    this.#links?.transport.tell({ type: 'part', peer: id });
+  }
+
+  /** Of two hosts only the lower name dials. The higher name asks for that by a call. */
+  knock(id: string): void {
+    const address = this.list().find((peer) => peer.id === id);
+    const links = this.#links;
+    if (id > this.#options.self || !address || links === null || isAnyAddress(links.own.host))
+      return;
+    links.transport.tell({ type: 'call', address, peer: id, own: links.own, done: () => {} });
+  }
+
+  /** A host without a link has dialled: the link that it gets, or null for a stranger. */
+  dialledBy(id: string): PeerOptions | null {
+    const peer = this.#met.get(id);
+    this.#closed.delete(id);
+    return peer === undefined ? null : this.#options.linkTo(peer);
+  }
+
+  /** A host says where it listens, or an operator does. Its link is opened. */
+  met(id: string, address: HostPort): void {
+    if (this.#note({ ...this.#met.get(id), id, host: address.host, port: address.port }))
+      this.#keep();
+    this.open(id);
   }
 
   /** What the log says of the group's hosts. */
   hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
-    for (const { host, address } of hosts) {
-      // Empty where the host has not said.
-      const at = addressForm.read(address);
-      if (at !== null) this.met(host, at);
-    }
-    for (const id of [...this.#met.keys()]) {
-      if (!wereDismissed(id)) continue;
+    const changed = hosts.filter(({ host: id, address, seat }) => {
+      // The address is empty where the host has not said.
+      const at = addressForm.read(address) ?? this.#met.get(id);
+      return (
+        at !== undefined &&
+        this.#note({ id, host: at.host, port: at.port, isSeated: seat !== 'none' })
+      );
+    });
+    const gone = [...this.#met.keys()].filter(wereDismissed);
+    for (const id of gone) {
       this.#met.delete(id);
-      this.#links?.transport.tell({ type: 'part', peer: id });
-      this.#keep();
+      this.#closed.delete(id);
+      this.#links?.transport.tell({ type: 'dismiss', peer: id });
     }
+    if (!this.isLarge) for (const id of [...this.#closed]) this.open(id);
+    if (changed.length + gone.length > 0) this.#keep();
+  }
+
+  /** True when the book changed. A configured address stays as it is. */
+  #note(peer: MetPeer): boolean {
+    const { id, host, port, isSeated } = peer;
+    const known = this.#met.get(id);
+    if (id === this.#options.self || this.isConfigured(id)) return false;
+    if (known?.host === host && known.port === port && known.isSeated === isSeated) return false;
+    this.#met.set(id, peer);
+    if (known === undefined) this.#closed.add(id);
+    else if (!this.#closed.has(id)) this.#meet(id);
+    return true;
+  }
+
+  #meet(id: string): void {
+    const peer = this.#met.get(id);
+    if (peer) this.#links?.transport.tell({ type: 'meet', peer: this.#options.linkTo(peer) });
   }
 
   /** Answered when whoever listens there has heard where this host does, and both are peers. */

@@ -1,0 +1,107 @@
+/** The actor that opens and closes the links of a host as `link-needs.ts` and the host's peers want them. */
+import {
+  type LeaseEffect,
+  type LeaseInput,
+  LinkLeases,
+} from '../../protocols/membership/link-leases.ts';
+import type { ActorContext } from '../host/system.ts';
+import type { PeerLinks, PeerNews } from '../router.ts';
+import type { LinkNeeds, LinkNeedsParts } from './link-needs.ts';
+import { followReferral, referralFor } from './referral.ts';
+import type { HostsNews } from './room.ts';
+
+export type KeeperNews =
+  | PeerNews
+  | HostsNews
+  | { readonly type: 'look' }
+  /** `onLinked` is called when the links that a plan needs stand, or have had their time. */
+  | { readonly type: 'survey'; readonly onLinked: () => void };
+
+export interface KeeperParts extends LinkNeedsParts {
+  readonly needs: LinkNeeds;
+  readonly links: PeerLinks;
+  readonly isPlanning: () => boolean;
+  readonly onLooked: () => void;
+}
+
+type Context = ActorContext<KeeperNews>;
+
+/** An envelope under this path says that its sender wants the link. It is empty, or carries a referral. */
+export const KEEP = 'keep';
+const LOOK_EVERY_US = 1_000_000;
+const SURVEY_LOOK_US = 100_000;
+
+export class LinkKeeper {
+  readonly #parts: KeeperParts;
+  readonly #leases = new LinkLeases();
+  readonly #surveys: (() => void)[] = [];
+  /** Chosen once for a plan: the ranking by room changes while the plan runs. */
+  #surveyed: readonly string[] | null = null;
+
+  constructor(parts: KeeperParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: KeeperNews, context: Context): void {
+    switch (news.type) {
+      case 'linkUp': {
+        const linkCall = referralFor(news.peer, this.#parts);
+        if (linkCall)
+          context.effect(() =>
+            this.#parts.links.send(news.peer, { from: KEEP, to: KEEP, linkCall }),
+          );
+        return this.#step({ type: 'linkUp', peer: news.peer }, context);
+      }
+      case 'linkDown':
+        return this.#step({ type: 'linkDown', peer: news.peer }, context);
+      case 'envelope': {
+        const { linkCall } = news.envelope;
+        if (linkCall) context.effect(() => followReferral(linkCall, this.#parts));
+        return this.#step({ type: 'kept', peer: news.peer }, context);
+      }
+      case 'survey':
+        this.#surveys.push(news.onLinked);
+        return this.#look(context);
+      case 'hosts':
+      case 'look':
+        return this.#look(context);
+    }
+  }
+
+  #look(context: Context): void {
+    const { needs, peers, view, isPlanning, onLooked } = this.#parts;
+    const nowUs = context.nowUs();
+    const isDown = (peer: string): boolean => this.#leases.isDown(peer, nowUs);
+    const isSurveying = this.#surveys.length > 0;
+    this.#surveyed = isSurveying || isPlanning() ? (this.#surveyed ?? needs.surveyed()) : null;
+    for (const peer of this.#surveyed ?? []) needs.used.add(peer);
+    const wanted = needs.wanted(nowUs, isDown);
+    this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
+    context.effect(onLooked);
+    if (isSurveying && [...wanted].every((peer) => view.links.has(peer) || isDown(peer))) {
+      for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);
+    }
+    context.setTimer('look', nowUs + (isSurveying ? SURVEY_LOOK_US : LOOK_EVERY_US), {
+      type: 'look',
+    });
+  }
+
+  #step(input: LeaseInput, context: Context): void {
+    for (const effect of this.#leases.step({ ...input, nowUs: context.nowUs() })) {
+      context.effect(() => this.#perform(effect));
+    }
+  }
+
+  #perform({ type, peer }: LeaseEffect): void {
+    const { peers, links, needs, view } = this.#parts;
+    if (type === 'open') {
+      view.problems.delete(peer);
+      return peers.open(peer);
+    }
+    // A small group keeps all its links. A host that hears no log cannot know that its group is still small.
+    if (!peers.isLarge && !needs.isAdrift) return;
+    if (type === 'close') peers.close(peer);
+    else if (type === 'knock') peers.knock(peer);
+    else links.send(peer, { from: KEEP, to: KEEP });
+  }
+}

@@ -1,0 +1,93 @@
+/** Which peers this host needs a link to, and what for. The answer matters in large groups alone. */
+import type { MigrationPhase } from '../../api.ts';
+import { logSources } from '../../protocols/membership/log-sources.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import type { NodeView } from '../node/view.ts';
+import type { PeerBook } from './peers.ts';
+
+export interface LinkNeedsParts {
+  readonly self: string;
+  readonly log: AppliedLog;
+  readonly peers: PeerBook;
+  readonly view: NodeView;
+}
+
+/** Links that a host opens for moves, plans and shared state together. */
+const IN_USE_MAX = 256;
+const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
+
+export class LinkNeeds {
+  neighbours: readonly string[] = [];
+  /** Peers that were asked for since the last look. */
+  readonly used: Set<string> = new Set();
+  readonly #parts: LinkNeedsParts;
+  #sources: readonly string[] = [];
+  #ledUs: number | null = null;
+
+  constructor(parts: LinkNeedsParts) {
+    this.#parts = parts;
+  }
+
+  /** This host votes, or is about to. */
+  get isSeated(): boolean {
+    const { self, log } = this.#parts;
+    return (log.machine.hosts.get(self)?.seat ?? 'none') !== 'none';
+  }
+
+  /** This host has no vote and hears of no leader. */
+  get isAdrift(): boolean {
+    return !this.isSeated && this.#parts.log.group().leader === null;
+  }
+
+  mayBringLog(peer: string): boolean {
+    if (this.#parts.peers.isConfigured(peer) || this.isSeated) return true;
+    const voters = this.#voters();
+    return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
+  }
+
+  /** The living peers that a plan can be made with, those with most room first. */
+  surveyed(): readonly string[] {
+    const { peers, view } = this.#parts;
+    return peers
+      .list()
+      .filter(({ id }) => view.unwell.get(id) !== 'dead')
+      .map(({ id }) => ({ id, roomBytes: view.recordOf(id)?.roomBytes ?? 0 }))
+      .sort((a, b) => b.roomBytes - a.roomBytes)
+      .slice(0, IN_USE_MAX)
+      .map(({ id }) => id);
+  }
+
+  wanted(nowUs: number, isDown: (peer: string) => boolean): ReadonlySet<string> {
+    const { self, peers: book } = this.#parts;
+    const peers = book.list().map(({ id }) => id);
+    if (this.#ledUs === null || !this.isAdrift) this.#ledUs = nowUs;
+    const leaderlessUs = nowUs - this.#ledUs;
+    const voters = this.#voters();
+    this.#sources = this.isSeated
+      ? voters
+      : logSources({ self, voters, peers, isDown, leaderlessUs });
+    const inUse = [...new Set([...this.#movingWith(), ...this.used])].slice(0, IN_USE_MAX);
+    this.used.clear();
+    const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
+    return new Set(
+      peers.filter((peer) => !book.isLarge || book.isConfigured(peer) || needed.has(peer)),
+    );
+  }
+
+  /** A host that has just started knows the founders from the log, and later voters from its book of peers. */
+  #voters(): readonly string[] {
+    const { log, peers } = this.#parts;
+    const { hosts } = log.machine;
+    const remembered = hosts.isFounding ? peers.seated() : [];
+    if (remembered.length > 0) return remembered;
+    return hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
+  }
+
+  /** Running moves come before waiting ones, which the bound may cut off. */
+  #movingWith(): readonly string[] {
+    return [...this.#parts.view.migrations.values()]
+      .filter(({ phase }) => !ENDED.has(phase))
+      .sort((a, b) => Number(a.isWaiting === true) - Number(b.isWaiting === true))
+      .map(({ side, from, to }) => (side === 'source' ? to : from));
+  }
+}

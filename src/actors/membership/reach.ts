@@ -1,0 +1,77 @@
+/** How the other parts of a node get the links that they need, where links stand only while they are used. */
+import type { ActorHost, ActorRef } from '../host/system.ts';
+import type { PeerLinks, PeerNews } from '../router.ts';
+import { type KeeperNews, LinkKeeper } from './link-keeper.ts';
+import { LinkNeeds, type LinkNeedsParts } from './link-needs.ts';
+import { LogGate } from './log-gate.ts';
+import { spawnRoom } from './room.ts';
+
+export interface ReachParts extends LinkNeedsParts {
+  readonly links: PeerLinks;
+  /** The replica of this host, or its follower. */
+  readonly replica: ActorRef<PeerNews>;
+}
+
+interface Planner<M> {
+  readonly actor: ActorRef<M>;
+  readonly plans: { readonly isRunning: boolean };
+}
+
+export class Reach {
+  /** Hears the envelopes under the path `KEEP`. */
+  readonly keeper: ActorRef<KeeperNews>;
+  /** Hears the group's envelopes in the place of the replica. */
+  readonly gate: LogGate;
+  readonly #parts: ReachParts;
+  readonly #needs: LinkNeeds;
+  #plans = { isRunning: false };
+
+  constructor(host: ActorHost, parts: ReachParts) {
+    const needs = new LinkNeeds(parts);
+    this.#parts = parts;
+    this.#needs = needs;
+    this.gate = new LogGate(parts.replica, (peer) => needs.mayBringLog(peer));
+    const keeper = new LinkKeeper({
+      ...parts,
+      needs,
+      isPlanning: () => this.#plans.isRunning,
+      onLooked: () => this.gate.reconsider(),
+    });
+    const onHosts = (listener: () => void): void => void parts.log.hostListeners.push(listener);
+    this.keeper = spawnRoom<KeeperNews>(host, 'link-keeper', { onHosts }, () => keeper);
+  }
+
+  neighboursAre(hosts: readonly string[]): void {
+    this.#needs.neighbours = hosts;
+    this.keeper.tell({ type: 'look' });
+  }
+
+  /** No link to `peer` stands, and nothing says that none could. Never true in a small group. */
+  isIdle(peer: string): boolean {
+    const { peers, view } = this.#parts;
+    if (!peers.isOnDemand(peer) || view.links.has(peer)) return false;
+    return view.unwell.get(peer) !== 'dead' && (peers.isClosed(peer) || !view.problems.has(peer));
+  }
+
+  /** The link to `peer` is opened, or stays for a while longer. True when the caller should wait for the link. */
+  use(peer: string): boolean {
+    const { peers } = this.#parts;
+    if (!peers.isOnDemand(peer)) return false;
+    this.#needs.used.add(peer);
+    if (peers.isClosed(peer)) this.keeper.tell({ type: 'look' });
+    return this.isIdle(peer);
+  }
+
+  /** A planner sees only hosts to which a link stands. In a large group its orders wait until those links do. */
+  serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
+    const { actor, plans } = planner;
+    this.#plans = plans;
+    const tell: ActorRef<M>['tell'] = (order) => {
+      if (!this.#parts.peers.isLarge) return actor.tell(order);
+      // An order that finds the planner full waits for another look.
+      const onLinked = (): void => void (actor.tell(order) === 'full' && tell(order));
+      return this.keeper.tell({ type: 'survey', onLinked });
+    };
+    return { ...planner, actor: { path: actor.path, incarnation: actor.incarnation, tell } };
+  }
+}

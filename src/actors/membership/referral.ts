@@ -1,0 +1,23 @@
+/** A newcomer may call any host of the group, but only a voter can take it in. A host without a vote names a voter. */
+import type { dwcp } from '#wire';
+import { address as addressForm } from '../../util/input/address.ts';
+import type { LinkNeedsParts } from './link-needs.ts';
+
+/** The address of a voter that answers; null unless `peer` is a newcomer and this host has no vote. */
+export function referralFor(
+  peer: string,
+  { self, log, peers, view }: LinkNeedsParts,
+): dwcp.ILinkCall | null {
+  const { hosts } = log.machine;
+  if (hosts.get(self)?.seat !== 'none' || hosts.get(peer) !== null) return null;
+  const voter = peers
+    .list()
+    .find(({ id }) => hosts.get(id)?.seat === 'voter' && view.links.has(id));
+  return voter === undefined ? null : { host: voter.host, port: voter.port };
+}
+
+/** Only a host that is in no group yet follows a referral. */
+export function followReferral(referral: dwcp.ILinkCall, { log, peers }: LinkNeedsParts): void {
+  const address = addressForm.read(referral);
+  if (address !== null && log.machine.hosts.list().length === 0) peers.call(address, () => {});
+}

@@ -1,0 +1,93 @@
+/**
+ * Which links of a host stand in a large group. A link stands while either end wants it: an end that wants a link says
+ * so now and then, and a link that neither end has wanted for a while is closed.
+ */
+export type LeaseInput =
+  /** `open` are the peers to which a link stands or is being tried, whichever end began it. */
+  | {
+      readonly type: 'look';
+      readonly wanted: ReadonlySet<string>;
+      readonly open: readonly string[];
+    }
+  /** `kept`: the peer wants the link. */
+  | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
+
+/** `keep` tells the peer over the link that this host wants it. `knock` tells a peer that has to dial. */
+export interface LeaseEffect {
+  readonly type: 'open' | 'close' | 'keep' | 'knock';
+  readonly peer: string;
+}
+
+interface Lease {
+  /** When either end last wanted the link. */
+  wantedUs: number;
+  /** When this host next says that it wants the link. */
+  sayUs: number;
+  /** From when on the peer counts as not answering; null while the link is up. */
+  overdueUs: number | null;
+}
+
+/** Several `keep`s may be lost, and the next move to the same host finds its link. */
+export const LINGER_US = 20_000_000;
+const SAY_EVERY_US = 5_000_000;
+const UP_WITHIN_US = 3_000_000;
+
+export class LinkLeases {
+  readonly #leases = new Map<string, Lease>();
+  #wanted: ReadonlySet<string> = new Set();
+
+  /** The link broke, or has not come up in its time. False for a link that is not being tried. */
+  isDown(peer: string, nowUs: number): boolean {
+    return nowUs >= (this.#leases.get(peer)?.overdueUs ?? Number.POSITIVE_INFINITY);
+  }
+
+  step(input: LeaseInput & { readonly nowUs: number }): readonly LeaseEffect[] {
+    const { nowUs } = input;
+    if (input.type === 'look') return this.#look(input.wanted, new Set(input.open), nowUs);
+    const { peer } = input;
+    if (input.type !== 'linkDown') {
+      Object.assign(this.#leaseOf(peer, nowUs), { wantedUs: nowUs, overdueUs: null });
+      return [];
+    }
+    if (this.#wanted.has(peer)) {
+      this.#leaseOf(peer, nowUs).overdueUs = nowUs;
+      return [];
+    }
+    // The end that wants a link mends it. Otherwise the end that dials would undo every close of the other.
+    return this.#leases.delete(peer) ? [{ type: 'close', peer }] : [];
+  }
+
+  #look(
+    wanted: ReadonlySet<string>,
+    open: ReadonlySet<string>,
+    nowUs: number,
+  ): readonly LeaseEffect[] {
+    this.#wanted = wanted;
+    const effects: LeaseEffect[] = [];
+    for (const peer of this.#leases.keys()) if (!open.has(peer)) this.#leases.delete(peer);
+    for (const peer of wanted) {
+      if (!open.has(peer)) effects.push({ type: 'open', peer });
+      const lease = this.#leaseOf(peer, nowUs);
+      lease.wantedUs = nowUs;
+      if (nowUs < lease.sayUs) continue;
+      lease.sayUs = nowUs + SAY_EVERY_US;
+      effects.push({ type: lease.overdueUs === null ? 'keep' : 'knock', peer });
+    }
+    for (const peer of open) {
+      if (nowUs - this.#leaseOf(peer, nowUs).wantedUs < LINGER_US) continue;
+      this.#leases.delete(peer);
+      effects.push({ type: 'close', peer });
+    }
+    return effects;
+  }
+
+  #leaseOf(peer: string, nowUs: number): Lease {
+    const lease = this.#leases.get(peer) ?? {
+      wantedUs: nowUs,
+      sayUs: nowUs,
+      overdueUs: nowUs + UP_WITHIN_US,
+    };
+    this.#leases.set(peer, lease);
+    return lease;
+  }
+}

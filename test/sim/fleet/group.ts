@@ -1,0 +1,93 @@
+/** A group of whole simulated agents, and what an operator does to it. */
+import assert from 'node:assert/strict';
+import { type AgentOptions, SimAgents } from '../../../sim/agents/agents.ts';
+import { calmPlan, World } from '../../../sim/index.ts';
+import type { SimHost } from '../../../sim/world/host.ts';
+import type { ChangesMessage } from '../../../src/actors/consensus/changes.ts';
+import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { GroupChange, GroupMember } from '../../../src/api.ts';
+import type { OwnershipAnswer } from '../../../src/protocols/ownership/types.ts';
+import type { Completion, Outcome } from '../../../src/util/errors.ts';
+
+const SECOND_US = 1_000_000;
+
+export class Group {
+  readonly world: World;
+  readonly agents: SimAgents;
+
+  constructor(
+    hosts: readonly string[],
+    voters: readonly string[],
+    strangers: readonly string[] = [],
+    options: Partial<AgentOptions> = {},
+  ) {
+    this.world = new World({ seed: 1, plan: calmPlan, hosts: [...hosts], clients: [] });
+    this.agents = new SimAgents(this.world, { voters, strangers, ...options });
+    for (const host of this.world.hosts) this.agents.boot(host);
+  }
+
+  node(name: string): SpawnedNode {
+    return this.agents.node(this.host(name)) ?? assert.fail(`${name} runs`);
+  }
+
+  until(condition: () => boolean, what: string, seconds: number = 30): void {
+    const endUs = this.world.nowUs + seconds * SECOND_US;
+    while (!condition()) {
+      assert.ok(this.world.nowUs < endUs, `never happened: ${what}`);
+      assert.equal(this.world.violation, null);
+      this.world.run(this.world.nowUs + 10_000);
+    }
+  }
+
+  host(name: string): SimHost {
+    return this.world.hostNamed(name);
+  }
+
+  runs(name: string): boolean {
+    return this.agents.node(this.host(name)) !== null;
+  }
+
+  /** Only a group with a majority lets a host begin to own a VM. */
+  adopts(name: string, vm: string): void {
+    let answer: Outcome<OwnershipAnswer> | null = null;
+    const { ownership } = this.node(name);
+    ownership.propose({ type: 'register', vm, host: name }, 20_000, (outcome) => {
+      answer = outcome;
+    });
+    this.until(() => answer !== null, `${name} owns ${vm}`);
+    assert.equal((answer as Outcome<OwnershipAnswer> | null)?.ok, true, `${name} owns ${vm}`);
+    assert.equal(ownership.get(vm)?.owner, name);
+  }
+
+  votes(name: string): string {
+    const members = this.node(name).members();
+    return members.map(({ host, vote }) => `${host} ${vote}`).join(', ');
+  }
+
+  change(name: string, change: GroupChange): Outcome<readonly GroupMember[]> {
+    return this.#ask(name, (done) => ({ type: 'change', change, done }));
+  }
+
+  /** Into the group of the host that listens under the name of `other`. */
+  join(name: string, other: string, port: number = 7000): Outcome<readonly GroupMember[]> {
+    const address = { host: other, port };
+    return this.#ask(name, (done) => ({ type: 'join', address, done }));
+  }
+
+  #ask(
+    name: string,
+    message: (done: Completion<readonly GroupMember[]>) => ChangesMessage,
+  ): Outcome<readonly GroupMember[]> {
+    let answer: Outcome<readonly GroupMember[]> | null = null;
+    const asked = message((outcome) => {
+      answer = outcome;
+    });
+    assert.equal(this.node(name).changes.tell(asked), 'accepted');
+    this.until(() => answer !== null, `an answer to ${asked.type}`, 60);
+    return answer ?? assert.fail();
+  }
+}
+
+export function refusal(outcome: Outcome<unknown>): string {
+  return outcome.ok ? 'done' : outcome.error.code;
+}

@@ -1,0 +1,103 @@
+/** Whole agents in a group too large for links between all pairs. Each test goes on where the last one ended. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Rings } from '../../../src/protocols/membership/rings.ts';
+import type { Completion, Outcome } from '../../../src/util/errors.ts';
+import { Group, refusal } from './group.ts';
+
+const NAMES = [...'abcdefghijklmnopqr'];
+/** In the middle, so that some hosts dial their voter and others have to knock. */
+const VOTERS = ['h', 'i', 'j'];
+const OTHERS = NAMES.filter((name) => !VOTERS.includes(name));
+const rings = new Rings(NAMES);
+const group = new Group(NAMES, VOTERS, OTHERS, {
+  meshHostsMax: 8,
+  streams: 1,
+  resumeGraceMs: 60_000,
+});
+
+const neighboursOf = (name: string) => rings.neighboursOf(name, () => false);
+const linksOf = (name: string) => [...group.node(name).view.links.keys()];
+const unlinked = (name: string) =>
+  OTHERS.filter((other) => other !== name && !linksOf(name).includes(other));
+const hasLeader = (name: string) =>
+  group.runs(name) && group.node(name).ownership.group().leader !== null;
+
+/** A link to each neighbour, to one voter at most beside them, and to nobody else. */
+function isFrugal(name: string): boolean {
+  const more = linksOf(name).filter((peer) => !neighboursOf(name).includes(peer));
+  const hasNeighbours = linksOf(name).length - more.length === neighboursOf(name).length;
+  return hasNeighbours && more.length <= 1 && more.every((peer) => VOTERS.includes(peer));
+}
+
+function answerTo<T>(ask: (done: Completion<T>) => void): T {
+  const answers: Outcome<T>[] = [];
+  ask((outcome) => answers.push(outcome));
+  group.until(() => answers.length > 0, 'an answer');
+  const [answer] = answers;
+  if (answer?.ok !== true) throw answer?.error;
+  return answer.value;
+}
+
+test('hosts keep links to their neighbours and one voter, and still hold the records of all', () => {
+  group.until(() => VOTERS.every(hasLeader), 'a leader');
+  // The last host calls a host without a vote.
+  for (const name of OTHERS)
+    assert.equal(refusal(group.join(name, name === 'r' ? 'a' : 'i')), 'done');
+  group.until(() => OTHERS.every(isFrugal), 'links that nobody needs are closed', 40);
+  for (const { health, record } of NAMES.flatMap((name) => group.node(name).members())) {
+    assert.deepEqual([health, record?.isStale], ['alive', false]);
+  }
+});
+
+test('moves and plans open the links that they need, which close again afterwards', () => {
+  for (const [index, from] of ['a', 'r'].entries()) {
+    const [vm, to] = [`vm${index}`, unlinked(from)[0] ?? assert.fail()];
+    group.agents.launch(group.host(from), { kind: 'memory', vm, pageCount: 16, epoch: 1 });
+    group.until(() => !group.agents.isLaunching(vm), `${vm} runs`);
+    const move = {
+      migrationId: `00000000000${index + 1}`,
+      transferId: index + 1,
+      guestName: vm,
+      options: { to },
+    };
+    answerTo((done) =>
+      group.node(from).actor.tell({ type: 'migrate', ...move, mayWait: true, done }),
+    );
+    assert.equal(group.node(to).ownership.get(vm)?.owner, to);
+  }
+  assert.notDeepEqual(unlinked('k'), []);
+  answerTo((done) => group.node('k').placement.actor.tell({ type: 'explain', vm: 'vm0', done }));
+  assert.deepEqual(unlinked('k'), []);
+  group.until(() => OTHERS.every(isFrugal), 'the links are closed again', 40);
+});
+
+test('a dead voter is replaced from afar within 5 s, and its followers turn to other voters', () => {
+  group.host('j').crash();
+  group.adopts('b', 'vm2');
+  const by = unlinked('b').at(-1) ?? assert.fail();
+  const askedUs = group.world.nowUs;
+  assert.equal(refusal(group.change('b', { type: 'replace', host: 'j', by })), 'done');
+  assert.ok(group.world.nowUs - askedUs < 5e6);
+  group.adopts('b', 'vm3');
+  group.until(
+    () => OTHERS.every((name) => group.node(name).ownership.get('vm3') !== null),
+    'all follow',
+    10,
+  );
+});
+
+test('a restarted host finds the log again, and a removed host hears of its removal', () => {
+  const idle = group
+    .node('b')
+    .members()
+    .filter(({ vote, vms }) => vote === 'no' && vms.length === 0);
+  const ends = [idle[0], idle.at(-1)].map((member) => member?.host ?? assert.fail());
+  for (const name of ends) group.agents.restart(group.host(name));
+  group.until(() => ends.every(hasLeader), 'both follow again', 10);
+  for (const host of ends) {
+    group.agents.dismissed.add(host);
+    assert.equal(refusal(group.change('b', { type: 'remove', host })), 'done');
+    group.until(() => group.agents.halted.has(host), `${host} ends`, 10);
+  }
+});
