@@ -57,6 +57,8 @@ export interface AgentOptions {
   readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
   /** In nobody's configuration, and with nobody in theirs: they join by an address. */
   readonly strangers: readonly string[];
+  /** The largest group in which all hosts keep links to all; what ships when absent. */
+  readonly meshHostsMax?: number;
   /** What an agent writes to its log. */
   readonly onLog: (
     host: SimHost,
@@ -207,6 +209,7 @@ export class SimAgents {
         dataDir: `/data/${host.name}`,
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
+        meshHostsMax: this.#options.meshHostsMax,
         group: strangers.includes(host.name)
           ? { voters: [], join: true }
           : { voters, ...this.#options.group(host) },

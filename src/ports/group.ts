@@ -10,7 +10,7 @@ export interface GroupMember {
   readonly vote: 'yes' | 'joining' | 'no';
   /** `host:port` where it listens; null where only configurations say so. */
   readonly address: string | null;
-  /** Whether this host has a link to it; null for this host itself. */
+  /** Whether this host has a link to it, or in a large group expects to get one on demand; null for this host itself. */
   readonly connected: boolean | null;
   /** As the hosts of the group tell each other. */
   readonly health: HostHealth;

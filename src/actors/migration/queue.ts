@@ -59,8 +59,10 @@ export class MoveQueue {
   /** Begins it, lets it wait, or says why neither is possible. */
   take(command: MigrateCommand, context: NodeContext): void {
     const { migrationId, guestName, options } = command;
-    const refusal =
-      this.#parts.admission.refusalToSend(guestName, options.to) ?? this.#asQueued(command);
+    const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
+    const isOpening =
+      unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE' && this.#parts.options.awaitsLink?.(options.to);
+    const refusal = (isOpening ? null : unfit) ?? this.#asQueued(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     const move = this.#add(command);
     this.advance(context);
@@ -270,7 +272,9 @@ export class MoveQueue {
       goodputBytesPerSec: 0,
       maxBandwidth: options.maxBandwidth ?? 0,
       etaMs: null,
-      reason: `waits until "${busy}" is in fewer moves`,
+      reason: view.links.has(to)
+        ? `waits until "${busy}" is in fewer moves`
+        : `waits for a link to "${to}"`,
       error: faultOf(error),
       receipt: null,
     };

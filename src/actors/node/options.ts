@@ -22,6 +22,8 @@ export interface NodeActorOptions {
   readonly migrationBandwidth?: number;
   /** Absent is unlimited. */
   readonly cpu?: CpuBudget;
+  /** Asks for a link to `peer`. True while that link is being opened, as happens in large groups. */
+  readonly awaitsLink?: (peer: string) => boolean;
   readonly view: NodeView;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }

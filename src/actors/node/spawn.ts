@@ -33,6 +33,7 @@ import {
   spawnLinks,
 } from '../link/spawn.ts';
 import { PeerBook, readPeers } from '../membership/peers.ts';
+import { Reach } from '../membership/reach.ts';
 import { Residence } from '../membership/residence.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import type { SpawnedPlacement } from '../placement/face.ts';
@@ -54,6 +55,8 @@ export interface SpawnNodeOptions
   readonly rdma?: RdmaPlan | null;
   /** Spoken beside links, migrations and the log; all of `PROTOCOLS` when absent. */
   readonly protocols?: readonly Protocol[];
+  /** See `PeerBookOptions`. */
+  readonly meshHostsMax?: number | undefined;
 }
 
 /** Open, and closed by the caller once the actors have stopped; `bulk` closes with them. */
@@ -104,6 +107,7 @@ export function spawnNode(
         self: id,
         configured: options.peers,
         met: met.value,
+        meshHostsMax: options.meshHostsMax,
         storage,
         linkTo: (peer) => linkTo(options, peer),
       });
@@ -150,11 +154,12 @@ function spawnActors(
   const links = new PeerLinks();
   const { life } = opened.group.life;
   const { ownership, routes, steward, log } = joinGroup(host, options, parts, opened.group, links);
-  const actor = spawnActor(host, options, parts, view, opened.recovery, ownership);
+  const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
+  const actor = spawnActor(host, options, parts, view, opened.recovery, ownership, reach);
   const adoption = new Adoption({ host: options.id, ownership, node: actor, view });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
-  for (const [prefix, ref] of Object.entries(routes)) report.register(prefix, ref, 'lose');
+  for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
   for (const { prefix, spawn } of options.protocols ?? PROTOCOLS) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: prefix, to: prefix, body });
@@ -164,12 +169,12 @@ function spawnActors(
       life,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
-      neighboursAre: () => {},
+      neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
     report.register(prefix, spawn(host, given), 'lose');
   }
-  const placement = spawnPlacement(host, {
+  const planner = spawnPlacement(host, {
     self: options.id,
     peers,
     labels: options.labels ?? {},
@@ -184,8 +189,9 @@ function spawnActors(
     capacity: parts.capacity,
     storage: parts.storage,
   });
+  const placement = reach.serve(planner);
   const residence = new Residence({ self: options.id, log, ownership, peers });
-  const isConnected = (peer: string): boolean => view.links.has(peer);
+  const isConnected = (peer: string): boolean => view.links.has(peer) || reach.isIdle(peer);
   const healthOf = (host: string): HostHealth => view.unwell.get(host) ?? 'alive';
   const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
   const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
@@ -209,6 +215,7 @@ function spawnActors(
     report,
     onListening,
     onCall,
+    onDial: (peer) => peers.dialledBy(peer),
   });
 }
 
@@ -240,6 +247,7 @@ function spawnActor(
   view: NodeView,
   recovery: Recovery,
   ownership: Ownership,
+  reach: Reach,
 ): ActorRef<NodeMessage> {
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
   return host.spawn(
@@ -252,6 +260,7 @@ function spawnActor(
       maxConcurrentMigrations,
       view,
       log,
+      awaitsLink: (peer) => reach.use(peer),
       resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
       allowPostcopy: options.allowPostcopy ?? false,
       maxBandwidth: options.maxBandwidth ?? 0,
@@ -273,7 +282,7 @@ function linksOptions(
     bulk,
     random,
     log,
-    peers: book.list().map((peer) => linkTo(options, peer)),
+    peers: book.opened().map((peer) => linkTo(options, peer)),
     controlListen: listen,
     bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
     streams: options.streams ?? NODE_DEFAULTS.streams,

@@ -311,7 +311,7 @@ class RunningNode implements DwcpNode {
 
   peers(): readonly PeerStatus[] {
     const mode = this.#options.linkMode ?? NODE_DEFAULTS.linkMode;
-    return this.#node.peers.list().map(({ id }) => peerStatus(this.#node.view, id, mode));
+    return this.#node.peers.opened().map(({ id }) => peerStatus(this.#node.view, id, mode));
   }
 
   group(): GroupView {
