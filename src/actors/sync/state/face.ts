@@ -1,0 +1,135 @@
+/** Bulk state as an embedder sees it: checks what is asked, and waits for the shelf and the actor. */
+import { join } from 'node:path';
+import {
+  type PublishOptions,
+  type SharedState,
+  STATE_LIMITS,
+  type StateManifest,
+  type StateName,
+  type StateProgress,
+  type StateReceipt,
+  type StateSummary,
+} from '../../../ports/shared-state.ts';
+import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
+import { FileShelf } from '../../../transports/state/file-shelf.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, failed } from '../../../util/errors.ts';
+import { accept } from '../../../util/input/form.ts';
+import { nodeId } from '../../../util/input/name.ts';
+import { OpenCalls } from '../../../util/open-calls.ts';
+import { complete } from '../../../util/promised.ts';
+import { formatBytes } from '../../../util/units.ts';
+import type { ActorRef } from '../../host/system.ts';
+import { spawnRoom } from '../../membership/room.ts';
+import type { Protocol, ProtocolParts } from '../../protocols.ts';
+import { type StateNews, StateRoom } from './room.ts';
+
+const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+
+export class StateFace implements SharedState {
+  /** To be spawned with the other protocols of the node. */
+  readonly protocol: Protocol = {
+    prefix: 'state',
+    spawn: (host, parts) => {
+      const actor = spawnRoom<StateNews>(
+        host,
+        'state',
+        parts.group,
+        () => new StateRoom(parts, this.#shelf),
+      );
+      this.#spawned = { actor, parts };
+      return actor;
+    },
+  };
+  readonly #shelf: FileShelf;
+  readonly #calls = new OpenCalls();
+  readonly #publishing = new Set<string>();
+  #spawned: { readonly actor: ActorRef<StateNews>; readonly parts: ProtocolParts } | null = null;
+
+  constructor(dataDir: string) {
+    this.#shelf = new FileShelf(join(dataDir, 'state'));
+  }
+
+  async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
+    assert(this.#spawned !== null, 'a node that runs has spawned its protocols');
+    const { actor, parts } = this.#spawned;
+    const state = acceptName({ origin: parts.self, name });
+    const to = acceptReceivers(options?.to, parts);
+    checkBytes(name, bytes);
+    if (this.#publishing.has(name)) throw busy(`"${name}" is being published`);
+    // What the embedder's listener throws must not stop the actor.
+    const onProgress = (progress: StateProgress): void =>
+      queueMicrotask(() => options.onProgress?.(progress));
+    this.#publishing.add(name);
+    try {
+      const manifest = await this.#call(() => this.#shelf.write(state, bytes));
+      const hosts = await this.#calls.begin<readonly StateProgress[]>((done) => {
+        const told = actor.tell({ type: 'publish', manifest, to, onProgress, done });
+        if (told !== 'accepted') done(failed(busy('this node takes no state now')));
+      });
+      return { ...summaryOf(manifest), hosts };
+    } finally {
+      this.#publishing.delete(name);
+    }
+  }
+
+  read(state: StateName): Promise<Uint8Array | null> {
+    return this.#call(async () => this.#shelf.read(acceptName(state)));
+  }
+
+  list(): Promise<readonly StateSummary[]> {
+    return this.#call(async () => (await this.#shelf.list()).map(summaryOf));
+  }
+
+  remove(state: StateName): Promise<void> {
+    return this.#call(async () => this.#shelf.remove(acceptName(state)));
+  }
+
+  /** To be called after the actor has stopped. */
+  close(): Promise<void> {
+    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', 'this node was stopped'));
+    return this.#shelf.settled();
+  }
+
+  #call<T>(work: () => Promise<T>): Promise<T> {
+    return this.#calls.begin<T>((done) => complete(work, done));
+  }
+}
+
+function acceptName(state: StateName | undefined): StateName {
+  return {
+    origin: accept(nodeId, 'the origin of a state', state?.origin),
+    name: accept(nodeId, 'the name of a state', state?.name),
+  };
+}
+
+function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts): readonly string[] {
+  if (!Array.isArray(to) || to.length === 0 || to.length > STATE_LIMITS.receivers) {
+    throw new DwcpError('ERR_DWCP_USAGE', `"to" must list 1 to ${STATE_LIMITS.receivers} hosts`);
+  }
+  for (const host of to) {
+    if (host !== self && group.hosts().includes(host)) continue;
+    const hint = 'See who is there with: dwcp host list';
+    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" is no other host of this group`, {
+      hint,
+    });
+  }
+  return [...to];
+}
+
+function checkBytes(name: string, bytes: unknown): void {
+  if (!(bytes instanceof Uint8Array))
+    throw new DwcpError('ERR_DWCP_USAGE', `the state "${name}" must be a Uint8Array`);
+  if (bytes.length <= BYTES_MAX) return;
+  const what = `the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
+  throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Split it into several states.' });
+}
+
+function busy(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for running publications to end.' });
+}
+
+function summaryOf({ origin, name, chunks }: StateManifest): StateSummary {
+  const sizeBytes = chunks.reduce((sum, chunk) => sum + chunk.sizeBytes, 0);
+  return { origin, name, sizeBytes, storedBytes: storedBytesOf(chunks) };
+}

@@ -1,0 +1,147 @@
+/** The actor of bulk state: performs the effects of the core on the shelf and on the links. */
+import type {
+  ChunkTransfer,
+  LandingEvent,
+  PublishOptions,
+  StateManifest,
+  StateProgress,
+  StateShelf,
+} from '../../../ports/shared-state.ts';
+import type { BulkLink } from '../../../ports/transport.ts';
+import { BulkState } from '../../../protocols/sync/state/bulk-state.ts';
+import type { StateEffect, StateInput } from '../../../protocols/sync/state/types.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Completion } from '../../../util/errors.ts';
+import type { ActorContext } from '../../host/system.ts';
+import type { HostsNews } from '../../membership/room.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import type { PeerNews } from '../../router.ts';
+import { decodeState, encodeState } from './wire.ts';
+
+/** On `full` or `dead` the sender answers `done` itself. A name has one publication at a time. */
+interface Publication extends PublishOptions {
+  readonly type: 'publish';
+  readonly manifest: StateManifest;
+  readonly done: Completion<readonly StateProgress[]>;
+}
+
+export type StateNews =
+  | PeerNews
+  | HostsNews
+  | Publication
+  | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
+
+type Context = ActorContext<StateNews>;
+
+export class StateRoom {
+  readonly #parts: ProtocolParts;
+  readonly #shelf: StateShelf;
+  readonly #core: BulkState;
+  readonly #links = new Map<string, BulkLink>();
+  readonly #publications = new Map<string, Publication>();
+  readonly #transfers = new Map<ChunkTransfer, { verify?(): void; close(): void }>();
+  #hosts: ReadonlySet<string> = new Set();
+
+  constructor(parts: ProtocolParts, shelf: StateShelf) {
+    this.#parts = parts;
+    this.#shelf = shelf;
+    this.#core = new BulkState(parts.self, parts.random.stream('state'));
+  }
+
+  receive(news: StateNews, context: Context): void {
+    const input = this.#inputOf(news);
+    if (input === null) return;
+    for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() }))
+      this.#perform(effect, context);
+  }
+
+  close(): void {
+    for (const transfer of this.#transfers.values()) transfer.close();
+  }
+
+  #inputOf(news: StateNews): StateInput | null {
+    switch (news.type) {
+      case 'hosts':
+        this.#hosts = new Set(this.#parts.group.hosts());
+        return null;
+      case 'envelope': {
+        const message = decodeState(news.envelope.body ?? new Uint8Array());
+        return message && this.#hosts.has(news.peer)
+          ? { type: 'heard', from: news.peer, message }
+          : null;
+      }
+      case 'linkUp':
+        this.#links.set(news.peer, news.bulk);
+        return news;
+      case 'linkDown':
+        this.#links.delete(news.peer);
+        return news;
+      case 'publish':
+        this.#publications.set(news.manifest.name, news);
+        return news;
+      default:
+        return news;
+    }
+  }
+
+  #perform(effect: StateEffect, context: Context): void {
+    const { send, group, view, log } = this.#parts;
+    switch (effect.type) {
+      case 'send':
+        return context.effect(() => send(effect.to, encodeState(effect.message)));
+      case 'needLink':
+        return context.effect(() => group.needLink(effect.peer));
+      case 'setTimer':
+        return context.setTimer('beat', effect.atUs, { type: 'beat' });
+      case 'begin': {
+        const { manifest } = effect;
+        return this.#shelf.begin(
+          manifest,
+          context.completion((outcome) => ({ type: 'begun', manifest, outcome })),
+        );
+      }
+      case 'commit': {
+        const { manifest } = effect;
+        return this.#shelf.commit(
+          manifest,
+          context.completion((outcome) => ({ type: 'committed', manifest, outcome })),
+        );
+      }
+      case 'land':
+      case 'serve':
+        return this.#open(effect.type, effect.transfer, context);
+      case 'verify':
+        return this.#transfers.get(effect.transfer)?.verify?.();
+      case 'close':
+        this.#transfers.get(effect.transfer)?.close();
+        return void this.#transfers.delete(effect.transfer);
+      case 'arrived': {
+        const { origin, name } = effect.manifest;
+        return context.effect(() => view.events$.next({ type: 'state', origin, name }));
+      }
+      case 'refused':
+        return log({ peer: effect.peer, code: effect.error.code }, effect.error.message);
+      case 'progress':
+        return this.#publications.get(effect.name)?.onProgress?.(effect.progress);
+      case 'published':
+        this.#publications.get(effect.name)?.done(effect.outcome);
+        return void this.#publications.delete(effect.name);
+    }
+  }
+
+  #open(way: 'land' | 'serve', transfer: ChunkTransfer, context: Context): void {
+    const link = this.#links.get(transfer.peer);
+    assert(link !== undefined, 'the core opens transfers only on links that stand');
+    if (way === 'serve') {
+      const served = context.completion<void>(() => ({ type: 'served', transfer }));
+      this.#transfers.set(transfer, this.#shelf.serve(link, transfer, served));
+    } else {
+      const tell = context.listener<LandingEvent>((event) => ({
+        type: 'landing',
+        transfer,
+        event,
+      }));
+      this.#transfers.set(transfer, this.#shelf.land(link, transfer, tell));
+    }
+  }
+}

@@ -1,0 +1,60 @@
+/** The messages of bulk state as bytes. What a peer sends is checked here, once: names and hashes become paths. */
+import { dwcp } from '#wire';
+import type { StateMessage } from '../../../protocols/sync/state/types.ts';
+import { areChunks } from '../../../transports/state/chunk-file.ts';
+import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
+import { decoded, isCount, isName } from '../../membership/wire.ts';
+
+const CODES: readonly ErrorCode[] = [
+  'ERR_DWCP_LIMIT',
+  'ERR_DWCP_CORRUPT',
+  'ERR_DWCP_PEER_UNREACHABLE',
+];
+const REASON_LENGTH_MAX = 500;
+
+export function encodeState({ type, ...fields }: StateMessage): Uint8Array {
+  return dwcp.StateMessage.encode({ [type]: fields }).finish();
+}
+
+/** Null for what no host says, or only a newer one. */
+export function decodeState(body: Uint8Array): StateMessage | null {
+  const { offer, report, want, sent } = decoded(dwcp.StateMessage, body) ?? {};
+  if (offer) return offerIn(offer);
+  if (report) return reportIn(report);
+  const transferId = (want ?? sent)?.transferId ?? 0;
+  if (!isCount(transferId)) return null;
+  if (sent) return { type: 'sent', transferId };
+  const { origin, name, hash } = want ?? {};
+  return isName(origin) && isName(name) && hash?.length === 64
+    ? { type: 'want', origin, name, hash, transferId }
+    : null;
+}
+
+function offerIn(offer: dwcp.IStateOffer): StateMessage | null {
+  const { name, supplier } = offer;
+  const run = offer.run ?? 0;
+  const chunks: unknown = offer.chunks?.map(({ hash, sizeBytes, storedBytes }) => ({
+    hash,
+    sizeBytes,
+    storedBytes,
+  }));
+  if (!isName(name) || !isName(supplier) || !isCount(run) || !areChunks(chunks)) return null;
+  return { type: 'offer', name, run, chunks, supplier };
+}
+
+function reportIn(report: dwcp.IStateReport): StateMessage {
+  return {
+    type: 'report',
+    name: report.name ?? '',
+    run: report.run ?? 0,
+    heldBytes: report.heldBytes ?? 0,
+    fetchedBytes: report.fetchedBytes ?? 0,
+    isDone: report.isDone ?? false,
+    error: report.error ? errorIn(report.error) : null,
+  };
+}
+
+function errorIn({ code, message }: dwcp.IStateFailure): DwcpError {
+  const reason = (message ?? '').slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
+  return new DwcpError(CODES.find((known) => known === code) ?? 'ERR_DWCP_STORAGE', reason);
+}

@@ -1,0 +1,107 @@
+/** Bulk state: named bytes that one host writes and hands to other hosts of its group. */
+import type { Completion, DwcpError } from '../util/errors.ts';
+import type { BulkLink } from './transport.ts';
+
+export const STATE_LIMITS = {
+  /** Of a chunk, before compression. */
+  chunkBytes: 1_048_576,
+  chunks: 128,
+  /** On one host, of all origins together. */
+  states: 16,
+  /** Of one call of `publish`. */
+  receivers: 16,
+} as const;
+
+/** A state has one writer, its `origin`. Both names have the form of a node id. */
+export interface StateName {
+  readonly origin: string;
+  readonly name: string;
+}
+
+export interface StateSummary extends StateName {
+  readonly sizeBytes: number;
+  /** What travels and lies on disk: less than `sizeBytes` where LZ4 paid. */
+  readonly storedBytes: number;
+}
+
+export interface StateProgress {
+  readonly host: string;
+  /** Stored bytes that the host has verified, of `totalBytes`. Equal chunks count once. */
+  readonly heldBytes: number;
+  readonly totalBytes: number;
+  /** The part of `heldBytes` that came since the host's agent took the offer. The rest was on its disk. */
+  readonly fetchedBytes: number;
+}
+
+export interface PublishOptions {
+  /** 1 to 16 hosts, in the order of the chain. List the hosts of a site together: a slow link is then crossed once. */
+  readonly to: readonly string[];
+  /** Called about once a second for each host. */
+  readonly onProgress?: (progress: StateProgress) => void;
+}
+
+export interface StateReceipt extends StateSummary {
+  readonly hosts: readonly StateProgress[];
+}
+
+export interface SharedState {
+  /**
+   * Stores up to 128 MiB under `name`, and resolves when every host of `to` holds them durably. Do not change `bytes`
+   * until then. A host that fails does not hold up the others; the call then rejects with that host's error:
+   * `ERR_DWCP_TIMEOUT` after 30 s without progress, `ERR_DWCP_LIMIT`, `ERR_DWCP_STORAGE` or `ERR_DWCP_CORRUPT`.
+   * Publishing again sends only the chunks that are missing.
+   */
+  publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt>;
+  /** The last whole version on this host, or null. Rejects with `ERR_DWCP_CORRUPT` where the disk has changed it. */
+  read(state: StateName): Promise<Uint8Array | null>;
+  /** The states of which this host holds a whole version. */
+  list(): Promise<readonly StateSummary[]>;
+  /** From this host alone. Idempotent. */
+  remove(state: StateName): Promise<void>;
+}
+
+export interface StateChunk {
+  /** SHA-256 of the stored bytes, in hex. */
+  readonly hash: string;
+  readonly sizeBytes: number;
+  /** Below `sizeBytes` for a chunk that is compressed. */
+  readonly storedBytes: number;
+}
+
+export interface StateManifest extends StateName {
+  readonly chunks: readonly StateChunk[];
+}
+
+/** One chunk on its way between two hosts. The receiver draws the id. */
+export interface ChunkTransfer {
+  readonly state: StateName;
+  readonly chunk: StateChunk;
+  readonly peer: string;
+  readonly transferId: number;
+}
+
+/** `ready`: the peer may send. `verified`: the chunk is durable under its hash. */
+export type LandingEvent =
+  | { readonly type: 'ready' | 'verified' }
+  | { readonly type: 'failed'; readonly error: DwcpError };
+
+export interface ChunkLanding {
+  /** Closes the way in, so that the peer cannot change what is hashed. */
+  verify(): void;
+  close(): void;
+}
+
+/** The port of the protocol: chunks at rest, and their way over a link. */
+export interface StateShelf {
+  /** Makes room for a version beside the last whole one. Completes with the hashes that are there and intact. */
+  begin(manifest: StateManifest, done: Completion<readonly string[]>): void;
+  land(
+    link: BulkLink,
+    transfer: ChunkTransfer,
+    listener: (event: LandingEvent) => void,
+  ): ChunkLanding;
+  /** Completes when the peer has acknowledged the chunk. */
+  serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void };
+  /** Replaces the last whole version in one step. */
+  commit(manifest: StateManifest, done: Completion<void>): void;
+}

@@ -1,0 +1,96 @@
+/** The origin's side of a publication: tells each receiver whom to fetch from, and leaves out the hosts that fail. */
+import type { StateChunk, StateManifest, StateProgress } from '../../../ports/shared-state.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { byHash, type Report, type Surroundings, storedBytesOf } from './types.ts';
+
+interface Receiver {
+  progress: StateProgress;
+  heardUs: number;
+  advancedUs: number;
+  isDone: boolean;
+  error: DwcpError | null;
+}
+
+const SILENT_US = 3_000_000;
+/** Long enough for an agent to restart. */
+export const PATIENCE_US = 30_000_000;
+
+export class Chain {
+  readonly held: ReadonlyMap<string, StateChunk>;
+  readonly #around: Surroundings;
+  readonly #manifest: StateManifest;
+  readonly #run: number;
+  readonly #receivers = new Map<string, Receiver>();
+
+  constructor(around: Surroundings, manifest: StateManifest, to: readonly string[]) {
+    this.held = byHash(manifest.chunks);
+    this.#around = around;
+    this.#manifest = manifest;
+    this.#run = around.drawId();
+    const { nowUs } = around;
+    const totalBytes = storedBytesOf(this.held.values());
+    for (const host of to) {
+      const progress = { host, heldBytes: 0, fetchedBytes: 0, totalBytes };
+      this.#receivers.set(host, {
+        progress,
+        heardUs: nowUs,
+        advancedUs: nowUs,
+        isDone: false,
+        error: null,
+      });
+    }
+  }
+
+  /** Hosts that are done get offers too: that keeps them supplying the hosts behind. */
+  offer(): void {
+    const { nowUs, effects, linked } = this.#around;
+    const { origin, name, chunks } = this.#manifest;
+    let supplier = origin;
+    for (const [host, receiver] of this.#receivers) {
+      if (!receiver.isDone && nowUs - receiver.advancedUs >= PATIENCE_US)
+        receiver.error ??= stalled();
+      if (receiver.error !== null) continue;
+      const message = { type: 'offer', name, run: this.#run, chunks, supplier } as const;
+      effects.push({ type: 'needLink', peer: host }, { type: 'send', to: host, message });
+      if (linked.has(host) && nowUs - receiver.heardUs < SILENT_US) supplier = host;
+    }
+  }
+
+  hear(host: string, { name, run, heldBytes, fetchedBytes, isDone, error }: Report): void {
+    const { nowUs, effects } = this.#around;
+    const receiver = this.#receivers.get(host);
+    if (receiver === undefined || run !== this.#run) return;
+    receiver.heardUs = nowUs;
+    if (receiver.isDone || receiver.error !== null) return;
+    receiver.isDone = isDone;
+    receiver.error = error;
+    if (heldBytes > receiver.progress.heldBytes && heldBytes <= receiver.progress.totalBytes) {
+      receiver.advancedUs = nowUs;
+      receiver.progress = { ...receiver.progress, heldBytes, fetchedBytes };
+    }
+    effects.push({ type: 'progress', name, progress: receiver.progress });
+    if (error !== null) this.offer();
+  }
+
+  /** Null while a receiver is at work. */
+  outcome(): Outcome<readonly StateProgress[]> | null {
+    const receivers = [...this.#receivers.values()];
+    if (receivers.some(({ isDone, error }) => !isDone && error === null)) return null;
+    const failures = receivers.flatMap(({ progress, error }) =>
+      error ? [{ ...progress, error }] : [],
+    );
+    const [first] = failures;
+    if (first === undefined) return succeeded(receivers.map(({ progress }) => progress));
+    const reasons = failures.map(({ host, error }) => `${host} (${error.message})`).join(', ');
+    const hint = 'All other hosts hold the state. Publish it again: only what is missing travels.';
+    return failed(
+      new DwcpError(first.error.code, `"${this.#manifest.name}" did not reach ${reasons}`, {
+        hint,
+      }),
+    );
+  }
+}
+
+function stalled(): DwcpError {
+  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${PATIENCE_US / 1e6} s`);
+}

@@ -1,0 +1,75 @@
+/** Chunks that peers want of this host. A want waits until its chunk is here and verified. */
+import type { ChunkTransfer, StateChunk } from '../../../ports/shared-state.ts';
+import type { Surroundings, Want } from './types.ts';
+
+interface Wish {
+  readonly peer: string;
+  readonly want: Want;
+  askedUs: number;
+  /** Null while the chunk is not here. */
+  transfer: ChunkTransfer | null;
+}
+
+const WISHES_MAX = 256;
+const SENT_MAX = 1_024;
+/** A want that was not repeated for so long is given up. */
+const WISH_LASTS_US = 5_000_000;
+
+export class Supply {
+  readonly #around: Surroundings;
+  readonly #wishes = new Map<string, Wish>();
+  /** A repeated want may cross its answer, and must not start the transfer again. */
+  readonly #sent = new Set<string>();
+
+  constructor(around: Surroundings) {
+    this.#around = around;
+  }
+
+  get isIdle(): boolean {
+    return this.#wishes.size === 0;
+  }
+
+  wanted(peer: string, want: Want): void {
+    const id = `${peer} ${want.transferId}`;
+    const { nowUs: askedUs } = this.#around;
+    const known = this.#wishes.get(id);
+    if (this.#sent.has(id)) this.#tellSent(peer, want.transferId);
+    else if (known !== undefined) known.askedUs = askedUs;
+    else if (this.#wishes.size < WISHES_MAX)
+      this.#wishes.set(id, { peer, want, askedUs, transfer: null });
+  }
+
+  /** Also after a failure: the peer's hash tells what came. */
+  served({ peer, transferId }: ChunkTransfer): void {
+    this.#end(`${peer} ${transferId}`);
+    this.#tellSent(peer, transferId);
+  }
+
+  /** After each input: serves what is here by now, and drops what nobody waits for. */
+  advance(find: (want: Want) => StateChunk | undefined): void {
+    const { nowUs, linked, effects } = this.#around;
+    for (const [id, wish] of this.#wishes) {
+      const { peer, want, askedUs } = wish;
+      const chunk = find(want);
+      if (!linked.has(peer) || nowUs - askedUs >= WISH_LASTS_US) {
+        this.#end(id);
+      } else if (wish.transfer === null && chunk !== undefined) {
+        wish.transfer = { state: want, chunk, peer, transferId: want.transferId };
+        effects.push({ type: 'serve', transfer: wish.transfer });
+      }
+    }
+  }
+
+  #end(id: string): void {
+    const transfer = this.#wishes.get(id)?.transfer;
+    this.#wishes.delete(id);
+    if (!transfer) return;
+    this.#around.effects.push({ type: 'close', transfer });
+    const [oldest = id] = this.#sent.add(id);
+    if (this.#sent.size > SENT_MAX) this.#sent.delete(oldest);
+  }
+
+  #tellSent(to: string, transferId: number): void {
+    this.#around.effects.push({ type: 'send', to, message: { type: 'sent', transferId } });
+  }
+}

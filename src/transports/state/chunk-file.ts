@@ -1,0 +1,94 @@
+/**
+ * One chunk of bulk state as a file, padded to whole pages so that the engine can map it. Hashes, LZ4 and the disk run
+ * on the threads of libuv.
+ */
+import { webcrypto } from 'node:crypto';
+import { type FileHandle, open } from 'node:fs/promises';
+import { STATE_LIMITS, type StateChunk } from '../../ports/shared-state.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+export const PAGE_BYTES = 4_096;
+const SAMPLE_BYTES = 16_384;
+/** A smaller gain does not pay for unpacking at every read. */
+const PACKED_SHARE_MAX = 0.75;
+
+export function paddedBytes({ storedBytes }: StateChunk): number {
+  return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
+}
+
+/** For lists from a peer or from the disk: a hash becomes the name of a file. */
+export function areChunks(value: unknown): value is readonly StateChunk[] {
+  return Array.isArray(value) && value.length <= STATE_LIMITS.chunks && value.every(isChunk);
+}
+
+function isChunk(value: Partial<StateChunk> | null): boolean {
+  const { hash = '', sizeBytes = 0, storedBytes = 0 } = value ?? {};
+  return (
+    /^[0-9a-f]{64}$/.test(hash) &&
+    storedBytes > 0 &&
+    storedBytes <= sizeBytes &&
+    sizeBytes <= STATE_LIMITS.chunkBytes
+  );
+}
+
+/** The origin compresses once, which spares every host of the chain wire, hash and disk. A sample decides. */
+export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
+  const stored =
+    ((await smaller(bytes.subarray(0, SAMPLE_BYTES))) && (await smaller(bytes))) ?? bytes;
+  return {
+    stored,
+    chunk: { hash: await hashOf(stored), sizeBytes: bytes.length, storedBytes: stored.length },
+  };
+}
+
+async function smaller(bytes: Uint8Array): Promise<Uint8Array | null> {
+  const { compress } = await import('lz4-napi');
+  const packed = await compress(bytes);
+  return packed.length <= PACKED_SHARE_MAX * bytes.length ? packed : null;
+}
+
+/** Null for bytes that do not unpack to the size of the chunk. */
+export async function unpack(
+  { sizeBytes }: StateChunk,
+  stored: Buffer,
+): Promise<Uint8Array | null> {
+  if (stored.length === sizeBytes) return stored;
+  // The library allocates whatever the first four bytes ask for.
+  if (stored.length < 4 || stored.readUInt32LE() !== sizeBytes) return null;
+  const { uncompress } = await import('lz4-napi');
+  const bytes = await uncompress(stored).catch(() => null);
+  return bytes?.length === sizeBytes ? bytes : null;
+}
+
+/** Null unless the file holds the chunk. */
+export async function verified(file: FileHandle, chunk: StateChunk): Promise<Buffer | null> {
+  const padded = Buffer.allocUnsafe(paddedBytes(chunk));
+  const { bytesRead } = await file.read(padded, 0, padded.length, 0);
+  const stored = padded.subarray(0, chunk.storedBytes);
+  return bytesRead === padded.length && (await hashOf(stored)) === chunk.hash ? stored : null;
+}
+
+async function hashOf(bytes: Uint8Array): Promise<string> {
+  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes)).toString('hex');
+}
+
+export async function withFile<T>(
+  path: string,
+  flags: string,
+  use: (file: FileHandle) => Promise<T>,
+): Promise<T> {
+  const file = await open(path, flags, 0o600);
+  try {
+    return await use(file);
+  } finally {
+    await file.close();
+  }
+}
+
+/** An error that has a code keeps it. */
+export function shelfError(cause: unknown): DwcpError {
+  if (cause instanceof DwcpError) return cause;
+  const { message, code: errno = 'error' } = cause as NodeJS.ErrnoException;
+  const hint = 'Check the room and the permissions of the data directory.';
+  return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno, hint });
+}

@@ -1,0 +1,97 @@
+/** One chunk from a file of one host into a file of another, as a transfer of pages by the native engine. */
+import { rename, rm } from 'node:fs/promises';
+import { createPageSet, mapRegion, openFileRegion } from '../../native.ts';
+import type { Region } from '../../ports/memory.ts';
+import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/shared-state.ts';
+import type { BulkLink } from '../../ports/transport.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { PAGE_BYTES, paddedBytes, shelfError, verified, withFile } from './chunk-file.ts';
+
+interface Running {
+  /** Settles when the transfer holds no file any more. */
+  readonly ended: Promise<void>;
+  close(): void;
+}
+
+const EPOCH = 1;
+const CLOSED = new DwcpError('ERR_DWCP_CLOSED', 'the transfer of a chunk was given up');
+
+/** The time for which the engine holds a region: until the first call of `end`. */
+class Carriage {
+  end: (error: DwcpError | null) => void = () => {};
+  #isOver = false;
+  readonly #over = new Promise<DwcpError | null>((resolve) => {
+    this.end = (error) => {
+      this.#isOver = true;
+      resolve(error);
+    };
+  });
+
+  async carry(region: Region, open: () => { close(): void }): Promise<void> {
+    try {
+      const transfer = this.#isOver ? null : open();
+      const error = await this.#over;
+      transfer?.close();
+      if (error !== null) throw error;
+    } finally {
+      region.close();
+    }
+  }
+}
+
+export function serveChunk(
+  path: string,
+  link: BulkLink,
+  { chunk, transferId }: ChunkTransfer,
+): Running {
+  const carriage = new Carriage();
+  const ended = withFile(path, 'r+', ({ fd }) => {
+    const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
+    return carriage.carry(region, () => {
+      const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
+      pages.addAll();
+      const sender = link.sendPages({ transferId, epoch: EPOCH, region }, (event) => {
+        carriage.end(event.type === 'failed' ? event.error : null);
+      });
+      sender.send(pages);
+      return sender;
+    });
+  });
+  return { ended, close: () => carriage.end(CLOSED) };
+}
+
+/** A file gets the name `path` only when it is verified and durable. */
+export function landChunk(
+  path: string,
+  link: BulkLink,
+  { state, chunk, peer, transferId }: ChunkTransfer,
+  listener: (event: LandingEvent) => void,
+): ChunkLanding & Running {
+  const carriage = new Carriage();
+  const part = `${path}.${transferId}`;
+  const landed = withFile(part, 'w+', async (file) => {
+    await file.truncate(paddedBytes(chunk));
+    const region = openFileRegion(file.fd, paddedBytes(chunk));
+    await carriage.carry(region, () => {
+      const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>
+        carriage.end(error),
+      );
+      listener({ type: 'ready' });
+      return receiver;
+    });
+    if ((await verified(file, chunk)) === null) {
+      const what = `a chunk of "${state.name}" from ${peer} does not have the hash that ${state.origin} named`;
+      throw new DwcpError('ERR_DWCP_CORRUPT', what);
+    }
+    await file.datasync();
+    await rename(part, path);
+  });
+  const ended = landed.then(
+    () => listener({ type: 'verified' }),
+    async (error: unknown) => {
+      listener({ type: 'failed', error: shelfError(error) });
+      await rm(part, { force: true });
+    },
+  );
+  return { ended, verify: () => carriage.end(null), close: () => carriage.end(CLOSED) };
+}

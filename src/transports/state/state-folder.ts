@@ -1,0 +1,139 @@
+/**
+ * One state on disk: a file for each chunk, named by its hash, and the manifest of the last whole version.
+ * A rename of the manifest is the only step that changes what a reader sees.
+ */
+import { readdir, readFile, rename, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { STATE_LIMITS, type StateChunk } from '../../ports/shared-state.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { areChunks, pack, paddedBytes, unpack, verified, withFile } from './chunk-file.ts';
+
+const MANIFEST = 'manifest.json';
+/** libuv has four threads, and the group's log must not wait long for one. */
+const AT_ONCE = 3;
+
+export class StateFolder {
+  readonly path: string;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  /** Null where no version is whole. */
+  async chunks(): Promise<readonly StateChunk[] | null> {
+    const text = await readFile(join(this.path, MANIFEST), 'utf8').catch(ifMissing(null));
+    if (text === null) return null;
+    try {
+      const chunks: unknown = JSON.parse(text);
+      if (areChunks(chunks)) return chunks;
+    } catch {
+      // Text that is no JSON is damage like any other.
+    }
+    throw this.#damaged(MANIFEST);
+  }
+
+  /** Drops what earlier attempts left, and resolves with the hashes of the chunks that are there. */
+  async begin(chunks: readonly StateChunk[]): Promise<readonly string[]> {
+    const whole = await this.chunks().catch(() => null);
+    const names = await this.#keepOnly([...(whole ?? []), ...chunks]);
+    const there = chunks.filter(({ hash }) => names.has(hash));
+    return (
+      await eachOf(there, async (chunk) => ((await this.#stored(chunk)) ? [chunk.hash] : []))
+    ).flat();
+  }
+
+  async commit(chunks: readonly StateChunk[]): Promise<void> {
+    const names = new Set(await readdir(this.path));
+    const lost = chunks.find(({ hash }) => !names.has(hash));
+    if (lost !== undefined) throw this.#damaged(lost.hash);
+    const text = Buffer.from(JSON.stringify(chunks));
+    await syncFolder(this.path);
+    await this.#replace(MANIFEST, `${MANIFEST}.new`, text, text.length);
+    await Promise.all([this.path, dirname(this.path), dirname(dirname(this.path))].map(syncFolder));
+    await this.#keepOnly(chunks);
+  }
+
+  async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
+    const { chunkBytes } = STATE_LIMITS;
+    const offsets = Array.from(
+      { length: Math.ceil(bytes.length / chunkBytes) },
+      (_, at) => at * chunkBytes,
+    );
+    const chunks = await eachOf(offsets, async (offset) => {
+      const { chunk, stored } = await pack(bytes.subarray(offset, offset + chunkBytes));
+      if (await this.#stored(chunk)) return chunk;
+      await this.#replace(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
+      return chunk;
+    });
+    await this.commit(chunks);
+    return chunks;
+  }
+
+  async read(): Promise<Uint8Array | null> {
+    const chunks = await this.chunks();
+    if (chunks === null) return null;
+    const parts = await eachOf(chunks, async (chunk) => {
+      const stored = await this.#stored(chunk);
+      const bytes = stored && (await unpack(chunk, stored));
+      if (bytes === null) throw this.#damaged(chunk.hash);
+      return bytes;
+    });
+    return Buffer.concat(parts);
+  }
+
+  #stored(chunk: StateChunk): Promise<Buffer | null> {
+    return withFile(join(this.path, chunk.hash), 'r', (file) => verified(file, chunk)).catch(
+      ifMissing(null),
+    );
+  }
+
+  async #replace(name: string, draft: string, bytes: Uint8Array, fileBytes: number): Promise<void> {
+    await withFile(join(this.path, draft), 'w', async (file) => {
+      await file.writeFile(bytes);
+      if (fileBytes > bytes.length) await file.truncate(fileBytes);
+      await file.datasync();
+    });
+    await rename(join(this.path, draft), join(this.path, name));
+  }
+
+  /** Resolves with the names that stay. */
+  async #keepOnly(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
+    const kept = new Set([MANIFEST, ...chunks.map(({ hash }) => hash)]);
+    const names = await readdir(this.path);
+    await eachOf(
+      names.filter((name) => !kept.has(name)),
+      (name) => rm(join(this.path, name), { force: true }),
+    );
+    return new Set(names.filter((name) => kept.has(name)));
+  }
+
+  #damaged(name: string): DwcpError {
+    const hint = 'Publish the state again at its origin: only what is damaged travels.';
+    return new DwcpError('ERR_DWCP_CORRUPT', `${join(this.path, name)} is damaged or missing`, {
+      hint,
+    });
+  }
+}
+
+export function ifMissing<T>(instead: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (error.code !== 'ENOENT') throw error;
+    return instead;
+  };
+}
+
+function syncFolder(path: string): Promise<void> {
+  return withFile(path, 'r', (folder) => folder.sync());
+}
+
+/** Answers are in the order of the items. No work is under way any more when this rejects. */
+async function eachOf<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<R[]> {
+  const answers: R[] = [];
+  const left = items.entries();
+  const workers = Array.from({ length: AT_ONCE }, async () => {
+    for (const [at, item] of left) answers[at] = await work(item);
+  });
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+  return answers;
+}

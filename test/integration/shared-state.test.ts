@@ -1,0 +1,88 @@
+/** Bulk state between real nodes: native links, real files. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { Fleet, until } from './fleet.ts';
+
+const MIB = 2 ** 20;
+const NAMES = ['a', 'b', 'c'];
+const to = ['b', 'c'];
+const fleet = new Fleet(NAMES, NAMES);
+const image = randomBytes(3 * MIB + 123);
+const folderOf = (host: string, name: string) =>
+  join(fleet.directory, host, 'data/state', `a@${name}`);
+const read = (host: string, name: string) => fleet.node(host).state.read({ origin: 'a', name });
+
+/** Resolves with the bytes that each host had to fetch. */
+async function publish(name: string, bytes: Buffer): Promise<readonly number[]> {
+  const { hosts } = await fleet.node('a').state.publish(name, bytes, { to });
+  for (const host of NAMES)
+    assert.ok(bytes.equals((await read(host, name)) ?? assert.fail()), host);
+  return hosts.map(({ fetchedBytes }) => fetchedBytes);
+}
+
+before(async () => {
+  const nodes = await Promise.all(NAMES.map((name) => fleet.start(name)));
+  await until(
+    () => nodes.every((node) => node.peers().every(({ connected }) => connected)),
+    'links',
+  );
+});
+
+after(() => fleet.end());
+
+test('a state reaches every host, and of its next version only the changed chunk travels', async () => {
+  const told: string[] = [];
+  fleet.node('c').events$.subscribe((event) => event.type === 'state' && told.push(event.name));
+  assert.deepEqual(await publish('image', image), [image.length, image.length]);
+  image.write('changed', MIB);
+  assert.deepEqual(await publish('image', image), [MIB, MIB]);
+  assert.deepEqual(told, ['image', 'image']);
+  assert.equal(readdirSync(folderOf('c', 'image')).length, 5, 'four chunks and the manifest');
+});
+
+test('a state outlives a restart, and a damaged chunk is told of and fetched again', async () => {
+  await fleet.stop('b');
+  const [chunk = ''] = readdirSync(folderOf('b', 'image')).sort();
+  writeFileSync(join(folderOf('b', 'image'), chunk), 'rotten bytes', { flag: 'r+' });
+  await fleet.start('b');
+  await assert.rejects(read('b', 'image'), { code: 'ERR_DWCP_CORRUPT' });
+  const [ofB = 0, ofC] = await publish('image', image);
+  assert.ok(ofB > 0 && ofB <= MIB);
+  assert.equal(ofC, 0);
+});
+
+test('text travels compressed, and a state may be empty', async () => {
+  const text = Buffer.from(
+    Array.from({ length: 50_000 }, (_, at) => `vm-${at} runs on host-${at % 7}\n`).join(''),
+  );
+  assert.ok(Math.max(...(await publish('text', text))) < text.length / 2);
+  assert.deepEqual(await publish('text', Buffer.alloc(0)), [0, 0]);
+  await fleet.node('c').state.remove({ origin: 'a', name: 'text' });
+  assert.equal(await read('c', 'text'), null);
+  assert.deepEqual(
+    (await fleet.node('c').state.list()).map(({ name }) => name),
+    ['image'],
+  );
+});
+
+test('a host that cannot store is named, and the host behind it gets the state', async () => {
+  writeFileSync(folderOf('b', 'blocked'), '');
+  await assert.rejects(publish('blocked', image), {
+    code: 'ERR_DWCP_STORAGE',
+    message: /did not reach b \(EEXIST/,
+  });
+  assert.equal((await read('c', 'blocked'))?.length, image.length);
+});
+
+test('wrong names, hosts and sizes are refused', async () => {
+  const { state } = fleet.node('a');
+  await assert.rejects(state.publish('../x', image, { to }), { code: 'ERR_DWCP_USAGE' });
+  await assert.rejects(state.read({ origin: '../a', name: 'x' }), { code: 'ERR_DWCP_USAGE' });
+  await assert.rejects(state.publish('x', image, { to: ['z'] }), { code: 'ERR_DWCP_PEER_UNKNOWN' });
+  await assert.rejects(state.publish('x', new Uint8Array(129 * MIB), { to }), {
+    code: 'ERR_DWCP_LIMIT',
+  });
+});
