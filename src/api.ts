@@ -19,6 +19,7 @@ import type { GroupView } from './ports/ownership.ts';
 import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
+import type { SharedState } from './ports/shared-state.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 import type { Vms } from './ports/vms.ts';
@@ -201,6 +202,8 @@ export interface DwcpNode extends AsyncDisposable {
   guests(): readonly GuestStatus[];
   peers(): readonly PeerStatus[];
   group(): GroupView;
+  /** Bytes by name that one host hands to others. */
+  readonly state: SharedState;
   /** The hosts of the group, sorted, as far as this host has applied its log. */
   groupMembers(): readonly GroupMember[];
   /**
@@ -480,6 +483,8 @@ export type NodeEvent =
   | { readonly type: 'leader'; readonly leader: string | null; readonly term: number }
   /** A host of the group answers no more, or answers again. */
   | { readonly type: 'member'; readonly host: string; readonly health: HostHealth }
+  /** A version of a shared state is whole on this host, and can be read. */
+  | { readonly type: 'state'; readonly origin: string; readonly name: string }
   | { readonly type: 'fault'; readonly error: DwcpError }
   /** Its files were read again and count: all of them, or only those that say who is revoked. */
   | { readonly type: 'identity'; readonly read: 'all' | 'revoked' }

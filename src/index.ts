@@ -34,6 +34,14 @@ export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
 export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
 export type { HostRecord } from './ports/host-record.ts';
+export type {
+  PublishOptions,
+  SharedState,
+  StateName,
+  StateProgress,
+  StateReceipt,
+  StateSummary,
+} from './ports/shared-state.ts';
 export { DwcpError, type ErrorCode } from './util/errors.ts';
 
 /** Starts a node on this host's kernel; rejects with a coded error and leaves nothing running. */

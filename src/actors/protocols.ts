@@ -45,6 +45,8 @@ export interface ProtocolGroup {
   readonly onHosts: (listener: () => void) => void;
   /** Those that this host has to reach at all times. */
   readonly neighboursAre: (hosts: readonly string[]) => void;
+  /** The link to `peer` is opened, or stays for some seconds longer. */
+  readonly needLink: (peer: string) => void;
 }
 
 export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];

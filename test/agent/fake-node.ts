@@ -274,6 +274,9 @@ export class FakeNode implements DwcpNode {
   group(): GroupView {
     return this.groupView;
   }
+  get state(): never {
+    throw new Error('an agent does not use shared state');
+  }
   groupMembers(): readonly GroupMember[] {
     return [
       { host: 'a', vote: 'yes', address: null, connected: null, health: 'alive', vms: ['vm1'] },

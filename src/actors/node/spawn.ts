@@ -169,6 +169,7 @@ function spawnActors(
       life,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
+      needLink: (peer: string) => void reach.use(peer),
       neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };

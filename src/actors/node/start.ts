@@ -38,6 +38,7 @@ import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { Flags } from '../../ports/rollout.ts';
+import type { SharedState } from '../../ports/shared-state.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
@@ -69,6 +70,7 @@ import type { HostCapacity } from '../placement/own-facts.ts';
 import { VmsFace } from '../placement/vms/face.ts';
 import { PROTOCOLS } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
+import { StateFace } from '../sync/state/face.ts';
 import { acceptBandwidth, acceptMigrateOptions, acceptNodeOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
 import type { Hypervisors } from './recovery.ts';
@@ -123,9 +125,11 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   warnOfTrust(options);
   const raftLog = parts.makeRaftLog(options.dataDir);
   const pbft = parts.makePbft(options.dataDir);
+  const state = new StateFace(options.dataDir);
   const halt = new Halt();
   const close = async (): Promise<void> => {
     await shutdown(host);
+    await state.close();
     parts.bulk.close();
     await raftLog.close();
     await pbft.close();
@@ -155,6 +159,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
+      const protocols = [...PROTOCOLS, state.protocol];
       spawnNode(host, { ...options, log, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
@@ -162,6 +167,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     host.spawn(forecastActor(forecasts));
     const given = { ...parts, credentials, forecasts };
     const running = new RunningNode(options, given, node, close, flags);
+    const running = new RunningNode(options, given, node, close, state);
     halt.listener = (error) => running.halt(error);
     running.watchIdentity();
     return running;
@@ -235,6 +241,7 @@ class RunningNode implements DwcpNode {
   readonly placement: Placement;
   readonly flags: Flags;
   readonly vms: Vms;
+  readonly state: SharedState;
   readonly events$: Observable<NodeEvent>;
   readonly #options: StartNodeOptions;
   readonly #random: Random;
@@ -253,7 +260,9 @@ class RunningNode implements DwcpNode {
     node: SpawnedNode,
     close: () => Promise<void>,
     flags: NodeFlags,
+    state: SharedState,
   ) {
+    this.state = state;
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFace(node.placement, parts.forecasts, this.#calls);
