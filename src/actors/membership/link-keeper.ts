@@ -5,6 +5,7 @@ import {
   LinkLeases,
 } from '../../protocols/membership/link-leases.ts';
 import type { ActorContext } from '../host/system.ts';
+import { lost } from '../link/errors.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
 import type { LinkNeeds, LinkNeedsParts } from './link-needs.ts';
 import { followReferral, referralFor } from './referral.ts';
@@ -74,10 +75,16 @@ export class LinkKeeper {
     const isDown = (peer: string): boolean => this.#leases.isDown(peer, nowUs);
     const isSurveying = this.#surveys.length > 0;
     this.#surveyed = isSurveying || isPlanning() ? (this.#surveyed ?? needs.surveyed()) : null;
-    for (const peer of this.#surveyed ?? []) needs.used.add(peer);
+    for (const peer of this.#surveyed ?? []) needs.use(peer);
     const wanted = needs.wanted(nowUs, isDown);
     this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
     context.effect(onLooked);
+    // The end that does not dial hears no error of its own.
+    for (const peer of wanted) {
+      const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
+      if (isUnexplained && peers.isOnDemand(peer))
+        view.problems.set(peer, lost(peer, 'no link came up'));
+    }
     if (isSurveying && [...wanted].every((peer) => view.links.has(peer) || isDown(peer))) {
       for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);
     }

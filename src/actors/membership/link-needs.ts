@@ -14,12 +14,14 @@ export interface LinkNeedsParts {
 
 /** Links that a host opens for moves, plans and shared state together. */
 const IN_USE_MAX = 256;
+/** Whoever goes on needing a link asks again within this time. */
+const USE_LASTS_US = 2_000_000;
 const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 export class LinkNeeds {
   neighbours: readonly string[] = [];
-  /** Peers that were asked for since the last look. */
-  readonly used: Set<string> = new Set();
+  /** Peers that were asked for, and until when each counts as in use; null until the next look. */
+  readonly #used = new Map<string, number | null>();
   readonly #parts: LinkNeedsParts;
   #sources: readonly string[] = [];
   #ledUs: number | null = null;
@@ -37,6 +39,13 @@ export class LinkNeeds {
   /** This host has no vote and hears of no leader. */
   get isAdrift(): boolean {
     return !this.isSeated && this.#parts.log.group().leader === null;
+  }
+
+  /** True unless `peer` was in use already. */
+  use(peer: string): boolean {
+    const isNew = !this.#used.has(peer);
+    this.#used.set(peer, null);
+    return isNew;
   }
 
   mayBringLog(peer: string): boolean {
@@ -66,8 +75,11 @@ export class LinkNeeds {
     this.#sources = this.isSeated
       ? voters
       : logSources({ self, voters, peers, isDown, leaderlessUs });
-    const inUse = [...new Set([...this.#movingWith(), ...this.used])].slice(0, IN_USE_MAX);
-    this.used.clear();
+    for (const [peer, untilUs] of this.#used) {
+      if (untilUs === null) this.#used.set(peer, nowUs + USE_LASTS_US);
+      else if (nowUs >= untilUs) this.#used.delete(peer);
+    }
+    const inUse = [...new Set([...this.#movingWith(), ...this.#used.keys()])].slice(0, IN_USE_MAX);
     const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
     return new Set(
       peers.filter((peer) => !book.isLarge || book.isConfigured(peer) || needed.has(peer)),

@@ -55,10 +55,9 @@ export class Reach {
 
   /** The link to `peer` is opened, or stays for a while longer. True when the caller should wait for the link. */
   use(peer: string): boolean {
-    const { peers } = this.#parts;
-    if (!peers.isOnDemand(peer)) return false;
-    this.#needs.used.add(peer);
-    if (peers.isClosed(peer)) this.keeper.tell({ type: 'look' });
+    if (!this.#parts.peers.isOnDemand(peer)) return false;
+    // Also for a link that stands: the peer may be about to close it.
+    if (this.#needs.use(peer)) this.keeper.tell({ type: 'look' });
     return this.isIdle(peer);
   }
 

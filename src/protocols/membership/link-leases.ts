@@ -50,7 +50,7 @@ export class LinkLeases {
       return [];
     }
     if (this.#wanted.has(peer)) {
-      this.#leaseOf(peer, nowUs).overdueUs = nowUs;
+      Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, sayUs: nowUs });
       return [];
     }
     // The end that wants a link mends it. Otherwise the end that dials would undo every close of the other.
