@@ -20,6 +20,7 @@ import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
 export const DRY_RUNS_MAX = 16;
 /** A QEMU has ten seconds to start, and the command line waits for thirty. */
 const ANSWER_WITHIN_US = 20_000_000;
+const LINK_LOOK_US = 100_000;
 
 interface DryRunCommand {
   readonly step: 'begin';
@@ -84,6 +85,10 @@ export class DryRuns {
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
     const { guestName, done } = command;
+    if (this.#host.awaitsLink?.(command.options.to) === true) {
+      const againUs = context.nowUs() + LINK_LOOK_US;
+      return context.setTimer(`dry-run-${id}`, againUs, { ...command, type: 'dryRun', id });
+    }
     const guest = this.#parts.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
     if (guest === undefined || refusal !== null) {

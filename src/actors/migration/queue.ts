@@ -61,7 +61,7 @@ export class MoveQueue {
     const { migrationId, guestName, options } = command;
     const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
     const isOpening =
-      unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE' && this.#parts.options.awaitsLink?.(options.to);
+      this.#parts.options.awaitsLink?.(options.to) && unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
     const refusal = (isOpening ? null : unfit) ?? this.#asQueued(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     const move = this.#add(command);
