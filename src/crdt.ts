@@ -1,0 +1,28 @@
+/**
+ * `dwcp/crdt`: small state that stays writable without a majority. The embedder carries and stores the deltas.
+ *
+ *   const [here, there] = [createReplica(), createReplica()];
+ *   there.merge(here.map('vm1').set('tags').add('web'));
+ */
+import { randomUUID } from 'node:crypto';
+import { DotStore } from './protocols/crdt/dot-store.ts';
+import { Replica } from './protocols/crdt/replica.ts';
+
+export type { Delta, Json } from './protocols/crdt/delta.ts';
+export type { Counter, List, OrSet, Register } from './protocols/crdt/fields.ts';
+export type { OrMap, Replica } from './protocols/crdt/replica.ts';
+
+export interface ReplicaOptions {
+  /** Never used before, not even by an earlier start of the same program. Default: a random id. */
+  readonly id?: string;
+  /** Milliseconds that order concurrent writes of a register. Default: `Date.now`. */
+  readonly nowMs?: () => number;
+}
+
+/** An empty replica. To go on after a restart, merge the stored `state()` into a new replica. */
+export function createReplica({
+  id = randomUUID(),
+  nowMs = Date.now,
+}: ReplicaOptions = {}): Replica {
+  return new Replica(new DotStore(String(id), nowMs), []);
+}

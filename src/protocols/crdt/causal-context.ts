@@ -1,0 +1,51 @@
+/** The writes that a replica has seen, whether their values still stand or not. It takes the place of tombstones. */
+
+/** Names one write: the replica that made it, and that replica's count of writes, from 1 on. */
+export type Dot = readonly [replica: string, count: number];
+
+/** The dots of one replica from `first` to `last`, both included. */
+export type DotRange = readonly [replica: string, first: number, last: number];
+
+export function compareDots([a, countA]: Dot, [b, countB]: Dot): number {
+  if (a === b) return countA - countB;
+  return a < b ? -1 : 1;
+}
+
+export class CausalContext {
+  /** By replica, in order, with a gap between any two. Without lost deltas a replica has one range. */
+  readonly #ranges = new Map<string, readonly DotRange[]>();
+
+  constructor(ranges: readonly DotRange[] = []) {
+    for (const range of ranges) this.add(range);
+  }
+
+  has([replica, count]: Dot): boolean {
+    return this.#of(replica).some(([, first, last]) => first <= count && count <= last);
+  }
+
+  lastOf(replica: string): number {
+    return this.#of(replica).at(-1)?.[2] ?? 0;
+  }
+
+  add([replica, first, last]: DotRange): void {
+    const known = this.#of(replica);
+    const before = known.filter(([, , end]) => end < first - 1);
+    const after = known.filter(([, start]) => start > last + 1);
+    const touched = known.slice(before.length, known.length - after.length);
+    const joined: DotRange = [
+      replica,
+      Math.min(first, touched[0]?.[1] ?? first),
+      Math.max(last, touched.at(-1)?.[2] ?? last),
+    ];
+    this.#ranges.set(replica, [...before, Object.freeze(joined), ...after]);
+  }
+
+  /** Equal contexts give equal lists. */
+  ranges(): readonly DotRange[] {
+    return [...this.#ranges.keys()].sort().flatMap((replica) => this.#of(replica));
+  }
+
+  #of(replica: string): readonly DotRange[] {
+    return this.#ranges.get(replica) ?? [];
+  }
+}

@@ -1,0 +1,82 @@
+/** What replicas exchange: plain JSON. A whole state is a delta too. Whatever comes from outside is checked here. */
+import { DwcpError } from '../../util/errors.ts';
+import { CausalContext, type Dot, type DotRange } from './causal-context.ts';
+import type { Position } from './position.ts';
+
+export type Json =
+  | null
+  | boolean
+  | number
+  | string
+  | readonly Json[]
+  | { readonly [key: string]: Json };
+
+export type Content =
+  /** `value` is the sum of all that the writing replica has added. */
+  | { readonly kind: 'counter'; readonly value: number }
+  | { readonly kind: 'set'; readonly value: Json }
+  | { readonly kind: 'register'; readonly value: Json; readonly atMs: number }
+  | { readonly kind: 'list'; readonly value: Json; readonly position: Position };
+
+/** A write that still stands. `path` holds the keys of the maps around it. */
+export type Entry = Content & { readonly dot: Dot; readonly path: readonly string[] };
+
+/** A dot in `seen` without an entry is a write that was removed or overwritten. */
+export interface Delta {
+  readonly entries: readonly Entry[];
+  readonly seen: readonly DotRange[];
+}
+
+const DEPTH_MAX = 64;
+
+/** A frozen copy with sorted keys: equal values have equal text, and no caller changes what a replica holds. */
+export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
+  if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
+  // Adding zero turns -0, which JSON does not have, into 0.
+  if (typeof value === 'number' && Number.isFinite(value)) return (value + 0) as T;
+  const inner = (each: unknown): unknown => canonical(each, depthLeft - 1);
+  if (depthLeft > 0 && Array.isArray(value)) return Object.freeze(Array.from(value, inner)) as T;
+  if (depthLeft > 0 && Object.prototype.toString.call(value) === '[object Object]') {
+    const fields = Object.entries(value as object).sort(([a], [b]) => (a < b ? -1 : 1));
+    return Object.freeze(Object.fromEntries(fields.map(([key, each]) => [key, inner(each)]))) as T;
+  }
+  const what = depthLeft > 0 ? `${String(value)} is no JSON` : 'a value is nested too deeply';
+  throw new DwcpError('ERR_DWCP_USAGE', what, {
+    hint: 'Use null, booleans, finite numbers, strings, arrays and plain objects.',
+  });
+}
+
+/** Throws `ERR_DWCP_PROTOCOL` for anything but a delta. */
+export function acceptDelta(said: unknown): Delta {
+  let cause: unknown;
+  try {
+    const delta = canonical(said as Delta);
+    const seen = delta.seen.every(isRange) ? new CausalContext(delta.seen) : null;
+    if (seen && delta.entries.every((entry) => isEntry(entry) && seen.has(entry.dot))) return delta;
+  } catch (error) {
+    cause = error;
+  }
+  const hint = 'Pass on what a change or state() returned, as it is or through JSON.';
+  throw new DwcpError('ERR_DWCP_PROTOCOL', 'this is no delta of a replica', { hint, cause });
+}
+
+function isDot([replica, count]: Dot): boolean {
+  return typeof replica === 'string' && Number.isSafeInteger(count) && count > 0;
+}
+
+function isRange([replica, first, last]: DotRange): boolean {
+  return isDot([replica, first]) && isDot([replica, last]) && first <= last;
+}
+
+function isEntry(entry: Entry): boolean {
+  const { dot, path, value } = entry;
+  const isPath = path.length > 0 && path.every((key) => typeof key === 'string');
+  if (!isDot(dot) || dot.length !== 2 || !isPath || value === undefined) return false;
+  if (entry.kind === 'counter') return Number.isSafeInteger(value);
+  if (entry.kind === 'register') return typeof entry.atMs === 'number';
+  if (entry.kind !== 'list') return entry.kind === 'set';
+  return (
+    entry.position.length > 0 &&
+    entry.position.every(([digit, by]) => Number.isSafeInteger(digit) && isDot(by))
+  );
+}

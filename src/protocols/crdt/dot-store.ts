@@ -1,0 +1,79 @@
+/**
+ * The writes that stand, under one causal context. Every data type is a way to read these, so all types share one join
+ * and nest in maps without rules of their own.
+ */
+import { DwcpError } from '../../util/errors.ts';
+import { CausalContext, compareDots, type Dot } from './causal-context.ts';
+import { type Content, canonical, type Delta, type Entry } from './delta.ts';
+
+export class DotStore {
+  readonly id: string;
+  readonly nowMs: () => number;
+  readonly #seen = new CausalContext();
+  readonly #entries = new Set<Entry>();
+
+  constructor(id: string, nowMs: () => number) {
+    this.id = id;
+    this.nowMs = nowMs;
+  }
+
+  get nextDot(): Dot {
+    return [this.id, this.#seen.lastOf(this.id) + 1];
+  }
+
+  /** The entries at `path` and below it, in the order of their dots. */
+  under(path: readonly string[]): readonly Entry[] {
+    return [...this.#entries]
+      .filter((entry) => path.every((key, depth) => entry.path[depth] === key))
+      .sort((a, b) => compareDots(a.dot, b.dot));
+  }
+
+  write(path: readonly string[], content: Content, replaced: readonly Entry[]): Delta {
+    return this.#change([{ ...content, path, dot: this.nextDot }], replaced);
+  }
+
+  remove(entries: readonly Entry[]): Delta {
+    return this.#change([], entries);
+  }
+
+  merge(delta: Delta): boolean {
+    const [, next] = this.nextDot;
+    if (delta.seen.some(([replica, , last]) => replica === this.id && last >= next)) {
+      throw new DwcpError(
+        'ERR_DWCP_IDENTITY',
+        `another replica has written under the id "${this.id}"`,
+        {
+          hint: 'Give a replica a new id at each start, or leave the id out.',
+        },
+      );
+    }
+    return this.#join(delta);
+  }
+
+  state(): Delta {
+    return { entries: this.under([]), seen: this.#seen.ranges() };
+  }
+
+  #change(entries: readonly Entry[], replaced: readonly Entry[]): Delta {
+    const seen = new CausalContext(
+      [...entries, ...replaced].map(({ dot: [id, count] }) => [id, count, count]),
+    );
+    const delta = canonical({ entries, seen: seen.ranges() });
+    this.#join(delta);
+    return delta;
+  }
+
+  /** A write that one side holds and the other does not stands, unless the other has seen it. */
+  #join({ entries, seen }: Delta): boolean {
+    const seenThere = new CausalContext(seen);
+    const heldThere = new Map(entries.map((entry) => [entry.dot.join(), entry]));
+    const removed = [...this.#entries].filter(
+      ({ dot }) => seenThere.has(dot) && !heldThere.has(dot.join()),
+    );
+    const added = [...heldThere.values()].filter(({ dot }) => !this.#seen.has(dot));
+    for (const entry of removed) this.#entries.delete(entry);
+    for (const entry of added) this.#entries.add(entry);
+    for (const range of seen) this.#seen.add(range);
+    return removed.length + added.length > 0;
+  }
+}
