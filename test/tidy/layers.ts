@@ -24,6 +24,7 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
     ],
   ],
   ['src/api', ['src/util', 'src/ports']],
+  ['src/crdt', ['src/protocols']],
   ['src/raft', ['src/util', 'src/ports', 'src/protocols']],
   ['src/index', ['src/*', '#wire']],
   ['src/agent', ['src/*', '#wire']],
