@@ -50,7 +50,7 @@ export class Fleet {
   readonly world: World;
   readonly watch: FleetWatch;
   readonly records: FleetRecords;
-  /** All are there, and all know it; looked at now and then. */
+  /** All are there, and all know it; looked at now and then, except in a steady fleet. */
   isSettledNow = false;
   readonly #options: FleetOptions;
   readonly #cores = new Map<string, Membership>();
@@ -133,7 +133,7 @@ export class Fleet {
     }
   }
 
-  #isSettled(): boolean {
+  isSettled(): boolean {
     const cores = [...this.members].map((name) => this.core(name));
     const [first] = cores;
     if (first === undefined || first === null) return false;
@@ -153,7 +153,7 @@ export class Fleet {
       this.records.cores.delete(name);
     }
     this.watch.look();
-    this.isSettledNow = this.#isSettled();
+    if (!this.#options.isSteady) this.isSettledNow = this.isSettled();
     world.schedule(world.nowUs + WATCH_EVERY_US, 'watch', 'fleet', null, () => this.#look());
   }
 

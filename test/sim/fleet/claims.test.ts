@@ -8,7 +8,7 @@ const HOSTS = 24;
 
 function settled(options: ConstructorParameters<typeof SteadyFleet>[2] = {}): SteadyFleet {
   const fleet = new SteadyFleet(HOSTS, 1, options);
-  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 60) < 15);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 60) < 15);
   return fleet;
 }
 
@@ -37,7 +37,7 @@ test('a crashed host is dead to all, its record goes stale, and its next life me
   assert.ok(fleet.secondsUntil(isStale, 100) < 3 * HOSTS);
   host.restart();
   fleet.boot(host);
-  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 60) < 15);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 60) < 15);
   assert.equal(isStale(), false);
 });
 
@@ -63,7 +63,7 @@ test('two halves that buried each other find together again, and old messages ch
   fleet.run(120);
   assert.equal(fleet.core('host-0')?.healthOf(`host-${HOSTS - 1}`), 'dead');
   fleet.world.network.cut(half, false, -1);
-  assert.ok(fleet.secondsUntil(() => fleet.isSettledNow, 120) < 60);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 120) < 60);
   const statements = sent.flatMap((message) => message.statements);
   const message = { type: 'news', incarnation: 0, proof: null, digest: 0, statements } as const;
   const nowUs = fleet.world.hostAt(0).clock.nowUs();

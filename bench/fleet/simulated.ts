@@ -1,0 +1,114 @@
+/**
+ * The shipped cores of membership and records on simulated hosts. Bytes are those of the encoded messages, with proofs
+ * and reports as large as this machine's; envelopes, TLS and the pings of links are not counted.
+ */
+import { knownWithinUs } from '../../sim/checkers/membership/known-deaths.ts';
+import { simNotary } from '../../sim/fleet/notary.ts';
+import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
+import { encodeMembership } from '../../src/actors/membership/wire.ts';
+import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
+import { capacityBytes } from '../../src/hypervisors/room.ts';
+import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { Credentials } from '../../src/identity/credentials.ts';
+import { CertificateNotary } from '../../src/identity/notary.ts';
+import { processCpuUs } from '../../src/system/cpu.ts';
+import { hostFigures } from '../../src/system/host-figures.ts';
+import { assert } from '../../src/util/assert.ts';
+import type { BenchResult } from '../document.ts';
+import { sideResult } from '../harness.ts';
+import { atLeast, atMost } from '../statistics.ts';
+
+/** A million records fit into one process, a hundred million do not. */
+const RECORD_HOSTS_MAX = 1_000;
+/** Until neighbours have exchanged their tables and proofs. */
+const WARM_UP_SECONDS = 15;
+const WINDOW_SECONDS = 4;
+
+class Traffic {
+  messages = 0;
+  bytes = 0;
+
+  count({ length }: Uint8Array): void {
+    this.messages += 1;
+    this.bytes += length;
+  }
+}
+
+/** The first result is the idle rate of membership's messages. */
+export async function measureSimulated(
+  hosts: number,
+  repetitions: number,
+): Promise<readonly BenchResult[]> {
+  const identity = await issueNode(await createAuthority(), `host-${hosts}`);
+  const body = encodeReport({
+    ...hostFigures(capacityBytes)(),
+    labels: { rack: 'r1' },
+    guests: 1,
+    guestBytes: 2 ** 30,
+  });
+  const proofBytes = new CertificateNotary(Credentials.of(identity)).sign(body).length;
+  let window: { membership: Traffic; records: Traffic } | null = null;
+  const fleet = new SteadyFleet(hosts, 1, {
+    notaryOf: (host) => simNotary(host, proofBytes),
+    onSend: (message) => window?.membership.count(encodeMembership(message)),
+    recordHostsMax: RECORD_HOSTS_MAX,
+    records: {
+      bodyOf: () => body,
+      onSend: (message) => window?.records.count(encodeRecords(message)),
+    },
+  });
+  const spreadSeconds = fleet.secondsUntil(() => fleet.isSettled(), 600);
+  fleet.run(WARM_UP_SECONDS);
+  const windows = Array.from({ length: repetitions }, () => {
+    window = { membership: new Traffic(), records: new Traffic() };
+    const beforeUs = processCpuUs();
+    fleet.run(WINDOW_SECONDS);
+    return { ...window, cpuUs: processCpuUs() - beforeUs };
+  });
+  window = null;
+  const name = `${hosts} simulated hosts`;
+  const idle = (what: string, unit: string, total: (each: (typeof windows)[number]) => number) =>
+    sideResult(
+      `${name}, idle, per host: ${what}`,
+      unit,
+      false,
+      windows.map((each) => total(each) / hosts / WINDOW_SECONDS),
+    );
+  const ofRecords = () => [
+    idle('messages of records', 'messages/s', ({ records }) => records.messages),
+    idle('bytes of records', 'bytes/s', ({ records }) => records.bytes),
+    sideResult(`${name}: from a cold start until all hold all records`, 'simulated s', false, [
+      spreadSeconds,
+    ]),
+  ];
+  return [
+    idle('messages of membership', 'messages/s', ({ membership }) => membership.messages),
+    idle('bytes of membership', 'bytes/s', ({ membership }) => membership.bytes),
+    ...(hosts <= RECORD_HOSTS_MAX ? ofRecords() : []),
+    idle('processor, with the simulator and without signatures', 'us/s', ({ cpuUs }) => cpuUs),
+    measureCrashes(name, fleet, repetitions),
+  ];
+}
+
+function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): BenchResult {
+  const boundSeconds = knownWithinUs(fleet.members.size) / 1e6;
+  const samples = fleet.world.hosts.slice(0, repetitions).map((host) => {
+    host.crash();
+    return fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 2 * boundSeconds);
+  });
+  const result = sideResult(`${name}: a crash until all say dead`, 'simulated s', false, samples);
+  return { ...result, targets: [atMost('the slowest', boundSeconds, result.ours.max)] };
+}
+
+export function measureLoss(hosts: number, seconds: number): BenchResult {
+  const fleet = new SteadyFleet(hosts, 1, { recordHostsMax: 0 });
+  fleet.lose(0.3);
+  fleet.run(seconds);
+  assert(
+    fleet.world.network.lost > 0 && fleet.world.violation === null,
+    'the run lost messages, and ended',
+  );
+  const spared = hosts - new Set(fleet.watch.deaths.map(({ member }) => member)).size;
+  const name = `${hosts} simulated hosts, ${seconds} s of 30 % loss: never declared dead`;
+  return { ...sideResult(name, 'hosts', true, [spared]), targets: [atLeast('all', hosts, spared)] };
+}

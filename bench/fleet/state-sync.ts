@@ -1,0 +1,109 @@
+/**
+ * Bulk state from `publish` until every host holds it durably. All hosts share this machine, its processors and its
+ * disk, so the chain gains nothing here: the rate of one copy is divided by the number of copies.
+ */
+import { randomBytes } from 'node:crypto';
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { sha256Hex } from '../../src/system/sha256.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, measureCase, sideResult } from '../harness.ts';
+import { chosen } from '../settings.ts';
+import { atLeast } from '../statistics.ts';
+import { runOurs } from '../transport-runs.ts';
+import { countsIn } from './counts.ts';
+import { StateGroup } from './state-group.ts';
+
+const FULL = { megabytes: '1,10,100', hosts: '3,7', repetitions: '5' };
+const QUICK = { megabytes: '2', hosts: '2', repetitions: '1' };
+const PAGE_BYTES = 4_096;
+
+interface Case {
+  readonly content: 'random' | 'text';
+  readonly megabytes: number;
+  readonly hosts: number;
+  readonly repetitions: number;
+}
+
+export const stateSyncBench: Bench = {
+  name: 'state-sync',
+  describe: 'bulk state to 3 and 7 hosts, verified and durable, beside one copy over the transport',
+  takesSettings: true,
+  async run(options) {
+    const settings = chosen(options.quick ? QUICK : FULL, options.settings);
+    const sizes = countsIn(settings, 'megabytes', 1, 134);
+    const [repetitions = 1] = countsIn(settings, 'repetitions', 1, 1_000);
+    const results: BenchResult[] = [];
+    for (const hosts of countsIn(settings, 'hosts', 1, 10)) {
+      const cases = sizes.map(
+        (megabytes): Case => ({ content: 'random', megabytes, hosts, repetitions }),
+      );
+      cases.push({ content: 'text', megabytes: Math.max(...sizes), hosts, repetitions });
+      const group = new StateGroup();
+      try {
+        await group.start(hosts);
+        for (const each of cases) results.push(...(await measure(group, each, options)));
+      } finally {
+        await group.stop();
+      }
+    }
+    return benchDocument('state-sync', results);
+  },
+};
+
+async function measure(
+  group: StateGroup,
+  { content, megabytes, hosts, repetitions }: Case,
+  { quick, onProgress }: BenchRunOptions,
+): Promise<readonly BenchResult[]> {
+  const name = `${megabytes} MB ${content} to each of ${hosts} hosts`;
+  const sizeBytes = megabytes * 1e6;
+  const regionBytes = Math.ceil(sizeBytes / PAGE_BYTES) * PAGE_BYTES;
+  const shape = { streams: 2, chunkBytes: 2 ** 20, regionBytes, passes: 1 };
+  const shares: number[] = [];
+  const publish = async (): Promise<number> => {
+    const { seconds = Number.NaN, storedBytes = Number.NaN } = await group.publish(
+      content,
+      sizeBytes,
+    );
+    shares.push(storedBytes / sizeBytes);
+    return sizeBytes / seconds;
+  };
+  const isTarget = content === 'random' && megabytes === 100 && hosts === 3;
+  const rate = await measureCase({
+    case: name,
+    unit: 'bytes/s',
+    higherIsBetter: true,
+    ours: { name: 'dwcp', run: publish },
+    peers: [
+      {
+        name: `one sealed copy over the transport, memory to memory, / ${hosts}`,
+        run: async () => (await runOurs(shape, { keyBits: 128 })).bytesPerSec / hosts,
+      },
+      {
+        name: `SHA-256, write and fsync of one copy, no network, / ${hosts + 1}`,
+        run: async () => (await storingRate(group.directory, sizeBytes)) / (hosts + 1),
+      },
+    ],
+    floor: null,
+    repetitions,
+    warmups: quick ? 0 : 1,
+    targets: (_, [transport]) =>
+      isTarget ? [atLeast('ratio to the transport / 3', 0.9, transport?.ratio.median ?? 0)] : [],
+    onProgress,
+  });
+  return content === 'random'
+    ? [rate]
+    : [rate, sideResult(`${name}: left by LZ4`, 'share', false, shares)];
+}
+
+/** What the origin and each receiver have to do beside the transport, in bytes per second. */
+async function storingRate(directory: string, sizeBytes: number): Promise<number> {
+  const bytes = randomBytes(sizeBytes);
+  const startedMs = performance.now();
+  const path = join(directory, sha256Hex(bytes));
+  await writeFile(path, bytes, { flush: true });
+  const seconds = (performance.now() - startedMs) / 1000;
+  await rm(path);
+  return sizeBytes / seconds;
+}
