@@ -6,6 +6,8 @@ import { encodingBench } from './encoding.ts';
 import { encryptionBench } from './encryption.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { failoverBench } from './failover.ts';
+import { fleetBench } from './fleet/fleet.ts';
+import { stateSyncBench } from './fleet/state-sync.ts';
 import { labBench } from './lab/ceiling.ts';
 import { libvirtBench } from './libvirt/bench.ts';
 import { migrationBench } from './migration.ts';
@@ -34,6 +36,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     enduranceBench,
     evacuateBench,
     failoverBench,
+    fleetBench,
     forecastBench,
     labBench,
     libvirtBench,
@@ -47,6 +50,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     readsBench,
     resumeBench,
     simBench,
+    stateSyncBench,
     transportBench,
     wanMigrationBench,
   ].map((bench) => [bench.name, bench]),

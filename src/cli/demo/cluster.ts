@@ -51,6 +51,8 @@ export interface DemoClusterOptions {
   readonly settingsOf?: (directory: string, node: string) => Readonly<Record<string, unknown>>;
   /** Default a, b and c. */
   readonly nodes?: readonly string[];
+  /** Those of `nodes` that have no peers and are nobody's peer: they join by an address. */
+  readonly joining?: readonly string[];
   /** What runs as an agent, a JavaScript file; default `dwcp` itself. */
   readonly program?: string | ((node: string) => string | null);
   /** Address of the host of each agent; default 127.0.0.1. */
@@ -126,7 +128,9 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     const addressOf = (node: string, index: number) => `${hostOf(node)}:${ports[index]}`;
     const eachReady = nodes.map(async (id, index) => {
       const peers = nodes.flatMap((peer, at) =>
-        peer === id ? [] : [{ id: peer, address: addressOf(peer, at) }],
+        peer === id || options.joining?.some((node) => node === id || node === peer)
+          ? []
+          : [{ id: peer, address: addressOf(peer, at) }],
       );
       await writeConfig(directory, authority, id, {
         ...options.settings,
