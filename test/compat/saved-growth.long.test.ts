@@ -1,0 +1,33 @@
+/** A group that release 3fe6deb founded takes in a new host and gives it a vote. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { startNode } from '../../src/index.ts';
+import { Group, HOSTS, until } from './group.ts';
+
+test('the group in the data directories of the release grows', async (context) => {
+  const group = await Group.onSaved('group.tar.gz');
+  context.after(() => group.close());
+  await Promise.all(HOSTS.map((host) => group.start(host)));
+  await group.dwcp('keys', 'issue', 'host-d');
+  const key = (name: string): string => join(group.folder, 'dwcp-keys/host-d', name);
+  await using newcomer = await startNode({
+    id: 'host-d',
+    peers: [],
+    listen: { host: '127.0.0.1', port: 0 },
+    group: { voters: [], join: true, electionMs: 2000 },
+    dataDir: join(group.folder, 'data/host-d'),
+    identity: {
+      certFile: key('host-d.pem'),
+      keyFile: key('host-d.key.pem'),
+      caFile: key('ca.pem'),
+    },
+  });
+  await newcomer.joinGroup({ host: '127.0.0.1', port: group.port('host-a', 'control') });
+  await until(
+    'host-d reaches all voters',
+    async () => newcomer.groupMembers().every(({ connected }) => connected !== false) || null,
+  );
+  await newcomer.changeGroup({ type: 'add', host: 'host-d' });
+  assert.deepEqual(newcomer.group().voters, [...HOSTS, 'host-d']);
+});
