@@ -1,6 +1,7 @@
 /**
  * The shipped cores of membership and records on simulated hosts. Bytes are those of the encoded messages, with proofs
  * and reports as large as this machine's; envelopes, TLS and the pings of links are not counted.
+ * Simulated hosts begin at incarnation 0, which takes no bytes: a real probe is about 9 bytes longer.
  */
 import { knownWithinUs } from '../../sim/checkers/membership/known-deaths.ts';
 import { simNotary } from '../../sim/fleet/notary.ts';
