@@ -41,6 +41,12 @@ export class LinkNeeds {
     return !this.isSeated && this.#parts.log.group().leader === null;
   }
 
+  /** Hosts that do not trust each other rely on no single voter, and keep all links. */
+  get #isWary(): boolean {
+    const { era, carried } = this.#parts.log.machine.charter;
+    return era.engine === 'pbft' || carried?.engine === 'pbft';
+  }
+
   /** True unless `peer` was in use already. */
   use(peer: string): boolean {
     const isNew = !this.#used.has(peer);
@@ -49,7 +55,7 @@ export class LinkNeeds {
   }
 
   mayBringLog(peer: string): boolean {
-    if (this.#parts.peers.isConfigured(peer) || this.isSeated) return true;
+    if (this.#parts.peers.isConfigured(peer) || this.isSeated || this.#isWary) return true;
     const voters = this.#voters();
     return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
   }
@@ -82,7 +88,9 @@ export class LinkNeeds {
     const inUse = [...new Set([...this.#movingWith(), ...this.#used.keys()])].slice(0, IN_USE_MAX);
     const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
     return new Set(
-      peers.filter((peer) => !book.isLarge || book.isConfigured(peer) || needed.has(peer)),
+      peers.filter(
+        (peer) => !book.isLarge || this.#isWary || book.isConfigured(peer) || needed.has(peer),
+      ),
     );
   }
 

@@ -1,15 +1,18 @@
 /** How the other parts of a node get the links that they need, where links stand only while they are used. */
+import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
-import { type KeeperNews, LinkKeeper } from './link-keeper.ts';
+import { KEEP, type KeeperNews, LinkKeeper } from './link-keeper.ts';
 import { LinkNeeds, type LinkNeedsParts } from './link-needs.ts';
 import { LogGate } from './log-gate.ts';
 import { spawnRoom } from './room.ts';
 
+type Routes = Readonly<Record<string, ActorRef<PeerNews>>>;
+
 export interface ReachParts extends LinkNeedsParts {
   readonly links: PeerLinks;
-  /** The replica of this host, or its follower. */
-  readonly replica: ActorRef<PeerNews>;
+  /** The routes of the group's log, by prefix. `replica` is this host's replica or follower. */
+  readonly routes: Routes;
 }
 
 interface Planner<M> {
@@ -18,10 +21,9 @@ interface Planner<M> {
 }
 
 export class Reach {
-  /** Hears the envelopes under the path `KEEP`. */
-  readonly keeper: ActorRef<KeeperNews>;
-  /** Hears the group's envelopes in the place of the replica. */
-  readonly gate: LogGate;
+  /** For the router, in the place of the routes that were given. */
+  readonly routes: Routes;
+  readonly #keeper: ActorRef<KeeperNews>;
   readonly #parts: ReachParts;
   readonly #needs: LinkNeeds;
   #plans = { isRunning: false };
@@ -30,20 +32,23 @@ export class Reach {
     const needs = new LinkNeeds(parts);
     this.#parts = parts;
     this.#needs = needs;
-    this.gate = new LogGate(parts.replica, (peer) => needs.mayBringLog(peer));
+    const { replica } = parts.routes;
+    assert(replica !== undefined, 'an actor speaks for this host in its group');
+    const gate = new LogGate(replica, (peer) => needs.mayBringLog(peer));
     const keeper = new LinkKeeper({
       ...parts,
       needs,
       isPlanning: () => this.#plans.isRunning,
-      onLooked: () => this.gate.reconsider(),
+      onLooked: () => gate.reconsider(),
     });
     const onHosts = (listener: () => void): void => void parts.log.hostListeners.push(listener);
-    this.keeper = spawnRoom<KeeperNews>(host, 'link-keeper', { onHosts }, () => keeper);
+    this.#keeper = spawnRoom<KeeperNews>(host, 'link-keeper', { onHosts }, () => keeper);
+    this.routes = { ...parts.routes, replica: gate, [KEEP]: this.#keeper };
   }
 
   neighboursAre(hosts: readonly string[]): void {
     this.#needs.neighbours = hosts;
-    this.keeper.tell({ type: 'look' });
+    this.#keeper.tell({ type: 'look' });
   }
 
   /** No link to `peer` stands, and nothing says that none could. Never true in a small group. */
@@ -57,7 +62,7 @@ export class Reach {
   use(peer: string): boolean {
     if (!this.#parts.peers.isOnDemand(peer)) return false;
     // Also for a link that stands: the peer may be about to close it.
-    if (this.#needs.use(peer)) this.keeper.tell({ type: 'look' });
+    if (this.#needs.use(peer)) this.#keeper.tell({ type: 'look' });
     return this.isIdle(peer);
   }
 
@@ -69,7 +74,7 @@ export class Reach {
       if (!this.#parts.peers.isLarge) return actor.tell(order);
       // An order that finds the planner full waits for another look.
       const onLinked = (): void => void (actor.tell(order) === 'full' && tell(order));
-      return this.keeper.tell({ type: 'survey', onLinked });
+      return this.#keeper.tell({ type: 'survey', onLinked });
     };
     return { ...planner, actor: { path: actor.path, incarnation: actor.incarnation, tell } };
   }

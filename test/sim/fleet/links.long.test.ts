@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Rings } from '../../../src/protocols/membership/rings.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
-import { Group, refusal } from './group.ts';
+import { Group, refusal } from '../agent-group.ts';
 
 const NAMES = [...'abcdefghijklmnopqr'];
 /** In the middle, so that some hosts dial their voter and others have to knock. */
