@@ -138,7 +138,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
     const flags = new NodeFlags(options.id);
-    const protocols = [...PROTOCOLS, flags.protocol];
+    const protocols = [...PROTOCOLS, flags.protocol, state.protocol];
     const node = await promised<SpawnedNode>((done) => {
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.info(fields, message);
@@ -159,15 +159,13 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
-      const protocols = [...PROTOCOLS, state.protocol];
       spawnNode(host, { ...options, log, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
     const forecasts = new LinkForecasts(node.view, linkSamples(join(options.dataDir, 'links')));
     host.spawn(forecastActor(forecasts));
     const given = { ...parts, credentials, forecasts };
-    const running = new RunningNode(options, given, node, close, flags);
-    const running = new RunningNode(options, given, node, close, state);
+    const running = new RunningNode(options, given, node, close, flags, state);
     halt.listener = (error) => running.halt(error);
     running.watchIdentity();
     return running;
