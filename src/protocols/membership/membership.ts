@@ -270,6 +270,8 @@ export class Membership {
   }
 
   #declareDeaths(): void {
+    // No objection reaches a host that was removed.
+    if (!this.#rings.hosts.has(this.#self)) return;
     if (this.#nowUs - this.#heardUs > ALONE_INTERVALS * this.#intervalUs) return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;

@@ -59,6 +59,10 @@ describe('the scenario of a fleet', () => {
     }
   });
 
+  it('holds where a host is removed while it suspects another', () => {
+    assert.equal(simulate(fleetScenario(), { seed: 25, hosts: 3 }).violation, null);
+  });
+
   it('finds a host that does not object when it is taken for dead', () => {
     const Core = forgetful(({ member }, self) => member !== self);
     assertFound({ checker: 'false-deaths', seeds: 30, run: (seed) => run(seed, Core) });
