@@ -79,6 +79,11 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#arrive((arrived) => this.#parts.memory.arriveHeld(arrived), done);
   }
 
+  detach(): void {
+    void Promise.allSettled(this.#close());
+    this.#parts.memory.detach();
+  }
+
   discard(done: Completion<void>): void {
     const { memory, receivers, arrival } = this.#parts;
     const targets = this.#isDecided ? [] : receivers.map(({ target }) => target);

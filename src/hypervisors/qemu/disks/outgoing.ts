@@ -134,6 +134,11 @@ export class OutgoingWithDisks implements OutgoingMigration {
     void this.#close().then(() => this.#parts.memory.release(done));
   }
 
+  detach(): void {
+    void this.#close();
+    this.#parts.memory.detach?.();
+  }
+
   writeReturn(bytes: Uint8Array): void {
     this.#parts.memory.writeReturn(bytes);
   }
