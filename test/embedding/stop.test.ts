@@ -6,17 +6,24 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { killVms } from '../../bench/migration-qemu.ts';
+import { shortPath } from '../../src/hypervisors/short-path.ts';
 
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 
-for (const kind of ['memory', 'direct', 'stream']) {
+for (const kind of ['memory', 'direct', 'stream', 'disk']) {
   test(`a process whose nodes stop in the middle of a move (${kind}) ends by itself`, () => {
-    const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'));
+    // The data directories are too long for a socket's path.
+    const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'.repeat(12)));
     const run = spawnSync(process.execPath, [HOST, folder, kind], {
       encoding: 'utf8',
       timeout: 120_000,
     });
     killVms(folder);
+    for (const id of ['a', 'b']) {
+      const link = shortPath(join(folder, id, 'data'), '');
+      killVms(link);
+      rmSync(link);
+    }
     rmSync(folder, { recursive: true, force: true });
     assert.deepEqual([run.status, run.stdout], [0, 'ERR_DWCP_CLOSED\n'], run.stderr);
   });

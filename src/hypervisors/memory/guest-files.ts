@@ -3,9 +3,11 @@
  * file exists before the guest answers, so an agent's crash leaves no unknown process. The file
  * also describes the process, because a frozen process cannot be asked.
  */
+
 import { readdirSync, readFileSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { shortPath } from '../short-path.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
 
 export interface GuestFile {
@@ -28,7 +30,7 @@ const schema: z.ZodType<GuestFile> = z.object({
 });
 
 export function guestDirectory(dataDir: string): string {
-  return join(dataDir, 'memory-guests');
+  return join(shortPath(dataDir, 'memory-guests/0123456789ab.sock'), 'memory-guests');
 }
 
 /** The file is not synced, because its process does not survive a power loss either. */

@@ -12,6 +12,7 @@ import {
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
+import { longPath, shortPath } from '../short-path.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 
 /** Everything about a guest that cannot be asked of a frozen process. */
@@ -49,10 +50,9 @@ export function makeRunDirectory(dataDir: string): string {
 }
 
 export function runDirectories(dataDir: string): readonly string[] {
+  const folder = guestsDirectory(dataDir);
   try {
-    return readdirSync(guestsDirectory(dataDir)).map((name) =>
-      join(guestsDirectory(dataDir), name),
-    );
+    return readdirSync(folder).map((name) => join(folder, name));
   } catch {
     return []; // No QEMU guest was ever here.
   }
@@ -118,9 +118,9 @@ export function findReleased(dataDir: string, qmpPath: string): QemuRecord | nul
 
 /** Whose folder this is one of. */
 export function dataDirectoryOf(runDirectory: string): string {
-  return dirname(dirname(runDirectory));
+  return longPath(dirname(dirname(runDirectory)));
 }
 
 function guestsDirectory(dataDir: string): string {
-  return join(dataDir, 'qemu-guests');
+  return join(shortPath(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
 }
