@@ -37,6 +37,17 @@ async function twoNodes(limits: { readonly a: number; readonly b: number }) {
   return { log, storage, a, b };
 }
 
+it('a move that is asked for right after the start waits for its link, and for no unknown host', async () => {
+  const { a, b } = await twoNodes({ a: 4, b: 4 });
+  const astray = migrate(a, { to: 'z' }, 'astray', { guestName: 'vm2', mayWait: true });
+  await assert.rejects(astray, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
+  const [moved] = moveAll(a, ['vm1']);
+  await until(() => waiting(a).length === 1, 'it waits');
+  connect(a, b);
+  assert.equal((await moved)?.to, 'b');
+  await stop(a, b);
+});
+
 describe('moves beyond the limit', () => {
   it('wait, are shown as waiting, and go in the order in which they were asked for', async () => {
     const { a, b } = await twoNodes({ a: 1, b: 4 });

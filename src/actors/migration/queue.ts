@@ -19,6 +19,8 @@ const RETRY_US = 500_000;
 const RETRY_OTHER_US = 800_000;
 /** Links take their time after a restart, whatever the grace of a running move is. */
 const CUT_MS_MIN = 15_000;
+/** A node that has just started waits for its group as long as `adopt` does. */
+const STARTING_US = 10_000_000;
 
 /** `running` has a session, or is about to; `refused` had one, which is about to end. */
 type Stage = 'waiting' | 'running' | 'refused';
@@ -34,10 +36,13 @@ interface QueuedMove {
   isShown: boolean;
   /** Since when its destination or the group cannot be reached. */
   cutAtUs: number | null;
+  /** The move was asked for before the node had reached its destination for the first time. */
+  isEarly: boolean;
 }
 
 export interface MoveQueueParts {
   readonly options: NodeActorOptions;
+  readonly startedAtUs: number;
   readonly admission: Admission;
   readonly sessions: SessionTable;
   /** The log has yet to say whose its guest is, or that an earlier move of it is over. */
@@ -62,9 +67,11 @@ export class MoveQueue {
     const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
     const isOpening =
       this.#parts.options.awaitsLink?.(options.to) && unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
-    const refusal = (isOpening ? null : unfit) ?? this.#asQueued(command);
+    const isEarly = !isOpening && unfit !== null && this.#isEarly(command, unfit, context);
+    const refusal = (isOpening || isEarly ? null : unfit) ?? this.#asQueued(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     const move = this.#add(command);
+    move.isEarly = isEarly;
     this.advance(context);
     if (move.stage !== 'waiting') return;
     const isFull = this.#waiting().length > WAITING_MAX;
@@ -99,6 +106,7 @@ export class MoveQueue {
       }
       if (refusal !== null) continue;
       move.cutAtUs = null;
+      move.isEarly = false;
       if (!this.#isRoom(options.to, context) || isUnsettled(guestName)) continue;
       if (this.#full.has(options.to)) this.#askLater(options.to, context);
       move.stage = 'running';
@@ -179,6 +187,7 @@ export class MoveQueue {
       attempt: 1,
       isShown: false,
       cutAtUs: null,
+      isEarly: false,
     };
     this.#moves.set(command.migrationId, move);
     return move;
@@ -221,9 +230,26 @@ export class MoveQueue {
     // Its guest is in a move that something else asked for, or does not answer yet.
     if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
+    if (move.isEarly) return this.#isStarting(context);
     move.cutAtUs ??= context.nowUs();
     const patienceMs = Math.max(CUT_MS_MIN, resumeGraceMs);
     return context.nowUs() - move.cutAtUs < patienceMs * 1000;
+  }
+
+  #isEarly(
+    { mayWait, options: { to } }: MigrateCommand,
+    { code }: DwcpError,
+    context: NodeContext,
+  ): boolean {
+    const { id, view, ownership } = this.#parts.options;
+    const isOtherVoter = to !== id && ownership.group().voters.includes(to);
+    const isOfGroup =
+      code === 'ERR_DWCP_NO_QUORUM' || (code === 'ERR_DWCP_PEER_UNREACHABLE' && isOtherVoter);
+    return mayWait === true && isOfGroup && !view.problems.has(to) && this.#isStarting(context);
+  }
+
+  #isStarting(context: NodeContext): boolean {
+    return context.nowUs() < this.#parts.startedAtUs + STARTING_US;
   }
 
   #wait(move: QueuedMove, context: NodeContext): void {

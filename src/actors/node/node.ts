@@ -74,6 +74,7 @@ export class NodeState {
     this.#ownership = new NodeOwnership(options, guests, sessions, context);
     const queue = new MoveQueue({
       options,
+      startedAtUs: context.nowUs(),
       admission,
       sessions,
       isUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
