@@ -1,6 +1,6 @@
 /** One chunk from a file of one host into a file of another, as a transfer of pages by the native engine. */
 import { rename, rm } from 'node:fs/promises';
-import { createPageSet, mapRegion, openFileRegion } from '../../native.ts';
+import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
 import type { Region } from '../../ports/memory.ts';
 import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -71,14 +71,16 @@ export function landChunk(
   const part = `${path}.${transferId}`;
   const landed = withFile(part, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
-    const region = openFileRegion(file.fd, paddedBytes(chunk));
-    await carriage.carry(region, () => {
+    const image = new DiskImage(paddedBytes(chunk), file.fd);
+    const region = image.landing();
+    const carried = carriage.carry(region, () => {
       const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>
         carriage.end(error),
       );
       listener({ type: 'ready' });
       return receiver;
     });
+    await carried.finally(() => image.close({ flushes: false }));
     if ((await verified(file, chunk)) === null) {
       const what = `a chunk of "${state.name}" from ${peer} does not have the hash that ${state.origin} named`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what);
