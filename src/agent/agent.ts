@@ -96,7 +96,7 @@ function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
     group: config.group,
     dataDir: config.dataDir,
     labels: config.labels,
-    placement: config.placement ?? {},
+    ...(config.placement && { placement: config.placement }),
     identity: config.identity,
     bulkPort: config.bulkPort,
     linkMode: mode,
