@@ -42,6 +42,7 @@ const PASSING: ReadonlySet<string> = new Set([
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_NO_QUORUM',
   'ERR_DWCP_TIMEOUT',
+  'ERR_DWCP_MIGRATION_UNKNOWN', // the destination restarted before it had noted the move
 ]);
 
 export class PlanRun {
