@@ -1,14 +1,11 @@
 /** Drives the destination's machine: its card, its control channel, and the guest once it is here. */
-import { RdmaDestination } from './design/destination.ts';
-import type {
-  DestinationEffect,
-  DestinationInput,
-  PathId,
-} from './design/types.ts';
+
 import type { RdmaWatch } from '../checkers/rdma-watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
+import { RdmaDestination } from './design/destination.ts';
+import type { DestinationEffect, DestinationInput, PathId } from './design/types.ts';
 import type { OfferedEnd, ToDestination, ToSource } from './messages.ts';
 import type { RdmaMove } from './move.ts';
 import type { QueuePair, QueuePairEvent } from './queue-pair.ts';

@@ -1,10 +1,11 @@
 /** Drives the source's machine: its card, its control channel, the rounds of its guest. */
-import { RdmaSource } from './design/source.ts';
-import type { PathId, SourceEffect, SourceInput } from './design/types.ts';
+
 import type { RdmaWatch } from '../checkers/rdma-watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
+import { RdmaSource } from './design/source.ts';
+import type { PathId, SourceEffect, SourceInput } from './design/types.ts';
 import type { OfferedEnd, ToDestination, ToSource } from './messages.ts';
 import type { RdmaMove } from './move.ts';
 import type { QueuePair, QueuePairEvent } from './queue-pair.ts';

@@ -5,6 +5,8 @@ import { RdmaCredits } from '../../sim/checkers/rdma-credits.ts';
 import { RdmaPaths } from '../../sim/checkers/rdma-paths.ts';
 import { RdmaWrites } from '../../sim/checkers/rdma-writes.ts';
 import { calmPlan, checkDeterminism, type SimHost, simulate, World } from '../../sim/index.ts';
+import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
+import { RdmaSource } from '../../sim/rdma/design/source.ts';
 import { VersionedMemory } from '../../sim/rdma/memory.ts';
 import { QueuePair, type QueuePairEvent, type Work } from '../../sim/rdma/queue-pair.ts';
 import {
@@ -17,8 +19,6 @@ import {
 } from '../../sim/rdma/queue-pair-state.ts';
 import type { RdmaRegion } from '../../sim/rdma/region.ts';
 import { rdmaScenario } from '../../sim/scenarios/rdma.ts';
-import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
-import { RdmaSource } from '../../sim/rdma/design/source.ts';
 import { assertFound, planted } from './planted.ts';
 
 const SEEDS = 300;

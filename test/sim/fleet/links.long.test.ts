@@ -76,7 +76,7 @@ test('moves and plans open the links that they need, which close again afterward
     assert.equal(group.node(to).ownership.get(vm)?.owner, to);
   }
   assert.notDeepEqual(unlinked('k'), []);
-  answerTo((done) => group.node('k').placement.actor.tell({ type: 'explain', vm: 'vm0', done }));
+  answerTo((done) => group.node('k').placement.actor.tell({ type: 'survey', done }));
   assert.deepEqual(unlinked('k'), []);
   group.until(() => OTHERS.every(isFrugal), 'the links are closed again', 40);
 });
