@@ -23,8 +23,7 @@ struct Crc32cTables {
   }
 };
 
-// A CRC is linear: what `zero_bytes` zeros do to it is a 32x32 bit matrix, kept as four byte
-// tables.
+// A CRC is linear, so appending `zero_bytes` zeros is a 32x32 bit matrix, kept as four byte tables.
 class Crc32cShift {
  public:
   // `zero_bytes` = 2^log2_bytes.

@@ -23,28 +23,30 @@ class DirtyTracker {
  public:
   virtual ~DirtyTracker() = default;
   virtual const char* backend() const = 0;
-  // Adds what was written since the last scan to `into`, and starts anew. The first scan adds every
-  // page. Protect-then-report is one step: a write is in this scan or in the next, never in
-  // neither. Returns the pages found. Throws std::system_error when the process is gone.
+  // Adds the pages written since the last scan to `into` and returns their number. The first scan
+  // adds every page. A concurrent write appears in this scan or in the next scan. Throws
+  // std::system_error when the process is gone.
   virtual uint64_t Scan(PageSet* into) = 0;
 };
 
-// Tracks writes that process `pid` makes through its own mapping of the region at `address`.
-// Throws std::system_error with ENOTTY or EINVAL where the kernel cannot.
+// Tracks writes that process `pid` makes through its own mapping of the region at `address`. Throws
+// std::system_error with ENOTTY or EINVAL if the kernel lacks PAGEMAP_SCAN.
 std::unique_ptr<DirtyTracker> MakePagemapTracker(pid_t pid, uint64_t address,
                                                  std::shared_ptr<Region> region);
-// The same; throws also where a trial shows that this kernel keeps no such bits, and where this
-// user may not hold that process. One per process: a second one clears what the first has not seen.
+// Tracks the same writes by soft-dirty bits. Throws std::system_error if a probe finds no such
+// bits, or if this user may not trace the process. Use one tracker per process, because every scan
+// clears the bits of the whole process.
 std::unique_ptr<DirtyTracker> MakeSoftDirtyTracker(pid_t pid, uint64_t address,
                                                    std::shared_ptr<Region> region);
-// For the trial itself.
+// Skips the probe. The probe itself uses this function.
 std::unique_ptr<DirtyTracker> MakeUntriedSoftDirtyTracker(pid_t pid, uint64_t address,
                                                           std::shared_ptr<Region> region);
-// Of a process that knows nothing of it and has nothing prepared, such as a QEMU. Devices may write
-// to a page after its scan, by way of pins that the kernel took before: whoever reads the pages
-// lets such writes end first. `has_own_tables`: the process is a hypervisor whose guest has page
-// tables of its own (KVM), which a scan that protects would drop for the whole range.
-// `ranges` are, in that process, what the region has one behind the other.
+// Tracks a process that does not cooperate, such as QEMU. `ranges` are that process's mappings, in
+// the order of the region. `has_own_tables`: the guest has its own page tables (KVM), which a
+// protecting scan would drop for the whole range.
+//
+// A device may write to a pinned page after the scan. The caller must let such writes end before it
+// reads the pages.
 std::unique_ptr<DirtyTracker> MakeOutsideTracker(pid_t pid, std::vector<WatchedRange> ranges,
                                                  bool has_own_tables);
 std::unique_ptr<DirtyTracker> MakeRehashTracker(std::shared_ptr<Region> region);

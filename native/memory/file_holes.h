@@ -7,8 +7,8 @@
 
 namespace dwcp {
 
-// Adds the holes of `fd`, whose `page_count` pages begin at `first_page` of `into`. A file system
-// that lists no holes, such as hugetlbfs, has none. Throws std::system_error.
+// Adds the holes of `fd`, whose `page_count` pages begin at `first_page` of `into`. Adds nothing on
+// a file system that reports no holes, such as hugetlbfs. Throws std::system_error.
 void AddHoles(int fd, uint64_t first_page, uint64_t page_count, PageSet* into);
 
 }  // namespace dwcp

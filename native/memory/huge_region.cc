@@ -12,7 +12,7 @@ namespace {
 // Where memfd_create looks for the page size's exponent.
 constexpr int kPageSizeShift = 26;
 
-// The pool promises its pages to a file when that is mapped, and until it is gone.
+// Mapping a file once reserves its huge pages for the file's lifetime. Returns 0 or an errno.
 int Reserve(int fd, uint64_t size_bytes) {
   if (ftruncate(fd, static_cast<off_t>(size_bytes)) != 0) return errno;
   void* data = mmap(nullptr, size_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);

@@ -8,8 +8,8 @@
 
 namespace dwcp {
 
-// As Region::Create, in pages of `huge_page_bytes`, a power of two. Throws std::system_error with
-// ENOMEM where the pool has too few: what is returned can be filled.
+// As Region::Create, in pages of `huge_page_bytes`, a power of two. All pages are reserved at once.
+// Throws std::system_error with ENOMEM if the pool has too few.
 std::shared_ptr<Region> CreateHugeRegion(const std::string& name, uint64_t size_bytes,
                                          uint64_t huge_page_bytes);
 

@@ -18,10 +18,10 @@ constexpr timespec kBetweenLooks{0, 20'000};
 constexpr timespec kBetweenTries{0, 500'000};
 constexpr int kTriesMax = 200;
 constexpr uint64_t kAllButTrap = ~(uint64_t{1} << (SIGTRAP - 1));
-// `syscall`, as the two bytes stand in memory.
+// The two bytes of the `syscall` instruction, read as a little-endian word.
 constexpr long kSystemCall = 0x050f;
 constexpr uint64_t kSystemCallBytes = 2;
-// Headers of glibc and of the kernel exclude each other.
+// PTRACE_EVENT_STOP. The headers of glibc and of the kernel cannot be included together.
 constexpr int kEventStop = 128;
 
 [[noreturn]] void Refused(int error, const char* step) {
@@ -46,7 +46,7 @@ int AwaitStop(pid_t pid) {
 
 InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
   for (int tries = 0; tries < kTriesMax; tries++) {
-    // Traced while it is frozen, a process would say so to whoever looks whether it is.
+    // Tracing changes a frozen process's state from T to t, which would fail the fence's check.
     if (IsStopped(pid)) Refused(EBUSY, "the process is frozen");
     if (ptrace(PTRACE_SEIZE, pid, nullptr, nullptr) != 0) Refused(errno, "PTRACE_SEIZE");
     bool is_held = false;
@@ -62,11 +62,11 @@ InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
   Refused(EAGAIN, "its first thread never stood in a system call");
 }
 
-// False when the thread stood where no call can be made; it is let go then.
+// Detaches and returns false unless the thread stopped right after a `syscall` instruction.
 bool InjectedCalls::Hold() {
   ptrace(PTRACE_INTERRUPT, pid_, nullptr, nullptr);
   const int status = AwaitStop(pid_);
-  // On its way to hear a signal: it hears that first.
+  // A thread that stopped for a signal is released with that signal.
   const bool is_signal = status >> 16 != kEventStop;
   if (is_signal || WSTOPSIG(status) != SIGTRAP ||
       ptrace(PTRACE_GETREGS, pid_, nullptr, &registers_) != 0) {
@@ -91,7 +91,7 @@ long InjectedCalls::Call(long number, uint64_t argument) {
   call.rip -= kSystemCallBytes;
   call.rax = static_cast<uint64_t>(number);
   call.rdi = argument;
-  // Else the kernel would begin the interrupted call again, with these registers.
+  // Keeps the kernel from restarting the interrupted call with these registers.
   call.orig_rax = static_cast<uint64_t>(-1);
   if (ptrace(PTRACE_SETREGS, pid_, nullptr, &call) != 0) Refused(errno, "PTRACE_SETREGS");
   for (;;) {
@@ -100,7 +100,7 @@ long InjectedCalls::Call(long number, uint64_t argument) {
     }
     const int status = AwaitStop(pid_);
     if (status >> 16 == 0 && WSTOPSIG(status) == SIGTRAP) break;
-    // Only what cannot be held back, such as SIGSTOP.
+    // Only an unblockable signal, such as SIGSTOP, arrives here.
     if (status >> 16 == 0) signal_ = WSTOPSIG(status);
   }
   if (ptrace(PTRACE_GETREGS, pid_, nullptr, &call) != 0) Refused(errno, "PTRACE_GETREGS");

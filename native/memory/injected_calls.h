@@ -8,20 +8,19 @@
 
 namespace dwcp {
 
-// While it lives, the first thread of a process is held by ptrace, for some tenths of a
-// millisecond; the others go on. No text is written, which other threads might run: a call is made
-// by the `syscall` instruction behind which the thread had stopped anyway. To be made, used and
-// destroyed by one thread.
+// Holds the first thread of a process by ptrace for this object's lifetime, some tenths of a
+// millisecond. The other threads keep running, so no code is patched: a call reuses the `syscall`
+// instruction after which the thread stopped. One thread must create, use and destroy the object.
 class InjectedCalls {
  public:
-  // Throws std::system_error: EPERM where this user may not trace that process, EBUSY where it is
-  // frozen, EAGAIN where its thread was in no system call at any look, ENOTSUP on other machines.
+  // Throws std::system_error: EPERM if this user may not trace the process, EBUSY if the process is
+  // frozen, EAGAIN if the thread was never found in a system call, ENOTSUP except on x86-64.
   explicit InjectedCalls(pid_t pid);
   ~InjectedCalls();
   InjectedCalls(const InjectedCalls&) = delete;
   InjectedCalls& operator=(const InjectedCalls&) = delete;
 
-  // What the kernel answered: a result, or minus errno.
+  // Returns the call's result, or minus errno.
   long Call(long number, uint64_t argument);
 
  private:
@@ -29,7 +28,7 @@ class InjectedCalls {
   void Detach(int signal);
 
   pid_t pid_;
-  // That came while all others were held back.
+  // An unblockable signal that arrived meanwhile, to be delivered on detach.
   int signal_ = 0;
   uint64_t signal_mask_ = 0;
   user_regs_struct registers_{};

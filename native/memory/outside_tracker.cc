@@ -1,11 +1,9 @@
-// The kernel's note of writes, for a process that did not ask for it: a userfaultfd is made inside
-// of that process and fetched, and from then on only this side has it. Should this side die, the
-// tracking ends, and the process is as it was.
+// Write tracking for a process that does not cooperate. A userfaultfd is created inside that
+// process and moved into the agent. If the agent dies, tracking ends and the process is unchanged.
 //
-// PAGEMAP_SCAN finds and protects in one step, but tells a guest's own page tables of the whole
-// range, not of the pages that it protects. Where there are such tables, it only finds, and each
-// range is protected behind that: what is written in between is in the copy that is read
-// afterwards.
+// PAGEMAP_SCAN can find and protect in one step, but then invalidates a KVM guest's page tables for
+// the whole range. For such a guest the scan only finds, and each dirty range is protected
+// afterwards. A write between the two steps is safe, because the page is read later still.
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/ioctl.h>
@@ -23,7 +21,7 @@
 namespace dwcp {
 namespace {
 
-// All that a process without privileges may ask for; writes by the kernel are noted all the same.
+// UFFD_USER_MODE_ONLY, which needs no privileges. Writes by the kernel are still tracked.
 constexpr int kUserModeOnly = 1;
 // Since Linux 5.3 and 5.6; older headers do not name them.
 constexpr long kPidfdOpen = 434;
@@ -55,7 +53,7 @@ int FetchUserfaultfd(pid_t pid) {
   if (theirs < 0) Refused(static_cast<int>(-theirs), "userfaultfd");
   const auto ours = static_cast<int>(syscall(kPidfdGetfd, process.fd(), theirs, 0));
   const int error = errno;
-  // The memory stays watched for as long as anybody has it: nobody else could watch it then.
+  // A copy left in the process would keep the memory registered and block every later tracker.
   calls.Call(SYS_close, static_cast<uint64_t>(theirs));
   errno = error;
   return ours;
@@ -107,7 +105,7 @@ class OutsideTracker : public DirtyTracker {
     request.range = {range.address + first * kPageBytes, count * kPageBytes};
     request.mode = UFFDIO_WRITEPROTECT_MODE_WP;
     while (ioctl(userfaultfd_.fd(), UFFDIO_WRITEPROTECT, &request) != 0) {
-      // Its mappings were changing at that moment.
+      // EAGAIN means that the process's mappings were changing.
       if (errno != EAGAIN) Refused(errno, "UFFDIO_WRITEPROTECT");
     }
   }

@@ -1,4 +1,4 @@
-// What was last in each page of a region, as somebody saw it: kNeverLanded for one that nobody did.
+// The last recorded digest of each page of a region; kNeverLanded for a page without a record.
 #pragma once
 #include <cstdint>
 

@@ -24,7 +24,7 @@ PageHasher::PageHasher(const uint8_t* key) : context_(EVP_CIPHER_CTX_new()) {
 PageHasher::~PageHasher() { EVP_CIPHER_CTX_free(context_); }
 
 void PageHasher::Hash(const uint8_t* page, uint8_t* out) {
-  // One nonce for all: nothing is authenticated to anybody, equal pages have to look equal.
+  // The nonce is fixed, because equal pages must hash alike. The tag authenticates nothing.
   static constexpr uint8_t nonce[12] = {};
   int written = 0;
   Require(EVP_EncryptInit_ex(context_, nullptr, nullptr, nullptr, nonce));

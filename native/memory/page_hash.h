@@ -1,7 +1,7 @@
-// Which pages of two hosts are equal, told by 16 bytes per page. GMAC as a keyed universal hash:
-// two pages that differ agree with a chance below 2^-119 over the key, whatever is in them, as long
-// as whoever wrote them did not know it. So the key is drawn for one exchange, after the pages were
-// written, and leaves the two agents for nobody else.
+// A 16-byte hash by which two hosts find equal pages: GMAC as a keyed universal hash. Two different
+// pages collide with a chance below 2^-119, provided that their author did not know the key. The
+// key is therefore drawn for one exchange, after the pages were written, and only the two agents
+// learn it.
 #pragma once
 #include <openssl/evp.h>
 

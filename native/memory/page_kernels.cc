@@ -106,7 +106,7 @@ __attribute__((target("avx2"))) void CopyPageAvx2(void* target, const void* sour
   _mm_sfence();
 }
 
-// Records of a chunk lie anywhere: a page there starts where it starts.
+// A page inside a chunk may be unaligned.
 typedef uint64_t Word __attribute__((aligned(1), may_alias));
 
 // The crc32 instruction takes 3 cycles but starts every cycle: four chains, one per quarter page.

@@ -15,17 +15,16 @@ bool IsZeroPage(const void* page);
 PageDigest DigestPage(const void* page);
 // One pass: reads `source` once, writes `target`, returns the digest of what was written.
 PageDigest CopyPageWithDigest(void* target, const void* source);
-// Asks for a page that is read next. Four chains per page never let the processor's own prefetch
-// get going: without this, reading cold memory takes three times as long.
+// Prefetches the page that is read next. The digest's four chains defeat the hardware prefetcher,
+// so cold memory would take three times as long without this call.
 void PrefetchPage(const void* page);
-// Copy of one page for landing, `target` page-aligned. Goes past the caches, which would first
-// fetch what it overwrites; is visible to every other thread when it returns.
+// Copies one page to a page-aligned `target`. The stores bypass the caches, which would first fetch
+// the old content. The copy is visible to all threads on return.
 void CopyPage(void* target, const void* source);
 
 // Standard CRC32C; start with 0, chain by passing the previous result.
 uint32_t Crc32c(uint32_t crc, const void* data, size_t bytes);
-// The CRC of "what came before" followed by the page with this digest, without touching the page
-// again.
+// Extends `crc` by the page with this digest, without reading the page again.
 uint32_t Crc32cAppendPage(uint32_t crc, PageDigest digest);
 
 namespace scalar {

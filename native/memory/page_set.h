@@ -18,7 +18,7 @@ class PageSet {
   void Clear();
   void Union(const PageSet& other);
   void Subtract(const PageSet& other);
-  void RemoveFrom(uint64_t first);  // and all behind it
+  void RemoveFrom(uint64_t first);  // `first` and all later pages
   uint64_t Size() const;
   // First page at or after `from` that is in the set, or page_count() when there is none.
   uint64_t Next(uint64_t from) const;

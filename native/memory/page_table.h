@@ -1,5 +1,5 @@
-// One value for each page of a region, zero until it is written. The kernel's zeros are taken as
-// they are: a table for a guest of many GiB costs next to nothing before it is used.
+// One value for each page of a region, initially zero. The kernel supplies the zeros lazily, so a
+// table for a guest of many GiB costs next to nothing before it is used.
 #pragma once
 #include <cstddef>
 #include <cstdint>

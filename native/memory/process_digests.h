@@ -9,7 +9,7 @@
 
 namespace dwcp {
 
-// The kernel asks for the right to trace `pid`, which may be frozen. Throws its errno.
+// Requires the right to trace `pid`. The process may be frozen. Throws std::system_error.
 std::vector<PageDigest> DigestProcessPages(pid_t pid, uint64_t address, size_t page_count);
 
 }  // namespace dwcp

@@ -19,8 +19,7 @@
 namespace dwcp {
 namespace {
 
-// A thread in the kernel stops when it leaves it; one that hangs there for longer is not waited
-// for.
+// A thread stops only when it leaves the kernel, so the wait needs a bound.
 constexpr auto kStopsWithin = std::chrono::seconds(2);
 constexpr timespec kBetweenLooks{0, 20'000};
 
@@ -41,7 +40,7 @@ std::vector<pid_t> ThreadsOf(pid_t pid) {
   return threads;
 }
 
-// The name in parentheses may itself hold parentheses; the last one ends it.
+// The thread's name may contain parentheses, so the last ")" ends the name.
 char StateOf(pid_t pid, pid_t thread) {
   std::ifstream file(TaskFolder(pid) + "/" + std::to_string(thread) + "/stat");
   const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
@@ -59,7 +58,7 @@ bool IsStopped(pid_t pid) {
 
 ProcessHold::ProcessHold(pid_t pid) : pid_(pid) {
   try {
-    // A thread that still ran may have started another one.
+    // A thread that still ran may have started another thread.
     while (HoldNewThreads()) {
     }
   } catch (...) {
@@ -93,11 +92,11 @@ void ProcessHold::AwaitStop(Thread* thread) {
     int status = 0;
     const pid_t told = waitpid(thread->id, &status, __WALL | WNOHANG);
     if (told == thread->id && WIFSTOPPED(status)) {
-      // Above the signal's number stands which event it is; no event is a signal on its way.
+      // The high bits name the ptrace event. Without an event the thread stopped for a signal.
       if (status >> 16 == 0) thread->signal = WSTOPSIG(status);
       return;
     }
-    if (told != 0 && errno != EINTR) return;  // it ended
+    if (told != 0 && errno != EINTR) return;  // the thread ended
     if (std::chrono::steady_clock::now() > deadline) Refused(ETIMEDOUT, "hold of the process");
     nanosleep(&kBetweenLooks, nullptr);
   }

@@ -1,4 +1,4 @@
-// ProcessHold: while it lives, no thread of another process runs.
+// ProcessHold: stops every thread of another process for this object's lifetime.
 #pragma once
 #include <sys/types.h>
 
@@ -6,9 +6,8 @@
 
 namespace dwcp {
 
-// By ptrace, and not by SIGSTOP: it ends by itself should we die, and a process that somebody else
-// stopped meanwhile is still stopped afterwards. Ours for an instant only; to be made and destroyed
-// by one thread.
+// The hold uses ptrace instead of SIGSTOP, so it ends if the agent dies and never undoes another
+// SIGSTOP. A hold must be brief. One thread must create and destroy the object.
 class ProcessHold {
  public:
   // Throws std::system_error where the process is gone, may not be held, or does not stop.
@@ -20,7 +19,7 @@ class ProcessHold {
  private:
   struct Thread {
     pid_t id;
-    // What it was about to be told when it stopped; it hears it afterwards.
+    // The signal that was pending at the stop, to be delivered on release.
     int signal;
   };
 

@@ -62,9 +62,9 @@ std::shared_ptr<Region> Region::Scratch(uint64_t size_bytes) {
   void* data = mmap(nullptr, size_bytes, PROT_READ | PROT_WRITE,
                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (data == MAP_FAILED) ThrowErrno(errno, "mmap of scratch memory");
-  // A wish, not a need.
+  // Huge pages are optional, so a failure is ignored.
   (void)madvise(data, size_bytes, MADV_HUGEPAGE);
-  // Whoever starts a process would copy the page tables of all of it.
+  // A fork would otherwise copy the page tables of the whole region.
   (void)madvise(data, size_bytes, MADV_DONTFORK);
   return std::shared_ptr<Region>(new Region(-1, static_cast<uint8_t*>(data), size_bytes));
 }
@@ -101,7 +101,7 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts) {
     size_bytes += part.size_bytes;
   }
   RequireWholePages(size_bytes, 0);
-  // Files of huge pages want addresses like them: what is too much at both ends goes back.
+  // Files of huge pages need aligned addresses, so extra room is reserved and then trimmed.
   void* reserved = mmap(nullptr, size_bytes + kHugestPageBytes, PROT_NONE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (reserved == MAP_FAILED) ThrowErrno(errno, "mmap of room for the region");

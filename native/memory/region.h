@@ -13,11 +13,11 @@ namespace dwcp {
 
 constexpr size_t kPageBytes = 4096;
 
-// Remembers what pages were.
+// Sees every change of a confined region, so that it can save the old content.
 class PageKeeper {
  public:
   virtual ~PageKeeper() = default;
-  // Puts `bytes` into a page, or zeros for none, after a look at what it replaces.
+  // Writes `count` bytes at `offset` of a page, or zeros if `bytes` is null.
   virtual void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) = 0;
 };
 
@@ -32,21 +32,21 @@ class PageFile {
 
 class Region {
  public:
-  // Throws std::system_error with errno, as the others do.
+  // Creates a memfd. All factories throw std::system_error with errno.
   static std::shared_ptr<Region> Create(const std::string& name, uint64_t size_bytes);
-  // Of this process alone, without a file. In huge pages where there are any, which shared memory
-  // gets on few machines: who fills it once would else spend more on faults than on copies.
+  // Private memory without a file. It uses transparent huge pages, which shared memory rarely gets.
+  // Without them the first fill would spend more time on faults than on copies.
   static std::shared_ptr<Region> Scratch(uint64_t size_bytes);
   // Maps `size_bytes` of `fd` from `offset_bytes`, shared and writable; duplicates `fd`.
   static std::shared_ptr<Region> Map(int fd, uint64_t size_bytes, uint64_t offset_bytes);
-  // Maps whole files one behind the other; the region has no descriptor then.
+  // Join maps whole files one after the other. The joined region has no descriptor.
   struct Part {
     int fd;
     uint64_t size_bytes;
   };
   static std::shared_ptr<Region> Join(const std::vector<Part>& parts);
 
-  // Pages that somebody else keeps.
+  // An unmapped region whose pages live in `file`.
   static std::shared_ptr<Region> Of(std::unique_ptr<PageFile> file, uint64_t size_bytes);
 
   Region(const Region&) = delete;
@@ -59,18 +59,17 @@ class Region {
   uint8_t* page(uint64_t index) const { return data_ + index * kPageBytes; }
   // -1 without a file.
   int fd() const { return fd_; }
-  // False where there is a PageFile instead: its pages go by the three calls below alone, which
-  // every region answers.
+  // False for a region on a PageFile, whose pages only Read, Write and Clear can reach.
   bool mapped() const { return data_ != nullptr; }
   void Read(uint64_t page, uint8_t* to);
   void Write(uint64_t page, const uint8_t* bytes);
-  // A page that is zero already is not touched: what is unallocated stays so.
+  // Zeroes a page. A page that is already zero is not written.
   void Clear(uint64_t page);
-  // What the file refused first, an errno; 0 when all is well.
+  // The PageFile's first errno, or 0.
   int error() const { return error_; }
 
-  // From now on pages change through Change alone. Who remembers what they were, as its keeper,
-  // needs no copies of those that stay as they are.
+  // Promises that from now on pages change only through Change. The keeper then needs no copies of
+  // unchanged pages.
   void Confine() { confined_ = true; }
   bool confined() const { return confined_; }
   void SetKeeper(std::weak_ptr<PageKeeper> keeper);
@@ -91,7 +90,7 @@ class Region {
   std::weak_ptr<PageKeeper> keeper_;
 };
 
-// Into a page, zeros for none.
+// Copies `count` bytes, or writes zeros if `bytes` is null.
 void PutBytes(uint8_t* to, const uint8_t* bytes, size_t count);
 
 }  // namespace dwcp

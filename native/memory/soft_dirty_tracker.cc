@@ -1,11 +1,10 @@
 // The kernel's soft-dirty bits (CONFIG_MEM_SOFT_DIRTY, Linux 3.11): clear_refs write-protects all
 // of a process, and pagemap says of each page whether it was written since.
 //
-// To read and to clear are two steps, so the process is held in between, or a write would be lost.
-// The bits belong to the whole process: one tracker per process. A mapping that is new, or was
-// merged with one, reads as written, which only costs a page sent twice. A page that the process
-// has not mapped has no bit, and loses one it had when the kernel takes a page of shared memory
-// from it (to swap it out, to make a huge page): those are looked at by digest.
+// Reading and clearing are two steps, so the process is held meanwhile, or a write would be lost.
+// The bits belong to the whole process: one tracker per process. A new or merged mapping reads as
+// written, which only costs a resend. An unmapped page has no bit, and the kernel may unmap shared
+// pages to swap them or to build a huge page. Unmapped pages are therefore compared by digest.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -69,7 +68,7 @@ class SoftDirtyTracker : public DirtyTracker {
       ReadBits(&written);
       ClearBits();
     }
-    // From here on a write has its bit, so what a digest is taken of may be changing.
+    // The process may run during the digests, because every new write sets its bit.
     CompareUnmapped(&written);
     if (is_first_) written.AddAll();
     is_first_ = false;
@@ -78,8 +77,8 @@ class SoftDirtyTracker : public DirtyTracker {
   }
 
  private:
-  // Of our own process the caller sees to it that nobody writes; a stopped one stays as it is, so
-  // that whoever stopped it sees no change.
+  // Our own process cannot be held, so the caller must prevent writes. A stopped process is not
+  // traced, so that its state stays T.
   std::optional<ProcessHold> Hold() const {
     if (pid_ == getpid() || IsStopped(pid_)) return std::nullopt;
     return std::optional<ProcessHold>(std::in_place, pid_);
@@ -110,7 +109,7 @@ class SoftDirtyTracker : public DirtyTracker {
     }
   }
 
-  // One that was mapped before has no digest to compare with, and counts as written.
+  // A page that was mapped at the last scan has no digest and counts as written.
   void CompareUnmapped(PageSet* written) {
     const uint64_t pages = region_->page_count();
     for (uint64_t page = unmapped_.Next(0); page < pages; page = unmapped_.Next(page + 1)) {
@@ -129,7 +128,7 @@ class SoftDirtyTracker : public DirtyTracker {
   File clear_refs_;
   std::vector<uint64_t> entries_;
   PageSet unmapped_;
-  // Which digests are of the last scan.
+  // The pages whose digests date from the last scan.
   PageSet hashed_;
   PageTable<PageDigest> digests_;
   bool is_first_ = true;

@@ -39,7 +39,7 @@ void WriteSome(Region* region) {
   for (uint64_t page = 0; page < kProbePages; page += kProbeStride) *region->page(page) = 1;
 }
 
-// Writes when it is told to.
+// A forked child that writes to the region on request.
 class OtherProcess {
  public:
   explicit OtherProcess(Region* region) {

@@ -3,14 +3,13 @@
 
 namespace dwcp {
 
-// Each tracks a few pages, writes some, scans. Throws std::system_error naming the step that the
-// kernel refuses, with ENOTSUP where the scan finds nothing at all, or with EIO where it does not
-// find exactly what was written.
+// Each probe tracks a few pages, writes some and scans. A probe throws std::system_error: with the
+// step that the kernel refused, ENOTSUP if the scan finds nothing, or EIO for wrong pages.
 void ProbePagemapScan();
 void ProbeSoftDirty();
-// Of another process, which prepared nothing.
+// Probes the tracking of another process that does not cooperate.
 void ProbeOutside();
-// The same of pages that its file loses.
+// Probes whether that tracking reports holes punched into the file.
 void ProbeHoles();
 
 }  // namespace dwcp

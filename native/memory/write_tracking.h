@@ -11,8 +11,8 @@ namespace dwcp {
 // that this kernel or user may not do.
 int TrackWrites(uint8_t* memory, uint64_t size_bytes);
 
-// By a userfaultfd of the process whose mappings they are, which may be another one than this. Once
-// for each descriptor.
+// WatchWrites registers ranges of the process that created `userfaultfd`, which may be another
+// process. Call WatchWrites only once per descriptor.
 struct WatchedRange {
   uint64_t address;
   uint64_t size_bytes;

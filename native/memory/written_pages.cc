@@ -34,7 +34,7 @@ constexpr uint64_t kCheckWriteProtectAsync = 1 << 1;
 constexpr uint64_t kPageIsWritten = 1 << 1;
 constexpr uint64_t kPageIsPresent = 1 << 3;
 constexpr uint64_t kPageIsSwapped = 1 << 4;
-// A page that was protected has an entry, be there anything behind it or not.
+// A protected page has a page table entry even if no memory backs it.
 constexpr uint64_t kHasEntry = kPageIsPresent | kPageIsSwapped;
 constexpr size_t kRangesPerCall = 1024;
 

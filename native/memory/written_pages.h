@@ -1,5 +1,5 @@
-// WrittenPages: which pages of another process's mapping were written since they were protected, as
-// the kernel tells it (PAGEMAP_SCAN, Linux 6.7) of mappings that a userfaultfd watches.
+// WrittenPages: the pages of a process's mapping that were written since they were protected
+// (PAGEMAP_SCAN, Linux 6.7). A userfaultfd must watch the mapping.
 #pragma once
 #include <sys/types.h>
 
@@ -14,17 +14,17 @@ class WrittenPages {
   using Found = std::function<void(uint64_t first_page, uint64_t page_count)>;
   enum class Then { kLeave, kProtect };
 
-  // Throws std::system_error with ENOTTY or EINVAL where the kernel cannot, EPERM where nobody
-  // watches that mapping.
+  // Throws std::system_error: ENOTTY or EINVAL if the kernel lacks PAGEMAP_SCAN, EPERM if no
+  // userfaultfd watches the mapping.
   WrittenPages(pid_t pid, uint64_t address, uint64_t size_bytes);
   ~WrittenPages();
   WrittenPages(const WrittenPages&) = delete;
   WrittenPages& operator=(const WrittenPages&) = delete;
 
-  // Returns how many there were; pages are counted from the start of the mapping.
+  // Returns the number of written pages. Page numbers count from the start of the mapping.
   uint64_t Scan(Then then, const Found& found);
-  // Pages that the file lost since, such as those that a balloon gave back: zeros that nobody
-  // wrote. Protecting them ends that, as the first protection of all does.
+  // Reports pages that became holes, for example through a balloon. Such pages turn to zeros
+  // without a write. A hole is reported until it is protected.
   uint64_t ScanHoles(const Found& found);
 
  private:
