@@ -33,7 +33,7 @@ uint32_t Baselines::Claim(Stripe& stripe, bool sent_before) {
     return slot;
   }
   if (!sent_before) return none;
-  // The hand of a clock: what changed since it last came by is spared once.
+  // Clock eviction: a page that changed since the hand last passed is spared once.
   for (uint32_t i = 0; i < kProbesMax; i++) {
     const uint32_t slot = stripe.first + stripe.hand++ % slots_per_stripe_;
     if (slots_[slot].used && slots_[slot].changed) {
@@ -59,7 +59,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     if (slots_[slot].seq >= seq) return -1;
     *base = slots_[slot].digest;
     if (slots_[slot].seq <= acked_seq) length = EncodeDelta(Sent(slot), bytes, out);
-    // The version that is acknowledged still is the one that is sent.
+    // The page is unchanged, so the acknowledged baseline stays valid.
     if (length == 0) return 0;
   } else {
     slot = Claim(stripe, place == kSent);
@@ -75,7 +75,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   sent.page = static_cast<uint32_t>(page);
   sent.used = true;
   sent.changed = known;
-  // It may have changed since the encoder read it.
+  // The page may have changed since the encoder read it.
   sent.stays = region_->confined() && std::memcmp(region_->page(page), bytes, kPageBytes) == 0;
   if (!sent.stays) Copy(slot, bytes);
   return length;
@@ -83,7 +83,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
 
 uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
                          PageDigest digest) {
-  // Digests of pages that differ a little do so in a few bits.
+  // The multiplication spreads digests that differ in only a few bits.
   std::atomic<uint32_t>& twin = twins_[digest * 0x9e3779b97f4a7c15u >> twin_shift_];
   const uint64_t none = slot_of_.size();
   const uint64_t other = twin.load(std::memory_order_relaxed);
@@ -93,7 +93,7 @@ uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes
     const uint32_t place = slot_of_[other];
     if (place != kNever && place != kSent) {
       const Slot& slot = slots_[place - 1];
-      // One that is still on its way stays for those that follow.
+      // An unacknowledged twin is not usable yet, but keeps its entry for later pages.
       if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
         return slot.seq <= acked_seq ? other : none;
       }

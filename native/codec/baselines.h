@@ -1,5 +1,5 @@
-// What the sender remembers of the pages it sent, so that the next version can go as a delta.
-// Bounded: pages that change again and again push out those that were sent once.
+// The sender's copies of sent pages, so that a page's next version can go as a delta. The store is
+// bounded: pages that change repeatedly evict pages that were sent once.
 #pragma once
 #include <array>
 #include <atomic>
@@ -15,24 +15,24 @@
 
 namespace dwcp {
 
-// A delta is made only against a version that the peer acknowledged, and only when no other one is
-// on its way: so a page has at most one unacknowledged version that anything may be based on.
+// A delta is made only against the page's last sent version, and only once the peer has
+// acknowledged that version.
 class Baselines final : public PageKeeper {
  public:
-  // Copies what was sent, up to `bytes_max`. Of a region that is confined, whose keeper this shall
-  // be, only what changes after it was sent.
+  // Keeps up to `bytes_max` of sent pages. A page of a confined region is copied only when it
+  // changes, so this object must be made that region's keeper.
   Baselines(std::shared_ptr<Region> region, uint64_t bytes_max);
   Baselines(const Baselines&) = delete;
   Baselines& operator=(const Baselines&) = delete;
 
-  // `page` is `bytes` from `seq` on. Writes the delta to `out` (kDeltaBytesMax) and the digest of
-  // its base and returns its length, or -1 when the page must go whole. Any thread.
+  // Records `bytes` as sent in chunk `seq`. Writes the delta to `out` (kDeltaBytesMax) and the
+  // base's digest to `base`. Returns the delta's length, or -1 for no delta. Thread-safe.
   int Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
               PageDigest digest, uint8_t* out, PageDigest* base);
-  // Another page that the peer has, and that is these bytes, compared to the last one; or the count
-  // of pages. After Advance. Any thread.
+  // Returns another acknowledged page with exactly these bytes, or page_count() if none is known.
+  // Call after Advance. Thread-safe.
   uint64_t Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes, PageDigest digest);
-  // The peer does not have what we think, or the page went as something else.
+  // Drops a baseline after the peer refused the page, or the page went in another form.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
   uint64_t page_count() const { return slot_of_.size(); }
@@ -40,7 +40,7 @@ class Baselines final : public PageKeeper {
 
  private:
   static constexpr size_t kStripes = 16;
-  // In `slot_of_`: never sent; sent, and not remembered.
+  // Values of `slot_of_`: the page was never sent, or was sent and has no baseline.
   static constexpr uint32_t kNever = 0, kSent = ~0u;
   static constexpr uint32_t kNowhere = ~0u;
   static constexpr uint32_t kProbesMax = 16;
@@ -50,21 +50,21 @@ class Baselines final : public PageKeeper {
     PageDigest digest = 0;
     uint32_t page = 0;
     bool used = false;
-    bool changed = false;       // since the hand of the clock came by
-    bool stays = false;         // the region holds what was sent, and the arena no copy
-    uint32_t place = kNowhere;  // of its copy in the arena, which fills as there are copies
+    bool changed = false;       // since the clock's hand last passed
+    bool stays = false;         // the region still holds the sent bytes, so no copy is needed
+    uint32_t place = kNowhere;  // the copy's page in the arena, assigned at first use
   };
   struct Stripe {
     std::mutex mutex;
     uint32_t first = 0, filled = 0, hand = 0;
-    std::vector<uint32_t> free;  // of pages that were forgotten
+    std::vector<uint32_t> free;  // slots of forgotten pages
   };
 
   Stripe& StripeOf(uint64_t page) { return stripes_[page / 16 % kStripes]; }
-  // What was sent.
+  // The sent bytes, in the region or in the arena.
   const uint8_t* Sent(uint32_t slot) const;
   void Copy(uint32_t slot, const uint8_t* bytes);
-  // A slot for a page that has none, or the count of slots.
+  // Returns a free or evicted slot, or slots_.size() if there is none.
   uint32_t Claim(Stripe& stripe, bool sent_before);
 
   std::shared_ptr<Region> region_;
@@ -72,7 +72,7 @@ class Baselines final : public PageKeeper {
   std::array<Stripe, kStripes> stripes_;
   PageTable<uint32_t> slot_of_;  // by page: slot + 1
   std::vector<Slot> slots_;
-  // By digest: who had it first, as far as it is known.
+  // A lossy table from digest to the first page seen with that digest.
   std::unique_ptr<std::atomic<uint32_t>[]> twins_;
   int twin_shift_ = 63;
   std::shared_ptr<Region> arena_;  // touched as it fills

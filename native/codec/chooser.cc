@@ -17,33 +17,32 @@ constexpr std::array<Usual, kCodecLadder.size()> kUsual = {{{3000e6, 1.0},
                                                             {85e6, 2.97},
                                                             {40e6, 3.0}}};
 constexpr size_t kLz4Step = 1, kZstdStep = 2;
-// So many bytes the usual figures count for, beside measured ones.
+// The weight of the usual figures against measurements, in bytes.
 constexpr double kUsualBytes = 1 << 20;
-// How much of what is known a new chunk replaces, and a new trial. One chunk says little: some
+// The weights of a new chunk and a new trial in the moving sums. One chunk says little: some chunks
 // compress to a tenth, and others not at all.
 constexpr double kChunkWeight = 1.0 / 16, kTrialWeight = 1.0 / 8;
-// A trial on bytes of which less can be saved tells nothing.
+// A trial that saves less than this share is ignored.
 constexpr double kGainMin = 0.02;
 constexpr double kGainMost = 0.99;
-// Every so many chunks a neighbour of the best has a trial. Where contents do not compress it costs
-// little, and finds out soon that they do again.
+// Chunks between two trials of a neighbouring codec. Incompressible content gets more trials: they
+// are cheap, and soon notice when the content compresses again.
 constexpr uint32_t kTrialEvery = 32, kTrialEveryInVain = 4;
-// Part of the workers' time that encoding plans with, at most: they share the machine with guests.
+// The largest share of the workers' time to plan with, because guests share the machine.
 constexpr double kPlanned = 0.85;
-// How much of what is known of the processors' time a new chunk replaces. Turns on a busy machine
-// are long beside a chunk.
+// The weight of a new chunk in the CPU share. Time slices on a busy machine outlast a chunk.
 constexpr double kShareWeight = 1.0 / 64;
-// A machine that stands still for a moment is neither busy nor slow: one chunk tells of no more
-// time than this, and of no more work, in what is expected of it.
+// Caps on one chunk's sample, so that a brief stall of the machine does not skew the estimates: an
+// absolute time, and a multiple of the expected CPU time.
 constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
-// A wire that was starved may carry more than it showed, if it carried about what it is thought to,
-// or most of what the workers can make.
+// The estimate of a starved wire grows if the wire carried nearly that estimate (kNearly) or most
+// of the workers' possible output (kMost).
 constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
-// Encoders that keep a wire busy can do more than their share of the processors says: chunks are
-// built ahead, and outlast their turns. How much more is found by trying.
+// Encoders can exceed their measured CPU share, because chunks are built ahead. The factor `spare_`
+// grows while the wire stays busy and shrinks when the wire starves.
 constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
-// Beyond it no codec is ever the best.
+// Above this rate in bytes per second no codec ever wins.
 constexpr double kWireMax = 20e9;
 
 size_t StepOf(const CodecChoice& choice) {
@@ -97,7 +96,7 @@ size_t CodecChooser::BestStep() const {
   for (size_t step = 0; step < kCodecLadder.size(); step++) {
     const Estimate figures = Of(step);
     const double through = std::min(workers * figures.rate, wire_rate_ * figures.ratio);
-    // A dearer one must gain something.
+    // A costlier codec must gain more than 1 %.
     if (through <= most * 1.01) continue;
     most = through;
     best = step;
@@ -117,8 +116,7 @@ CodecTrial CodecChooser::Next() {
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};
-  // What goes as it is says nothing of codecs, and there are contents of which only zstd saves
-  // something.
+  // Raw chunks measure no codec. The probe uses zstd, because LZ4 saves nothing on some content.
   if (best < kLz4Step) return {kCodecLadder[kZstdStep], {}};
   const bool up = best == kLz4Step || (turns_ / every % 2 == 0 && best + 1 < kCodecLadder.size());
   return {kCodecLadder[best], kCodecLadder[up ? best + 1 : best - 1]};
@@ -160,13 +158,13 @@ void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) 
   const double rate = static_cast<double>(bytes) * 1e6 / static_cast<double>(took_us);
   spare_ = std::clamp(spare_ * (starved ? kSpareLoss : kSpareGrowth), 1.0, kSpareMost);
   if (starved) {
-    // A little more each time, so that the next busy interval corrects it. When there was little to
-    // send, that says nothing.
+    // The estimate grows a little until a busy interval corrects it. An interval with little to
+    // send is ignored.
     const Estimate best = Of(BestStep());
     const double made = workers_ * Share() * best.rate / best.ratio;
     if (rate < std::min(wire_rate_ * kNearly, made * kMost)) return;
     const double grown = std::min(wire_rate_ * kStarvedGrowth, kWireMax);
-    // Acknowledgements come in bursts: one good interval is no faster wire.
+    // Acknowledgements come in bursts, so one good interval does not prove a faster wire.
     wire_rate_ = std::max(grown, wire_rate_ + kWireWeight * (rate - wire_rate_));
     return;
   }

@@ -1,5 +1,5 @@
-// Which codec for the next chunk: the one that gets most page bytes per second across, given what
-// encoding costs, what it gains and what the wire lets through. Pure: told everything, no clock.
+// Chooses the codec that gets the most page bytes per second across, from each codec's cost and
+// gain and the wire's rate. Pure: the caller supplies all measurements and times.
 #pragma once
 #include <array>
 #include <cstdint>
@@ -22,27 +22,26 @@ class CodecChooser {
 
   void SetPolicy(const CodecPolicy& policy) { policy_ = policy; }
   const CodecPolicy& policy() const { return policy_; }
-  // For the next chunk. Now and then a neighbour of the best shall be tried on the same bytes.
+  // The codec for the next chunk, now and then with a rival to try on the same bytes.
   CodecTrial Next();
-  // The best as things are, by measured figures and, where there are none, usual ones.
+  // The currently best codec. Usual figures stand in until there are measurements.
   CodecChoice Best() const;
-  // A chunk was encoded as `trial` of Next said, and took `took_us` by the clock. What a codec
-  // costs is processor time; how much of a busy machine encoding gets, whatever the codec, is the
-  // ratio of both over many chunks.
+  // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
+  // time. Their ratio over many chunks is the CPU share that encoding gets.
   void Encoded(const CodecTrial& trial, const CodecCost& cost, const CodecCost& rival_cost,
                uint64_t took_us);
-  // What the peer acknowledged in an interval. `starved`: the wire had room that nobody filled, so
-  // it carries at least that much; otherwise it carries just that.
+  // Records the bytes acknowledged in an interval. `starved`: the wire had unused room, so the rate
+  // is only a lower bound.
   void Acknowledged(uint64_t bytes, uint64_t took_us, bool starved);
 
   double wire_bytes_per_sec() const { return wire_rate_; }
 
  private:
-  // Of many chunks, newer ones count more.
+  // A moving sum over chunks, in which newer chunks weigh more.
   struct Sum {
     double raw = 0;    // page bytes
-    double saved = 0;  // of them, by a codec
-    double us = 0;     // of processor time
+    double saved = 0;  // bytes that the codec saved
+    double us = 0;     // processor time
     void Add(const Sum& now, double weight);
   };
   struct Estimate {
@@ -53,23 +52,22 @@ class CodecChooser {
   double Share() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
-  // What `sum` of one step would be with another.
+  // Estimates `sum`, measured at ladder step `from`, for step `to`.
   Sum Converted(Sum sum, size_t from, size_t to) const;
 
   CodecPolicy policy_;
   uint32_t workers_;
-  // Until it is measured: who asks for codecs has reason to think it slow, and a starved one grows.
+  // Bytes per second. The first guess is slow: codecs suggest a slow wire, and a low guess grows.
   double wire_rate_ = 15e6;
   bool wire_measured_ = false;
-  // Of the last chunks, newer ones count more. Before the first, as planned.
+  // Moving sums of CPU time and elapsed time. They start equal, so Share starts at its maximum.
   double cpu_us_ = 100e3, took_us_ = 100e3;
   double spare_ = 1;
   uint32_t turns_ = 0;
-  // Of the last chunks, as if LZ4 had encoded them all: contents change from chunk to chunk, and
-  // every codec meets them.
+  // The recent chunks, converted to LZ4's figures, so that a change of content updates the
+  // estimates of all codecs.
   Sum recent_;
-  // The same bytes, encoded with a step and with the next one: what one gains over the other does
-  // not change much.
+  // The same bytes, encoded with two neighbouring steps. The ratio between steps is fairly stable.
   struct Pair {
     Sum lower, upper;
   };

@@ -9,17 +9,17 @@
 
 namespace dwcp {
 
-// Keyed per tenant; how is the business of whoever implements the two sides.
+// A hash keyed per tenant. The implementation of the two sides chooses the algorithm.
 using ContentHash = std::array<uint8_t, kKnownBytes>;
 
 // Receiver's side. Called on I/O threads, several at once, without any lock of the engine.
 class ContentSource {
  public:
   virtual ~ContentSource() = default;
-  // Writes the page (4096 bytes, aligned to 64) whose content has this hash, which the source has
-  // checked again where its store may rot; false when it has none, and `out` is then not used.
+  // Writes the page with this hash to `out` (4096 bytes, aligned to 64). A store that can rot must
+  // check the hash first. Returns false for a missing page; `out` is then ignored.
   virtual bool Read(const ContentHash& hash, uint8_t* out) = 0;
-  // A page has landed whole, from the wire: worth keeping, perhaps. Must not block for long.
+  // Offers a page that arrived whole for caching. Must not block for long.
   virtual void Landed(const uint8_t* bytes, PageDigest digest) = 0;
 };
 
@@ -27,9 +27,9 @@ class ContentSource {
 class ContentFilter {
  public:
   virtual ~ContentFilter() = default;
-  // Does the peer probably hold this page? Then its hash. `digest` is the page's own, computed
-  // already: look there first, and hash strongly only on a candidate. A wrong yes costs a round
-  // trip and 32 bytes, never a wrong page.
+  // Returns true and sets `hash` if the peer probably holds this page. Look up the cheap `digest`
+  // first and hash only candidates. A false positive costs a round trip and 32 bytes, never a wrong
+  // page.
   virtual bool Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) = 0;
   // The peer refused a page that was named by hash: a filter that is wrong too often should stop.
   virtual void Refused() = 0;

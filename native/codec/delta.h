@@ -21,7 +21,7 @@ WordSet DifferentWords(const void* a, const void* b);
 
 // Bytes written to `out`, at most kDeltaBytesMax, or -1 when the pages differ too much.
 int EncodeDelta(const void* base, const void* page, uint8_t* out);
-// Are these runs that stay inside a page?
+// Whether `delta` is well formed and stays inside a page.
 bool CheckDelta(const uint8_t* delta, size_t bytes);
 // Changes `page` from base to result. `delta` was checked.
 void ApplyDelta(void* page, const uint8_t* delta, size_t bytes);

@@ -7,10 +7,10 @@ namespace dwcp {
 namespace {
 
 constexpr size_t kBlockBytes = 4096;
-// Of every block, at a place that differs from block to block: headers lie at the same place.
+// Bytes sampled per block. The offset varies, because headers lie at the same offset in each block.
 constexpr size_t kSampleBytes = 16;
 constexpr size_t kSamplesMin = 1024;
-// Bits per byte below what as many random bytes show.
+// The tolerance, in bits per byte, below the entropy of a random sample of the same size.
 constexpr double kSlackBits = 0.1;
 
 }  // namespace
@@ -31,7 +31,7 @@ bool LooksRandom(const uint8_t* bytes, size_t count) {
   for (const uint32_t seen : histogram) {
     if (seen > 0) bits -= seen * std::log2(static_cast<double>(seen)) / samples;
   }
-  // A sample of random bytes falls short of eight bits by what its size explains.
+  // A finite sample of random bytes measures less than eight bits. This corrects for that bias.
   const double random_bits = 8 - 255 / (2 * samples * std::log(2.0));
   return bits > random_bits - kSlackBits;
 }

@@ -1,4 +1,4 @@
-// The other way: from the body of a hostile chunk to checked records. One per thread.
+// Decodes the body of an untrusted chunk into checked records. Each thread has its own decoder.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -13,10 +13,10 @@ namespace dwcp {
 
 class PageDecoder {
  public:
-  // The records of this chunk, undone and checked to the last byte, or null when they are not what
-  // header and map say. The map was checked. They stay until the next call.
+  // Returns the decompressed and fully checked records, valid until the next call. Returns null if
+  // the records do not match header and map. Precondition: the map was checked.
   const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded);
-  // One page to build things in.
+  // A scratch page.
   uint8_t* page() { return page_; }
   // Pages of this chunk that lack their base or content.
   std::vector<uint32_t>& missing() { return missing_; }

@@ -11,7 +11,7 @@
 namespace dwcp {
 namespace {
 
-// A codec that gains less than this is not worth undoing at the other side.
+// The largest compressed size that is worth decompressing at the peer.
 size_t WorthBytes(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
 // Below this nothing is gained by a codec.
 constexpr size_t kCodecBytesMin = 64;

@@ -1,5 +1,6 @@
-// Makes the map and the payload of one chunk out of pages, each by the cheapest name it has: zero,
-// delta, copy, known content, whole; then the codec over all of it. One per thread.
+// Builds the map and the payload of one chunk. Each page takes its cheapest form: zero, delta,
+// copy, known content or whole. The codec then compresses the payload. Each thread has its own
+// encoder.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -12,7 +13,7 @@
 
 namespace dwcp {
 
-// What the pages of one chunk may be named by; null for what is not in use.
+// The sources of cheaper forms for one chunk's pages; null where unused.
 struct EncodeContext {
   Baselines* baselines = nullptr;
   ContentFilter* filter = nullptr;
@@ -28,12 +29,12 @@ struct EncodedPages {
   uint32_t raw_bytes = 0;
   uint32_t encoded_bytes = 0;
   uint32_t zero = 0, known = 0, delta = 0, copied = 0, whole = 0;  // pages
-  uint32_t rival_bytes = 0;  // what the rival made of the payload; 0 where there was no trial
-  uint64_t codec_us = 0, rival_us = 0;  // of processor time
+  uint32_t rival_bytes = 0;  // the payload's size under the rival codec; 0 without a trial
+  uint64_t codec_us = 0, rival_us = 0;  // processor time
   uint32_t pages() const { return zero + named() + whole; }
-  // What the peer has to have something for, and may refuse.
+  // Pages that refer to data at the peer, which may refuse them.
   uint32_t named() const { return known + delta + copied; }
-  // Of a chunk that took `cpu_us` of processor time, the trial included.
+  // `cpu_us` is the whole chunk's processor time, the trial included.
   CodecCost Cost(uint64_t cpu_us) const { return {raw_bytes, encoded_bytes, cpu_us - rival_us}; }
   CodecCost RivalCost(uint64_t cpu_us) const {
     if (rival_bytes == 0) return {};
@@ -45,9 +46,9 @@ class PageEncoder {
  public:
   // `map` has room for kMapEntriesMax entries and is filled as pages are added.
   void Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext& context);
-  // No further page fits for sure.
+  // Whether another page might not fit.
   bool full() const;
-  // Pages ascend. `bytes` may change meanwhile: what is sent was read once.
+  // Pages must ascend. `bytes` may change during the call: encoding works on one copy.
   void Add(uint64_t page, const void* bytes);
   // `out` has room for `chunk_bytes`.
   EncodedPages Finish(const CodecTrial& trial, uint8_t* out);
@@ -58,8 +59,7 @@ class PageEncoder {
   bool AddCopy(uint64_t page, PageDigest digest);
   bool AddKnown(PageDigest digest);
   void Encode(const CodecTrial& trial, uint8_t* out);
-  // Bytes that the codec makes of the payload; all of them, and nothing of use in `out`, where it
-  // gains next to nothing.
+  // Returns the compressed size. For a negligible gain it returns the raw size, and `out` is junk.
   uint32_t Compress(CodecChoice choice, uint8_t* out);
 
   struct Free {
@@ -71,7 +71,7 @@ class PageEncoder {
   uint32_t chunk_bytes_ = 0;
   size_t capacity_ = 0;
   std::unique_ptr<uint8_t[], Free> payload_;
-  std::unique_ptr<uint8_t[]> rival_;  // nobody reads it
+  std::unique_ptr<uint8_t[]> rival_;  // the rival codec's output, never read
   Compressor compressor_;
 };
 

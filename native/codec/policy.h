@@ -15,13 +15,13 @@ inline bool operator==(const CodecChoice& a, const CodecChoice& b) {
   return a.codec == b.codec && a.level == b.level;
 }
 
-// What a chunk is encoded with, and who shall be tried on the same bytes; kNone: nobody.
+// A chunk's codec, and a rival to try on the same bytes. A rival of kNone means no trial.
 struct CodecTrial {
   CodecChoice choice;
   CodecChoice rival;
 };
 
-// Of one chunk; all zeros where there was none.
+// The cost of encoding one chunk; all zeros if nothing was encoded.
 struct CodecCost {
   uint64_t raw_bytes = 0;
   uint64_t encoded_bytes = 0;
@@ -32,7 +32,7 @@ struct CodecPolicy {
   enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
   CodecChoice fixed;            // kFixed only
-  uint64_t baseline_bytes = 0;  // kAdaptive: what deltas may keep per transfer
+  uint64_t baseline_bytes = 0;  // kAdaptive: the bound on baselines per transfer
 };
 
 }  // namespace dwcp

@@ -16,11 +16,11 @@ struct DeltaRecord {
   uint16_t bytes;
 };
 void WriteDeltaHeader(uint8_t* out, PageDigest base, PageDigest result, uint16_t bytes);
-// Of a payload that was checked.
+// Precondition: CheckRecords accepted the payload.
 DeltaRecord ReadDelta(const uint8_t* record);
 
 struct CopyRecord {
-  uint32_t page;  // of a hostile peer: any
+  uint32_t page;  // unchecked: a hostile peer may send any value
   PageDigest digest;
 };
 void WriteCopy(uint8_t* out, const CopyRecord& copy);

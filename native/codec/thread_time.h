@@ -1,4 +1,4 @@
-// Processor time of this thread: what else runs on the machine is no figure of a codec.
+// This thread's processor time, so that other load on the machine does not count against a codec.
 #pragma once
 #include <time.h>
 
