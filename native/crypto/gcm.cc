@@ -10,8 +10,8 @@
 namespace dwcp {
 namespace {
 
-// With lengths and keys of ours these calls have no reason to fail: one that does has no memory, or
-// is a bug, and going on could mean to send what was not sealed.
+// These calls fail only for lack of memory or through a bug. The process aborts, because going on
+// could send unsealed data.
 void Require(int result) {
   if (result == 1) return;
   std::fputs("dwcp: OpenSSL refused an AES-GCM operation\n", stderr);

@@ -41,7 +41,7 @@ class GcmContext {
   GcmContext& operator=(const GcmContext&) = delete;
 
   void SetKey(const SealKey& key, bool for_sealing);
-  // In place, part after part as if they were one text.
+  // Encrypts the parts in place, as one continuous text.
   void Seal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             uint8_t* tag);
   // False when the tag does not hold; the parts are garbage then.
@@ -55,7 +55,7 @@ class GcmContext {
   bool for_sealing_ = false;
 };
 
-// HMAC-SHA-256 of a label: what keys are derived with.
+// HMAC-SHA-256 of a label, for key derivation. `out` takes 32 bytes.
 void HmacSha256(const uint8_t* key, size_t key_bytes, const char* label, uint8_t* out);
 
 }  // namespace dwcp

@@ -1,6 +1,6 @@
-// The keys of one direction of a link. A key seals a bounded amount, then the next one follows from
-// its secret, so a link may run for ever without a handshake. Both sides derive alike: the
-// generation is part of every nonce.
+// The keys of one direction of a link. A key seals a bounded amount, then the next key is derived
+// from the secret without a handshake. Both sides derive the same keys, and every nonce names its
+// key's generation.
 #pragma once
 #include "crypto/gcm.h"
 
@@ -15,7 +15,7 @@ class KeyChain {
   KeyChain(const KeyChain&) = delete;
   KeyChain& operator=(const KeyChain&) = delete;
 
-  // The key of generation 0 first, then of the one after it, and so on.
+  // Returns the next generation's key, starting with generation 0.
   SealKey Next();
 
  private:

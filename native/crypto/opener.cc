@@ -39,7 +39,7 @@ bool Opener::Prepare(Context* context, uint32_t generation) {
   return true;
 }
 
-// Only an authentic frame moves the keys on: a stranger's number never does.
+// Only an authentic frame advances the keys, so a forged generation has no effect.
 void Opener::Opened(uint32_t generation) {
   std::lock_guard<std::mutex> lock(keys_mutex_);
   if (generation != newest_) return;

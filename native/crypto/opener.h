@@ -1,9 +1,9 @@
-// Opens the frames of one direction of one session, and knows which nonces were here before, on
-// whichever stream. The two are asked apart: opening is done on many threads at once, marking in
-// the order in which frames are acted on.
+// Opens the frames of one direction of one session, and detects repeated nonces across all streams.
+// Open and Mark are separate: many threads open at once, but frames are marked in the order in
+// which they take effect.
 //
-// A chunk that is sent again on another stream is the identical frame, so for a chunk "seen before"
-// is not yet wrong: it may only not be news (see Stream::OnChunk). For every other frame it is.
+// A chunk that is resent on another stream is the identical frame, so its nonce may repeat if the
+// chunk is a duplicate (see Stream::OnChunk). Any other repeated nonce is a replay.
 #pragma once
 #include <memory>
 #include <mutex>
@@ -18,15 +18,15 @@ class Opener {
  public:
   Opener(const uint8_t* secret, size_t key_bytes);
 
-  // In place. False when the tag does not hold: the parts are garbage then, and nothing changed.
-  // From any thread.
+  // Decrypts in place. Returns false for a wrong tag; the parts are then garbage, and the keys have
+  // not advanced. Thread-safe.
   bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             const uint8_t* tag);
-  // Of a frame that was opened: true the first time only. From one thread at a time.
+  // Marks an opened frame's nonce as seen. Returns false for a repetition. Not thread-safe.
   bool Mark(const uint8_t* nonce);
 
  private:
-  // The key before the current one still opens what was under way, the next one what comes after.
+  // The kept keys: the previous key for frames in flight, the current key and the next key.
   static constexpr uint32_t kKept = 3;
   static constexpr uint32_t kContexts = 16;
   struct Context {
@@ -45,7 +45,7 @@ class Opener {
   std::mutex keys_mutex_;
   KeyChain chain_;
   std::array<SealKey, kKept> keys_;
-  uint32_t newest_ = 0;  // the generation after the highest that a frame came in
+  uint32_t newest_ = 0;  // one more than the highest generation received
   std::array<Context, kContexts> contexts_;
 
   std::array<std::unique_ptr<ReplayWindow>, kLanes> windows_[kKept];

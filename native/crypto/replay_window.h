@@ -1,4 +1,4 @@
-// Which counters of a lane were seen. What lies behind the window counts as seen.
+// The counters seen on a lane. A counter older than the window counts as seen.
 #pragma once
 #include <algorithm>
 #include <array>
@@ -13,7 +13,7 @@ class ReplayWindow {
   // True the first time only.
   bool Mark(uint64_t counter) {
     if (counter > highest_) {
-      // Its bits were those of counters that fall out of the window now.
+      // The new counters reuse the bits of the counters that leave the window.
       const uint64_t steps = std::min(counter - highest_, kReplayWindow);
       for (uint64_t i = 0; i < steps; i++) Clear(counter - i);
       highest_ = counter;

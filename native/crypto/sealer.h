@@ -32,10 +32,10 @@ class Sealer {
   void SealChunk(const SealPart& associated, const SealPart* parts, size_t count, uint8_t* nonce,
                  uint8_t* tag);
   void SealSmall(const SealPart& associated, const SealPart& part, uint8_t* nonce, uint8_t* tag);
-  // Takes back what this sealer sealed: the plain bytes, to be sealed anew.
+  // Decrypts a frame of this sealer in place, so that the frame can be sealed anew.
   bool Unseal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
               const uint8_t* tag);
-  // Half of the replay window has passed since, or the key is not the current one.
+  // Whether the nonce is half a replay window old or belongs to an earlier key.
   bool IsStale(const uint8_t* nonce);
 
  private:
@@ -51,8 +51,7 @@ class Sealer {
             size_t count, uint8_t* nonce, uint8_t* tag);
   // Locks a free lane, or waits for the first.
   std::unique_lock<std::mutex> Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken);
-  // The lane's context under the current key, which is the next one if this much is too much for
-  // it.
+  // The lane's context under the current key. Rotates the key first if a limit would be exceeded.
   GcmContext& ContextFor(Lane* lane, uint64_t bytes);
 
   SealLimits limits_;
