@@ -19,7 +19,7 @@ constexpr int kAbortPollsMax = 2000000;
 
 void ByteChannel::Unmap::operator()(uint8_t* start) const { munmap(start, bytes); }
 
-// Huge pages where there are some: a card that translates addresses has fewer of them to know.
+// Prefers huge pages, so that the card has fewer addresses to translate.
 ByteChannel::Mapping ByteChannel::Map(size_t bytes) {
   constexpr int kFlags = MAP_PRIVATE | MAP_ANONYMOUS;
   void* start = MAP_FAILED;
@@ -59,7 +59,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   self.connection_ = connection;
   self.domain_ = ProtectionDomain::Of(connection, limits.group, why);
   if (self.domain_ == nullptr) return nullptr;
-  // A credit may be under way for each quarter of the receives, besides all that is posted.
+  // The queue has room for a completion of every send and every receive.
   const int entries = static_cast<int>(limits.sends + limits.receives);
   self.completions_ = CompletionQueue::Create(self.domain_, entries, why);
   if (self.completions_ == nullptr) return nullptr;
@@ -80,7 +80,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   const QueuePair::Depth depth{limits.sends, limits.receives, kPiecesMax, sizeof(RingCredit)};
   self.pair_ = QueuePair::Create(connection, self.domain_, self.completions_, depth, why);
   if (self.pair_ == nullptr) return nullptr;
-  // Last, since it takes what is left: the card's own queues are locked as well.
+  // The ring comes last: it takes the locked memory that the card's own queues have left.
   if (!self.MapRing(why)) return nullptr;
   self.copies_.resize(limits.sends);
   self.taken_slots_.reserve(limits.receives);
@@ -117,12 +117,11 @@ void ByteChannel::Break(const std::string& why) {
 
 // How much of `bytes` may be posted now.
 size_t ByteChannel::RoomFor(size_t bytes) const {
-  // The last two of the queue are for credits.
+  // The last two entries of the send queue are reserved for credits.
   if (!open_ || broken() || outstanding() + 2 >= limits_.sends) return 0;
   const size_t room = std::min<size_t>(writer_.Room(), kMessageBytesMax);
   if (room >= bytes) return bytes;
-  // Small pieces only where the ring ends, or where there is nothing that the peer could still
-  // take.
+  // A small partial write is allowed only at the ring's end. Otherwise the sender waits for room.
   const bool is_end = writer_.offset() + room == peer_.ring_bytes;
   const size_t least = std::min<size_t>(kMessageBytesMin, peer_.ring_bytes / 4);
   return room >= least || is_end ? room : 0;
@@ -168,7 +167,7 @@ size_t ByteChannel::PostCopy(const uint8_t* bytes, size_t count) {
   const uint64_t offset = bounce_written_ % kBounceBytes;
   const size_t free =
       std::min<size_t>(kBounceBytes - (bounce_written_ - bounce_freed_), kBounceBytes - offset);
-  // So little at once that completions come before it is all taken.
+  // Copies are small, so that a completion arrives before the bounce buffer is full.
   const size_t taken = RoomFor(std::min({count, free, size_t{kBounceBytes / (2 * kBatch)}}));
   if (taken == 0) return 0;
   std::memcpy(bounce_.get() + offset, bytes, taken);
@@ -204,7 +203,7 @@ bool ByteChannel::PostDirect(const Piece& piece, uint64_t address, uint32_t key)
 bool ByteChannel::Flush(bool wants_completion) {
   if (pending_ == 0 || broken()) return !broken();
   unsignalled_ += pending_;
-  // One completion stands for all before it, so at most the last of a batch asks for one.
+  // A completion covers all earlier requests, so at most the last request of a batch is signalled.
   if (wants_completion || unsignalled_ >= kBatch || outstanding() * 2 >= limits_.sends) {
     requests_[pending_ - 1].send_flags |= IBV_SEND_SIGNALED;
     unsignalled_ = 0;
@@ -239,7 +238,7 @@ void ByteChannel::Repost() {
   taken_slots_.clear();
 }
 
-// What came in is checked: the peer's process may be anybody's by now.
+// Every arrival is checked, because the peer may be hostile.
 bool ByteChannel::OnArrival(const ibv_wc& completion) {
   counters_.arrivals++;
   const uint64_t slot = completion.wr_id & ~kReceiveBit;
@@ -266,7 +265,7 @@ void ByteChannel::OnCompletion(const ibv_wc& completion) {
 
 bool ByteChannel::Poll() {
   completions_->TakeEvents();
-  // Armed first: what completes after the last look is told then.
+  // The queue is armed before the poll, so that a later completion raises an event.
   completions_->Arm();
   ibv_wc done[CompletionQueue::kBatch];
   int count;
@@ -277,7 +276,7 @@ bool ByteChannel::Poll() {
     for (int i = 0; i < count; i++) {
       const ibv_wc& each = done[i];
       if (each.status != IBV_WC_SUCCESS) {
-        // The first one says what happened; all others come back as flushed.
+        // The first failed completion gives the cause. All later requests come back as flushed.
         if (each.status == IBV_WC_WR_FLUSH_ERR) counters_.flushed++;
         if ((each.wr_id & kReceiveBit) == 0) completed_ = std::max(completed_, each.wr_id + 1);
         Break(std::string("a queue pair failed: ") + pair_->StatusText(each.status));
@@ -336,12 +335,12 @@ size_t ByteChannel::Read(const iovec* parts, int count) {
 
 uint64_t ByteChannel::Abort() {
   Break("the queue pair was given up");
-  // What was written here and not rung for never reached the card.
+  // Requests that Flush has not posted never reached the card.
   posted_ -= pending_;
   pending_ = 0;
   if (pair_->MoveToError() != 0) return outstanding();
-  // Unsignalled ones that went well left no completion. One more, which can only be flushed, comes
-  // back after all of them.
+  // Successful unsignalled requests leave no completion. A signalled marker is flushed after all
+  // earlier requests and so proves that they have ended.
   ibv_send_wr marker{};
   marker.wr_id = posted_++;
   marker.opcode = IBV_WR_RDMA_WRITE_WITH_IMM;

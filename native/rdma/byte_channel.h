@@ -17,29 +17,29 @@
 namespace dwcp {
 
 struct ByteChannelLimits {
-  // At most: a process that may lock little gets half, or half of that.
+  // An upper bound. The size is halved until the process can lock the ring.
   uint32_t ring_bytes = 4u << 20;
   uint32_t receives = 128;
   uint32_t sends = 64;
-  // Whose memory these queue pairs may meet: see ProtectionDomain.
+  // Queue pairs of one group share their registered memory: see ProtectionDomain.
   uint64_t group = 0;
 };
 
 struct ByteChannelCounters {
   uint64_t work_requests = 0;  // writes and credits
-  uint64_t doorbells = 0;      // calls that told the card of them
-  uint64_t completions = 0;    // of sends; unsignalled ones have none
-  uint64_t arrivals = 0;       // of receives
+  uint64_t doorbells = 0;      // calls that posted work requests to the card
+  uint64_t completions = 0;    // completions of signalled sends
+  uint64_t arrivals = 0;       // completions of receives
   uint64_t polls = 0;
   uint64_t written_bytes = 0;
-  uint64_t copied_bytes = 0;                       // of these, out of memory that is not registered
-  uint64_t direct_requests = 0, direct_bytes = 0;  // past the ring
+  uint64_t copied_bytes = 0;                       // the part written through the bounce buffer
+  uint64_t direct_requests = 0, direct_bytes = 0;  // writes that bypassed the ring
   uint64_t flushed = 0;                            // work requests that came back undone
 };
 
 class ByteChannel {
  public:
-  // Registered memory that stays as it is until `completed` reaches what `posted` was after it.
+  // Registered memory. It must not change until completed() reaches posted() as read after Post.
   struct Piece {
     const void* start;
     size_t bytes;
@@ -47,7 +47,7 @@ class ByteChannel {
   };
   static constexpr int kPiecesMax = 6;
 
-  // Null and why. The connection knows its device; receives are posted.
+  // Returns null and sets `why` on failure. The connection must already know its device.
   static std::unique_ptr<ByteChannel> Create(std::shared_ptr<Connection> connection,
                                              const ByteChannelLimits& limits, std::string* why);
   // The card touches nothing any more once this returns.
@@ -57,42 +57,41 @@ class ByteChannel {
 
   const RingGrant& grant() const { return grant_; }
   const std::shared_ptr<ProtectionDomain>& domain() const { return domain_; }
-  // The peer's grant; false when it makes no sense.
+  // Takes the peer's grant. Returns false for an invalid grant.
   bool Open(const RingGrant& peer);
   int fd() const { return completions_->fd(); }
   QueuePair& pair() { return *pair_; }
 
-  // Takes as much of the pieces as there is room for, and says how much; Flush rings.
+  // Queues as many bytes as fit and returns their number. Flush hands them to the card.
   size_t Post(const Piece* pieces, int count);
-  // The same of memory that may change at once: it is copied.
+  // Like Post, but copies the bytes, so that the caller may reuse them at once.
   size_t PostCopy(const uint8_t* bytes, size_t count);
-  // Past the ring, into memory that the peer granted by this key, which hears nothing of it: what
-  // is posted behind it arrives behind it. False when there is no room now.
+  // Queues a write into memory that the peer granted under `key`, bypassing the ring. The peer gets
+  // no notice, but later posts arrive after this write. Returns false if there is no room now.
   bool PostDirect(const Piece& piece, uint64_t address, uint32_t key);
-  // Rings for what was posted. The card says when it is done with it, at once if that is wanted, or
-  // with what follows. False when it refused: the channel is broken.
+  // Hands the queued requests to the card. Without `wants_completion` they may be reported only
+  // with a later batch. Returns false if the channel is broken.
   bool Flush(bool wants_completion = false);
-  // Work requests ever, and how many of them the card is done with.
+  // The totals of work requests queued and finished.
   uint64_t posted() const { return posted_; }
   uint64_t completed() const { return completed_; }
 
-  // What the card has done since; the descriptor speaks up for what comes later. False once broken.
+  // Handles all completions and arms fd() for the next. Returns false once the channel is broken.
   bool Poll();
   bool broken() const { return !why_.empty(); }
   const std::string& why() const { return why_; }
   size_t readable() const { return reader_.readable(); }
-  // Copies out what has arrived, in order. The memory that it stood in goes back to the peer.
+  // Copies out received bytes in order, and credits their room in the ring to the peer.
   size_t Read(const iovec* parts, int count);
-  // For nobody's use any more: brings the queue pair into error and waits until every work request
-  // came back. How many did not within the polls that this allows itself: 0 unless the device
-  // hangs.
+  // Ends the channel: moves the queue pair to the error state and polls, for a bounded time, until
+  // every work request is back. Returns the number still outstanding: 0 unless the device fails.
   uint64_t Abort();
   const ByteChannelCounters& counters() const { return counters_; }
 
  private:
   static constexpr uint32_t kBatch = 8;
   static constexpr size_t kMessageBytesMax = 1 << 20;
-  // Less than this is not worth a work request while the peer has more to take.
+  // A smaller partial write is not worth a work request, since the peer will free more room.
   static constexpr size_t kMessageBytesMin = 64 * 1024;
   static constexpr uint32_t kBounceBytes = 64 * 1024;
   static constexpr uint64_t kReceiveBit = uint64_t{1} << 63;
@@ -115,7 +114,7 @@ class ByteChannel {
   void Credit();
   void Break(const std::string& why);
 
-  // In the order in which they must be freed, last first: the queue pair before what it may touch.
+  // Members are destroyed in reverse, so the queue pair goes before the memory that it may touch.
   std::shared_ptr<Connection> connection_;
   std::shared_ptr<ProtectionDomain> domain_;
   std::shared_ptr<CompletionQueue> completions_;
@@ -135,7 +134,7 @@ class ByteChannel {
   uint32_t pending_ = 0;
   ibv_send_wr requests_[kBatch];
   ibv_sge pieces_[kBatch][kPiecesMax];
-  // The bounce memory is a ring, too: what was copied is free again once its request completed.
+  // The bounce buffer is a ring, too. A copy's room is free once its request has completed.
   struct Copied {
     uint64_t request;
     uint64_t end;

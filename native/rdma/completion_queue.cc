@@ -9,7 +9,7 @@
 namespace dwcp {
 namespace {
 
-// Acknowledging takes a lock in the library, so not each event alone.
+// Events are acknowledged in batches, because acknowledging takes a lock in the library.
 constexpr unsigned kAcknowledgeEvery = 64;
 
 }  // namespace
@@ -35,7 +35,7 @@ std::unique_ptr<CompletionQueue> CompletionQueue::Create(std::shared_ptr<Protect
 
 CompletionQueue::~CompletionQueue() {
   const VerbsLibrary& verbs = domain_->verbs();
-  // The library waits for as many acknowledgements as it gave events.
+  // destroy_cq blocks until every event is acknowledged.
   if (unacknowledged_ > 0) verbs.ack_cq_events(queue_, unacknowledged_);
   verbs.destroy_cq(queue_);
   verbs.destroy_comp_channel(channel_);

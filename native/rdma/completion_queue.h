@@ -1,4 +1,4 @@
-// Where a device says what it has done; its descriptor is for epoll.
+// A completion queue, with a descriptor for epoll.
 #pragma once
 #include <memory>
 #include <string>
@@ -11,7 +11,7 @@ namespace dwcp {
 class CompletionQueue {
  public:
   static constexpr int kBatch = 32;
-  // Null and why.
+  // Returns null and sets `why` on failure.
   static std::unique_ptr<CompletionQueue> Create(std::shared_ptr<ProtectionDomain> domain,
                                                  int entries, std::string* why);
   ~CompletionQueue();
@@ -20,12 +20,12 @@ class CompletionQueue {
 
   int fd() const { return channel_->fd; }
   ibv_cq* get() const { return queue_; }
-  // The next completion makes the descriptor readable. Look once more after it: what came before is
-  // not told.
+  // The next completion makes the descriptor readable. Poll after arming, because earlier
+  // completions raise no event.
   bool Arm() { return ibv_req_notify_cq(queue_, 0) == 0; }
-  // The descriptor is readable no more.
+  // Drains the descriptor's events.
   void TakeEvents();
-  // How many completions it put into `out`, or less than 0.
+  // Returns the number of completions in `out`, or a negative value on failure.
   int Poll(ibv_wc (&out)[kBatch]) { return ibv_poll_cq(queue_, kBatch, out); }
 
  private:

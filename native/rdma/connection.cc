@@ -11,13 +11,12 @@
 namespace dwcp {
 namespace {
 
-// 4.096 us times two to the power of this, 0.5 s, without an answer and the card tries again; so
-// often, and the queue pair is in error: a host that is gone is known within some four seconds, and
-// not in half a minute, as rdma_cm would have it.
+// The card retries after 4.096 us * 2^17, about 0.5 s, and fails the queue pair after kRetries. A
+// dead host is noticed in about four seconds; rdma_cm's default takes half a minute.
 constexpr uint8_t kAnswerTimeout = 17;
-constexpr uint8_t kRetries = 6;  // soft-RoCE takes 7 for ever
-// Credits keep us from ever finding the peer without a receive; these are for one that is slow to
-// post the first ones.
+constexpr uint8_t kRetries = 6;  // soft-RoCE treats 7 as unlimited
+// Credits guarantee that the peer has a receive posted. These retries cover a peer that is slow to
+// post its first receives.
 constexpr uint8_t kReceiverNotReadyRetries = 3;
 
 rdma_conn_param ParametersOf(const void* data, size_t bytes) {
@@ -89,7 +88,7 @@ Connection::Connection(std::shared_ptr<ConnectionEvents> events, rdma_cm_id* id,
     : events_(std::move(events)), id_(id), owner_(owner) {
   id_->context = this;
   uint8_t timeout = kAnswerTimeout;
-  // A kernel that does not know it goes on with its own.
+  // A kernel without this option keeps its default time-out.
   verbs().set_option(id_, RDMA_OPTION_ID, RDMA_OPTION_ID_ACK_TIMEOUT, &timeout, sizeof timeout);
 }
 

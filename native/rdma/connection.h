@@ -1,5 +1,4 @@
-// Finding the peer and agreeing to talk, by rdma_cm. Nothing here waits: each step is answered by
-// an event of the channel.
+// Connection set-up through rdma_cm. No call blocks: an event of the channel answers each step.
 #pragma once
 #include <sys/socket.h>
 
@@ -17,13 +16,13 @@ class Connection;
 
 class ConnectionEvents {
  public:
-  // What the other side says when it asks or accepts; rdma_cm pads it with zeros.
+  // The bound on the private data of a request or an accept. rdma_cm pads the data with zeros.
   static constexpr size_t kDataBytesMax = 196;
   struct Event {
     rdma_cm_event_type type;
-    int status;  // of the step, as rdma_cm has it; 0 when it went well
+    int status;  // the step's status from rdma_cm; 0 is success
     Connection* connection;
-    rdma_cm_id* caller;  // of a request to connect: to be adopted, or it is never answered
+    rdma_cm_id* caller;  // set for a connect request, which must be adopted to be answered
     size_t data_bytes;
     std::array<uint8_t, kDataBytesMax> data;
   };
@@ -37,8 +36,8 @@ class ConnectionEvents {
   const VerbsLibrary& verbs() const { return verbs_; }
   rdma_event_channel* get() const { return channel_; }
   int fd() const { return channel_->fd; }
-  // False when there is none. It is acknowledged already, so whoever hears it may end its
-  // connection.
+  // Returns false if no event waits. The event is already acknowledged, so its handler may destroy
+  // the connection.
   bool Next(Event* out);
   const char* Name(const Event& event) const { return verbs_.event_str(event.type); }
 
@@ -49,10 +48,10 @@ class ConnectionEvents {
 
 class Connection {
  public:
-  // Null and why.
+  // Returns null and sets `why` on failure.
   static std::shared_ptr<Connection> Create(std::shared_ptr<ConnectionEvents> events, void* owner,
                                             std::string* why);
-  // Of a caller: its queue pair and answer are ours to make.
+  // Takes over an incoming request. The owner must create the queue pair and accept, or reject.
   static std::shared_ptr<Connection> Adopt(std::shared_ptr<ConnectionEvents> events,
                                            rdma_cm_id* caller, void* owner);
   Connection(std::shared_ptr<ConnectionEvents> events, rdma_cm_id* id, void* owner);
@@ -63,12 +62,12 @@ class Connection {
   const VerbsLibrary& verbs() const { return events_->verbs(); }
   rdma_cm_id* id() const { return id_; }
   void* owner() const { return owner_; }
-  // Its events are nobody's from here on.
+  // Later events of this connection have no owner.
   void Disown() { owner_ = nullptr; }
   // Null until the address was resolved, or for a listener of every address.
   ibv_context* device() const { return id_->verbs; }
 
-  // Each of these: 0, or minus errno.
+  // Each call returns 0 or minus errno.
   int Listen(const sockaddr* address, int backlog);
   int ResolveAddress(const sockaddr* source, const sockaddr* target, int timeout_ms);
   int ResolveRoute(int timeout_ms);

@@ -27,8 +27,8 @@ const char* StateName(int state) {
   }
 }
 
-// A RoCE port is known by the addresses of its network interface; those of the link alone reach
-// nobody by themselves.
+// A RoCE port's GIDs are the addresses of its network interface. Link-local addresses are skipped,
+// because they are useless without a zone.
 void AddAddress(const ibv_gid& gid, std::vector<std::string>* addresses) {
   const auto* v6 = reinterpret_cast<const in6_addr*>(gid.raw);
   if (IN6_IS_ADDR_UNSPECIFIED(v6) || IN6_IS_ADDR_LINKLOCAL(v6)) return;
@@ -50,7 +50,7 @@ void AddPorts(const VerbsLibrary& verbs, ibv_device* device, std::vector<RdmaPor
   if (verbs.query_device(context, &attributes) != 0) attributes.phys_port_cnt = 0;
   for (int number = 1; number <= attributes.phys_port_cnt; number++) {
     ibv_port_attr port{};
-    // The exported function fills what was there when it was made, which is all that is read here.
+    // The exported function fills only the fields of the old layout. No other field is read here.
     if (verbs.query_port(context, static_cast<uint8_t>(number),
                          reinterpret_cast<_compat_ibv_port_attr*>(&port)) != 0) {
       continue;

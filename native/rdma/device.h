@@ -1,4 +1,4 @@
-// What RDMA devices this machine has. Works, and says why there are none, in every build.
+// Lists this machine's RDMA devices. Available in every build, even without the verbs headers.
 #pragma once
 #include <cstdint>
 #include <string>
@@ -10,12 +10,12 @@ struct RdmaPort {
   std::string device;
   int port = 0;
   std::string state;                   // active, down, ...
-  uint32_t mtu_bytes = 0;              // of the packets in use
-  std::vector<std::string> addresses;  // of the network below, as rdma_cm takes them
+  uint32_t mtu_bytes = 0;              // the active MTU
+  std::vector<std::string> addresses;  // IP addresses, as rdma_cm takes them
   uint32_t queue_pairs_max = 0;
 };
 
-// Empty, and why, where there is nothing that could be used.
+// Returns no ports and sets `why` if RDMA is unavailable.
 std::vector<RdmaPort> ListRdmaPorts(std::string* why);
 
 }  // namespace dwcp

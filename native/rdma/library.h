@@ -57,7 +57,7 @@ struct VerbsLibrary {
   DWCP_RDMACM(DWCP_MEMBER)
 #undef DWCP_MEMBER
 
-  // Loaded by the first who asks and never unloaded; null, and why, where the machine lacks it.
+  // Loads the libraries once and never unloads them. Returns null and sets `why` on failure.
   static const VerbsLibrary* Load(std::string* why);
 };
 

@@ -44,7 +44,7 @@ std::shared_ptr<MemoryRegion> MemoryRegion::Register(std::shared_ptr<ProtectionD
   int access = 0;
   if (use != Use::kSource) access |= IBV_ACCESS_LOCAL_WRITE;
   if (use == Use::kGranted) access |= IBV_ACCESS_REMOTE_WRITE;
-  // Not the macro of the header, which would want the library at link time.
+  // The header's ibv_reg_mr macro would need the library at link time.
   const auto reg_mr = domain->verbs().reg_mr;
   ibv_mr* region = reg_mr(domain->get(), start, bytes, access);
   if (region == nullptr) {

@@ -1,6 +1,6 @@
-// Memory that a device may reach: pinned, bounded over the whole process, and revoked with the
-// object. Who holds memory that is registered again and again keeps its region beside it
-// (engine/staging.h), which is the cache: a chunk costs no registration in the steady state.
+// Memory registered with a device: pinned, counted against a budget of the whole process, and
+// revoked by the destructor. Reused buffers keep their registration (engine/staging.h), so a chunk
+// costs no registration in the steady state.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -30,10 +30,10 @@ class PinBudget {
 
 class MemoryRegion {
  public:
-  // kSource: the device reads it for what we post. kSink: it also writes what we receive.
-  // kGranted: the peer writes into it, too, by its remote key.
+  // kSource: the device reads the memory for sends. kSink: the device also writes receives there.
+  // kGranted: the peer may write there too, with the remote key.
   enum class Use { kSource, kSink, kGranted };
-  // Null and why: the budget, or what the kernel lets this process lock.
+  // Returns null and sets `why` on failure, as when the budget or RLIMIT_MEMLOCK is exceeded.
   static std::shared_ptr<MemoryRegion> Register(std::shared_ptr<ProtectionDomain> domain,
                                                 void* start, size_t bytes, Use use,
                                                 std::string* why);
@@ -43,8 +43,8 @@ class MemoryRegion {
   MemoryRegion(const MemoryRegion&) = delete;
   MemoryRegion& operator=(const MemoryRegion&) = delete;
 
-  // Its keys are none any more, and nobody writes by them once this said so. False when the device
-  // refused: it may be asked again.
+  // Deregisters the memory. After `true` its keys are invalid and no peer can write with them.
+  // Returns false if the device refused; the call may be repeated.
   bool Revoke();
 
   const ProtectionDomain* domain() const { return domain_.get(); }

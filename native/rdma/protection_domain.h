@@ -1,6 +1,5 @@
-// What a group of queue pairs registers with one device: a key that was granted to one of them is
-// good for all of them, and for no other. A group is a link, so a peer that hears of another one's
-// keys can do nothing with them.
+// The registrations of one group of queue pairs on one device. A key is valid for all queue pairs
+// of its group and for no others. A group is a link, so no peer can use another peer's keys.
 #pragma once
 #include <cstdint>
 #include <memory>
@@ -14,7 +13,7 @@ namespace dwcp {
 
 class ProtectionDomain {
  public:
-  // Of the device that the connection goes by, the same one for everybody; null and why.
+  // The group's shared domain on the connection's device. Returns null and sets `why` on failure.
   static std::shared_ptr<ProtectionDomain> Of(std::shared_ptr<Connection> connection,
                                               uint64_t group, std::string* why);
   ProtectionDomain(std::shared_ptr<Connection> connection, ibv_pd* domain)
@@ -29,8 +28,8 @@ class ProtectionDomain {
 
  private:
   const VerbsLibrary& verbs_;
-  // librdmacm closes a device that was removed with the last connection that went by it, whatever
-  // is still registered there.
+  // This connection keeps the device open. librdmacm closes a removed device with its last
+  // connection, even while memory is still registered.
   std::shared_ptr<Connection> connection_;
   ibv_pd* domain_;
 };

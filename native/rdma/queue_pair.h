@@ -1,6 +1,5 @@
-// A reliable connected queue pair. rdma_cm takes it from reset to ready to send while the
-// connection is made; from then on it is ours to bring into error, once, which returns everything
-// that was posted to it as flushed.
+// A reliable connected queue pair. rdma_cm takes the pair from reset to ready-to-send while it
+// connects. Our only transition is to the error state, which flushes all posted requests.
 #pragma once
 #include <memory>
 #include <string>
@@ -17,21 +16,20 @@ class QueuePair {
   struct Depth {
     uint32_t sends, receives, parts, inline_bytes;
   };
-  // Null and why. Its completions, of both directions, go to `completions`.
+  // Sends and receives both complete on `completions`. Returns null and sets `why` on failure.
   static std::unique_ptr<QueuePair> Create(std::shared_ptr<Connection> connection,
                                            std::shared_ptr<ProtectionDomain> domain,
                                            std::shared_ptr<CompletionQueue> completions,
                                            const Depth& depth, std::string* why);
-  // From here on the device touches nothing any more that was posted or granted through it.
+  // Afterwards the device touches no memory on behalf of this queue pair.
   ~QueuePair();
   QueuePair(const QueuePair&) = delete;
   QueuePair& operator=(const QueuePair&) = delete;
 
-  // 0, or minus errno. A chain is one doorbell.
+  // Returns 0 or minus errno. A chain of requests costs one doorbell.
   int PostSends(ibv_send_wr* first);
   int PostReceives(ibv_recv_wr* first);
-  // 0, or minus errno. The device stops sending and receiving; what is outstanding comes back as
-  // flushed.
+  // Stops the pair and flushes its outstanding requests. Returns 0 or minus errno.
   int MoveToError();
   State state() const;
   const char* StatusText(ibv_wc_status status) const;

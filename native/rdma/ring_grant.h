@@ -19,7 +19,7 @@ struct RingGrant {
   uint32_t key = 0;
   uint32_t receives = 0;
 
-  // The peer chose these numbers.
+  // The numbers come from the peer and must be checked.
   bool IsSane() const {
     return magic == kMagic && ring_bytes >= kRingBytesMin && ring_bytes <= kRingBytesMax &&
            receives >= kReceivesMin && receives <= kReceivesMax && address + ring_bytes > address;
@@ -27,13 +27,13 @@ struct RingGrant {
 };
 static_assert(sizeof(RingGrant) == 24, "it travels as it lies in memory");
 
-// Absolute, so that one which is lost in a newer one costs nothing.
+// The counts are totals, so a newer credit replaces all older credits.
 struct RingCredit {
   static constexpr uint32_t kMagic = 0x43525744;  // "DWRC"
   uint32_t magic = kMagic;
   uint32_t zero = 0;
-  uint64_t taken_bytes = 0;  // of the ring, ever
-  uint64_t receives = 0;     // posted, ever
+  uint64_t taken_bytes = 0;  // bytes read from the ring
+  uint64_t receives = 0;     // receives posted
 };
 static_assert(sizeof(RingCredit) == 24, "it travels as it lies in memory");
 

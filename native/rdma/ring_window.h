@@ -1,5 +1,5 @@
-// The arithmetic of writing into a ring that somebody else reads, without any device: where the
-// next bytes go, how many may, and what the peer's word about it may be.
+// The arithmetic of a ring that the peer reads, without any device: the next offset, the free room,
+// and the checks of the peer's credits.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -8,17 +8,17 @@
 
 namespace dwcp {
 
-// Of the side that writes.
+// The writing side.
 class RingWriter {
  public:
-  // So many receives stay for credits: data never takes the last ones.
+  // The receives reserved for credits, which data never uses.
   static constexpr uint64_t kReserved = 8;
 
   void Open(const RingGrant& peer) {
     ring_bytes_ = peer.ring_bytes;
     receives_ = receives_max_ = peer.receives;
   }
-  // How many bytes one message may have now: they lie in one piece.
+  // The contiguous bytes that one message may have now.
   uint64_t Room() const {
     if (receives_ - messages_ <= kReserved) return 0;
     const uint64_t left = ring_bytes_ - (written_ - taken_);
@@ -33,7 +33,7 @@ class RingWriter {
     messages_++;
   }
   void Credited() { messages_++; }
-  // False when the peer says what cannot be.
+  // Takes the peer's credit. Returns false for an impossible credit.
   bool Hear(const RingCredit& credit) {
     if (credit.magic != RingCredit::kMagic) return false;
     if (credit.taken_bytes < taken_ || credit.taken_bytes > written_) return false;
@@ -46,20 +46,20 @@ class RingWriter {
  private:
   uint64_t ring_bytes_ = 0;
   uint64_t receives_max_ = 0;
-  uint64_t written_ = 0;   // ever, as all of these
-  uint64_t taken_ = 0;     // as the peer said last
-  uint64_t messages_ = 0;  // each takes one receive
-  uint64_t receives_ = 0;  // that the peer posted
+  uint64_t written_ = 0;   // a running total, like the three below
+  uint64_t taken_ = 0;     // bytes read, by the peer's last credit
+  uint64_t messages_ = 0;  // messages sent; each uses one receive
+  uint64_t receives_ = 0;  // receives that the peer posted
 };
 
-// Of the side that reads.
+// The reading side.
 class RingReader {
  public:
   void Open(uint32_t ring_bytes, uint32_t receives) {
     ring_bytes_ = ring_bytes;
     receives_ = posted_ = told_posted_ = receives;
   }
-  // A doorbell: so many bytes are new, at this position. False when that cannot be.
+  // Takes a doorbell for `bytes` new bytes at `position`. Returns false for an impossible write.
   bool Arrived(uint64_t bytes, uint32_t position) {
     if (bytes == 0 || position != static_cast<uint32_t>(arrived_)) return false;
     if (bytes > ring_bytes_ - arrived_ % ring_bytes_) return false;
@@ -68,12 +68,12 @@ class RingReader {
     return true;
   }
   uint64_t readable() const { return arrived_ - taken_; }
-  // What lies in one piece at offset().
+  // The readable bytes at offset(), up to the ring's end.
   uint64_t contiguous() const { return std::min(readable(), ring_bytes_ - offset()); }
   uint64_t offset() const { return taken_ % ring_bytes_; }
   void Took(uint64_t bytes) { taken_ += bytes; }
   void Posted(uint64_t receives) { posted_ += receives; }
-  // The peer should hear: a quarter of either is enough for it to go on meanwhile.
+  // A credit is due after a quarter of the ring or of the receives, so that the peer never stalls.
   bool OwesCredit() const {
     return (taken_ - told_taken_) * 4 >= ring_bytes_ || (posted_ - told_posted_) * 4 >= receives_;
   }

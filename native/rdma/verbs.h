@@ -1,6 +1,6 @@
-// The types of libibverbs and librdmacm, where their headers are there at build time. The libraries
-// themselves are looked for at run time (library.h), so one build serves machines without them. Who
-// defines DWCP_WITHOUT_VERBS gets what a machine without the headers does.
+// The types of libibverbs and librdmacm, if their headers exist at build time. The libraries are
+// loaded at run time (library.h), so one build also serves machines without them.
+// DWCP_WITHOUT_VERBS forces a build as if the headers were missing.
 #pragma once
 
 #if !defined(DWCP_WITHOUT_VERBS) && __has_include(<infiniband/verbs.h>) && \
