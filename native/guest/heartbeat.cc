@@ -39,7 +39,7 @@ void Heartbeat::Tell(uint64_t counter) {
   char line[kLineBytesMax];
   const int length = std::snprintf(line, sizeof(line), "%s %" PRIu64 " %" PRIu64 "\n",
                                    name_.c_str(), counter, now_ns);
-  // A line that is lost tells less, never something wrong.
+  // A lost line is harmless: the observer learns less, but nothing false.
   if (write(fd_, line, static_cast<size_t>(length)) != length) return;
 }
 

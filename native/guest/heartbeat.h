@@ -1,17 +1,17 @@
-// The guest's own word that it runs: a line in a pipe that somebody outside dwcp holds.
+// The guest's own evidence that it runs: lines in a pipe that an observer outside dwcp reads.
 #pragma once
 #include <cstdint>
 #include <string>
 
 namespace dwcp::guest {
 
-// One line per beat, at most one a millisecond: "PID START_NS COUNTER NOW_NS\n". PID and START_NS
+// One line per beat, at most one a millisecond: "PID START_NS COUNTER NOW_NS". PID and START_NS
 // name this process; both times are CLOCK_MONOTONIC. A line is one write below PIPE_BUF, so lines
-// of many guests never mix. It is told by the thread that works, so a guest that stands still is
-// silent, and it never waits: a full pipe, or one that nobody reads, loses the line.
+// of many guests never mix. The working thread writes the line, so a stopped guest is silent. The
+// write never blocks: a pipe that is full or has no reader loses the line.
 class Heartbeat {
  public:
-  // Nothing is told without a path, nor to a pipe that nobody holds open.
+  // The heartbeat is off if `pipe_path` is null or the pipe has no reader.
   explicit Heartbeat(const char* pipe_path);
   ~Heartbeat();
   Heartbeat(const Heartbeat&) = delete;

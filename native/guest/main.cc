@@ -22,8 +22,8 @@ using dwcp::guest::Report;
 using dwcp::guest::Workload;
 using Flags = std::map<std::string, std::string>;
 
-// Without it an agent finds dirty pages in another way; the log says why. The descriptor stays open
-// for as long as the process lives.
+// A failure is only logged, because the agent has other ways to find dirty pages. The descriptor
+// stays open for the life of the process.
 void LetWritesBeTracked(const dwcp::Region& region) {
   try {
     dwcp::TrackWrites(region.data(), region.size_bytes());

@@ -107,7 +107,7 @@ void Workload::Pause() {
   changed_.wait(lock, [this] { return parked_ == 2; });
 }
 
-// Holding the lock; waits while paused. False when the process ends.
+// Waits while paused. The caller holds the lock. Returns false when the process ends.
 bool Workload::Park(std::unique_lock<std::mutex>& lock) {
   if (running_) return !quitting_;
   ++parked_;
@@ -135,7 +135,7 @@ void Workload::Ledger() {
     ring_[number % kRingSlots] = {number, from, to, amount, now_us};
     header_->last_operation_us = now_us;
     header_->operations = number;
-    // Inside the lock: a guest that was told to be paused has said its last beat.
+    // The beat is written under the lock, so that no beat follows the return of Pause.
     heartbeat_.Tell(number);
     lock.unlock();
     std::this_thread::sleep_for(std::chrono::microseconds(kOperationIntervalUs));
@@ -156,8 +156,7 @@ void Workload::Writer() {
     if (!Park(lock)) break;
     lock.unlock();
     const uint64_t now_us = ClockUs(CLOCK_MONOTONIC);
-    // A pause owes nothing, and what a starved writer missed beyond the limit is not caught up
-    // with.
+    // Paused time owes no writes, and a starved writer catches up by at most kCatchUpUsMax.
     const uint64_t elapsed_us = was_running ? std::min(now_us - last_us, kCatchUpUsMax) : 0;
     owed_pages += pages_per_us * static_cast<double>(elapsed_us);
     last_us = now_us;

@@ -14,7 +14,7 @@ namespace dwcp::guest {
 struct WorkloadOptions {
   uint64_t dirty_bytes_per_sec;
   uint64_t working_set_bytes;  // 0: all data pages
-  uint64_t zero_permille;      // of the data pages, at the start
+  uint64_t zero_permille;      // the share of data pages that start as zeros
 };
 
 struct Report {
@@ -42,8 +42,8 @@ class Workload {
   bool is_running() const { return running_; }
   Report MakeReport();
   void ResetGap();
-  // Writes one word in each of `count` data pages: start, start + stride, ... around the data
-  // pages. For measuring dirty tracking, while paused. Nanoseconds that the writes took.
+  // Writes one word in each of `count` data pages: start, start + stride, ..., wrapping around.
+  // Used to measure dirty tracking while paused. Returns the nanoseconds that the writes took.
   uint64_t WritePages(uint64_t start, uint64_t stride, uint64_t count);
 
  private:
