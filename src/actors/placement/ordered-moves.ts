@@ -24,6 +24,7 @@ export interface MoveEnded {
 }
 
 export interface OrderedMovesParts {
+  readonly self: string;
   readonly node: ActorRef<NodeMessage>;
   readonly ownership: Ownership;
   readonly view: NodeView;
@@ -47,6 +48,9 @@ export class OrderedMoves {
   }
 
   order<M>(move: OrderedMove, planner: string, context: ActorContext<M | MoveEnded>): MoveReport {
+    const { self, ownership } = this.#parts;
+    // A liar's order would make the owner sign its VM away.
+    if (planner !== self && ownership.group().consensus?.engine === 'pbft') return untrusted(self);
     const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
     if (known?.type === 'moving') this.#steer(move, context);
     else this.#orders.delete(move.vm);
@@ -118,6 +122,12 @@ export class OrderedMoves {
     }
     return report;
   }
+}
+
+function untrusted(self: string): MoveReport {
+  const message = `"${self}" takes no orders from other hosts while the group runs pbft`;
+  const hint = `Run the plan through the agent of ${self}.`;
+  return { type: 'failed', problem: { code: 'ERR_DWCP_UNSUPPORTED', message, hint } };
 }
 
 function destinationLost({ to }: OrderedMove): MoveReport {
