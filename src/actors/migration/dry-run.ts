@@ -26,8 +26,8 @@ interface DryRunCommand {
   readonly step: 'begin';
   readonly guestName: string;
   readonly options: MigrateOptions;
-  /** What the link was measured to carry; null when nobody knows. */
-  readonly linkBytesPerSec: number | null;
+  /** What the link was measured to carry; 0 when nobody knows. */
+  readonly linkBytesPerSec: number;
   readonly done: Completion<MoveCheck>;
 }
 

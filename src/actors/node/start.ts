@@ -387,7 +387,8 @@ class RunningNode implements DwcpNode {
       id: newMigrationId(this.#random).migrationId,
       guestName: accept(guestNameForm, 'the name of a guest', guestName),
       options: acceptMigrateOptions(options),
-      linkBytesPerSec: link?.forecast?.bytesPerSec ?? null,
+      linkBytesPerSec:
+        link?.forecast?.bytesPerSec ?? this.#node.placement.rates.reached(options.to),
       done,
     });
     return this.#ask(command, { signal, timeoutMs });

@@ -23,6 +23,11 @@ export class LinkRates {
     this.#migrationBandwidth = migrationBandwidth;
   }
 
+  /** Bytes per second of the best of the last moves, since the others may have shared the link; 0 before any move. */
+  reached(peer: string): number {
+    return Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
+  }
+
   /** Links of which nothing is known are left out. */
   list(nowUs: number): readonly LinkRate[] {
     const forecasts = new Map(this.forecasts().map(({ peer, forecast }) => [peer, forecast]));
@@ -32,9 +37,7 @@ export class LinkRates {
       }
       const limit = lowestLimit(this.#limits.get(peer) ?? 0, this.#migrationBandwidth);
       const forecast = forecasts.get(peer);
-      // The best of the last moves: the others may have shared the link.
-      const reached = Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
-      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? reached, limit);
+      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.reached(peer), limit);
       if (bytesPerSec === 0) return [];
       const low = forecast?.within80?.low ?? bytesPerSec * CAUTION;
       const measuredBy = forecast ? 'forecast' : 'moves';
