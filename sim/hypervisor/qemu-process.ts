@@ -1,5 +1,5 @@
 /**
- * QEMU 7.2 as far as a migration meets it, after `facts/qemu-stream.md`: it finds its own dirty pages and
+ * QEMU 7.2 as far as a migration meets it: it finds its own dirty pages and
  * writes its own stream into a socket, switches by itself when what is left fits its limit, and waits for
  * SHUT on the return path. A source that gets SHUT with an error, or loses that path, **resumes its guest
  * by itself** unless it is stopped by a signal; a source whose guest was stopped first does not. A

@@ -89,7 +89,7 @@ export interface SpawnedNode {
   readonly ports: ListeningPorts;
 }
 
-/** The options were checked (`node-limits.ts`). After a failure the caller shuts `host` down. */
+/** The options were checked (`limits.ts`). After a failure the caller shuts `host` down. */
 export function spawnNode(
   host: ActorHost,
   options: SpawnNodeOptions,
