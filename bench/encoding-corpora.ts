@@ -1,7 +1,7 @@
 /** What codecs are tried on, by name: each a number of bytes made of whole pages. */
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
-import { randomOf, realFiles } from './wan-guest-content.ts';
+import { randomOf, realFiles } from './wan/guest-content.ts';
 
 export interface Corpus {
   readonly name: string;

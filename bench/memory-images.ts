@@ -8,11 +8,11 @@ import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { linuxMachine } from '../src/cli/demo/linux-guest.ts';
 import { assert } from '../src/util/assert.ts';
-import { freePort, until } from './migration-qemu-run.ts';
-import { killVm, launchVm, type SavedVm, type VmHandle } from './migration-qemu-vm.ts';
-import { LoadProcess } from './wan-guest.ts';
-import { GuestClient } from './wan-guest-client.ts';
-import type { LoadPlan } from './wan-guest-load.ts';
+import { freePort, until } from './migration/qemu-run.ts';
+import { killVm, launchVm, type SavedVm, type VmHandle } from './migration/qemu-vm.ts';
+import { LoadProcess } from './wan/guest.ts';
+import { GuestClient } from './wan/guest-client.ts';
+import type { LoadPlan } from './wan/guest-load.ts';
 
 export type ImageKind = 'idle' | 'key-value server under load' | 'compiler run';
 

@@ -8,7 +8,7 @@ import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type { Wan } from '../lab/wan.ts';
-import { realFiles } from '../wan-guest-content.ts';
+import { realFiles } from '../wan/guest-content.ts';
 
 export type Arm = 'ours' | 'libvirt' | 'tuned';
 

@@ -6,7 +6,7 @@ import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { killVm, launchVm, migrated, type VmHandle } from '../migration-qemu-vm.ts';
+import { killVm, launchVm, migrated, type VmHandle } from '../migration/qemu-vm.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 
 /** Nothing else listens in the namespace of the destination. */

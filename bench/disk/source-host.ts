@@ -2,7 +2,7 @@
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
-import { clientOf, until } from '../migration-qemu-run.ts';
+import { clientOf, until } from '../migration/qemu-run.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 import { moveByMirror } from './mirror.ts';
 

@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
+import { runOurs } from '../link/transport-runs.ts';
 import { chosen } from '../settings.ts';
 import { atLeast } from '../statistics.ts';
-import { runOurs } from '../transport-runs.ts';
 import { countsIn } from './counts.ts';
 import { StateGroup } from './state-group.ts';
 

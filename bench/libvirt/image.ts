@@ -1,7 +1,7 @@
 /** The raw image of the lab's VM: the blocks that the guest works on, then files of this machine, then a hole. */
 import { randomBytes } from 'node:crypto';
 import { closeSync, ftruncateSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
-import { realFiles } from '../wan-guest-content.ts';
+import { realFiles } from '../wan/guest-content.ts';
 
 const BLOCK_BYTES = 4096;
 const PIECE_BYTES = 2 ** 20;

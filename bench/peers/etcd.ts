@@ -10,9 +10,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { KvClient } from '../consensus/kv/client.ts';
+import { allKeys, operationOf } from '../consensus/kv/load.ts';
 import { checkout } from '../harness.ts';
-import { KvClient } from '../kv-client.ts';
-import { allKeys, operationOf } from '../kv-load.ts';
 
 const MEMBERS = 3;
 const READY_WITHIN_MS = 30_000;

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { clientOf } from '../../bench/migration-qemu-run.ts';
+import { clientOf } from '../../bench/migration/qemu-run.ts';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
 import type { LibvirtHost } from '../../../bench/libvirt/hosts.ts';
 import { type LibvirtLab, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
-import { randomOf } from '../../../bench/wan-guest-content.ts';
+import { randomOf } from '../../../bench/wan/guest-content.ts';
 
 /** Post-copy is left out: there a relay's death costs the guest, by design. */
 const MODES = [[], ['--parallel'], ['--copy-storage-synchronous-writes']];

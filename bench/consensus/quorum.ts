@@ -1,0 +1,123 @@
+/** What it costs to believe a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
+import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
+import type { SignatureCheck } from '../../src/ports/signatures.ts';
+import { certificateChecks, type Rules } from '../../src/protocols/pbft/certificate.ts';
+import { Gate } from '../../src/protocols/pbft/gate.ts';
+import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';
+import { quorumOf } from '../../src/protocols/pbft/quorum.ts';
+import { voteStatement } from '../../src/protocols/pbft/statement.ts';
+import type { Certificate, Effect } from '../../src/protocols/pbft/types.ts';
+import { ed25519, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';
+import { assert } from '../../src/util/assert.ts';
+import { promised } from '../../src/util/promised.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import { benchDocument, measureCase } from '../harness.ts';
+
+const GROUP = '1'.repeat(64);
+
+export const quorumBench: Bench = {
+  name: 'quorum',
+  describe: 'certificates of a quorum: one by one, many at once, and known ones',
+  run: async (options) => {
+    const results: BenchResult[] = [];
+    for (const members of options.quick ? [4] : [4, 7, 10]) {
+      results.push(...(await measureGroup(members, options)));
+    }
+    return benchDocument('quorum', results);
+  },
+};
+
+type Check = (certificates: readonly (readonly SignatureCheck[])[]) => Promise<void>;
+
+async function measureGroup(
+  members: number,
+  { quick, onProgress }: BenchRunOptions,
+): Promise<readonly BenchResult[]> {
+  const rules = rulesOf(members);
+  const keys = Array.from({ length: members }, () => generateKeyPairSync('ed25519').privateKey);
+  const count = quick ? 8 : 400;
+  const certificates = Array.from({ length: count }, (_each, at) =>
+    certificateChecks(rules, certificateOf(rules, keys, at + 1), 'commit'),
+  );
+  const publicKeys = keys.map(rawPublicKey);
+  const [privateKey] = keys;
+  assert(privateKey !== undefined, 'a group has members');
+  const signatures = ed25519({ privateKey, publicKeys });
+  const believe = async (checks: readonly SignatureCheck[]): Promise<void> => {
+    const valid = await promised<readonly boolean[]>((done) => signatures.verify(checks, done));
+    assert(!valid.includes(false), 'every signature is good');
+  };
+  const gate = knowing(certificates.flat());
+  const ways: Readonly<Record<string, Check>> = {
+    'one by one': async (all) => {
+      for (const checks of all) await believe(checks);
+    },
+    'many at once': async (all) => void (await Promise.all(all.map(believe))),
+    known: async (all) => {
+      for (const checks of all)
+        assert(
+          checks.every((check) => gate.isKnown(check)),
+          'it is known',
+        );
+    },
+  };
+  const plain = publicKeys.map(publicKeyOf);
+  const bare: Check = async (all) => {
+    for (const { member, statement, signature } of all.flat()) {
+      const key = plain[member - 1];
+      assert(key !== undefined && verify(null, statement, key, signature), 'it is good');
+    }
+  };
+  const rate = (check: Check) => async (): Promise<number> => {
+    const startedMs = performance.now();
+    await check(certificates);
+    return count / ((performance.now() - startedMs) / 1000);
+  };
+  const results: BenchResult[] = [];
+  for (const [name, check] of Object.entries(ways)) {
+    results.push(
+      await measureCase({
+        case: `${quorumOf(members)} signatures of ${members} members, ${name}`,
+        unit: 'certificates/s',
+        higherIsBetter: true,
+        floor: null,
+        onProgress,
+        repetitions: quick ? 2 : 7,
+        warmups: quick ? 0 : 1,
+        ours: { name: 'dwcp', run: rate(check) },
+        peers: [{ name: 'Ed25519 of OpenSSL, one core', run: rate(bare) }],
+        targets: () => [],
+      }),
+    );
+  }
+  return results;
+}
+
+function rulesOf(members: number): Rules {
+  const { checkpointEvery, window } = PBFT_LIMITS;
+  return { domain: { group: GROUP, epoch: 1 }, members, checkpointEvery, window };
+}
+
+function certificateOf(rules: Rules, keys: readonly KeyObject[], sequence: number): Certificate {
+  const vote = { view: 1, sequence, digest: '2'.repeat(64) };
+  const signatures = keys.slice(0, quorumOf(rules.members)).map((key, at) => {
+    const statement = voteStatement(rules.domain, at + 1, 'commit', vote);
+    return { member: at + 1, signature: new Uint8Array(sign(null, statement, key)) };
+  });
+  return { vote, signatures };
+}
+
+/** As a member that has checked them before. */
+function knowing(checks: readonly SignatureCheck[]): Gate {
+  const asked: Extract<Effect, { type: 'verify' }>[] = [];
+  const gate = new Gate(checks.length, (effect) => {
+    if (effect.type === 'verify') asked.push(effect);
+  });
+  gate.ask(1, checks, () => {});
+  for (const { id, checks: all } of asked)
+    gate.answered(
+      id,
+      all.map(() => true),
+    );
+  return gate;
+}

@@ -1,0 +1,56 @@
+/** What no migration on this machine can beat, measured next to the migrations that are held against it. */
+import { createRegion, digestPages } from '../../src/native.ts';
+import { runOurs } from '../link/transport-runs.ts';
+
+const GIB = 2 ** 30;
+const PAGE_BYTES = 4096;
+
+export interface Floors {
+  /** Bytes per second that one link of ours carries between two touched regions. */
+  readonly transportBytesPerSec: number;
+  /** Seconds that the kernel takes to hand out a GiB of shared memory that nobody had before. */
+  readonly firstTouchSecondsPerGib: number;
+  readonly memcpyBytesPerSec: number;
+}
+
+export async function measureFloors(regionBytes: number): Promise<Floors> {
+  return {
+    transportBytesPerSec: await measureTransport(regionBytes),
+    firstTouchSecondsPerGib: measureFirstTouch(regionBytes),
+    memcpyBytesPerSec: measureMemcpy(Math.min(regionBytes, GIB / 4)),
+  };
+}
+
+/** The shape that an agent uses unless told otherwise: 8 streams, 1 MiB chunks. */
+async function measureTransport(regionBytes: number): Promise<number> {
+  const shape = { streams: 8, chunkBytes: 2 ** 20, regionBytes, passes: 1 };
+  return (await runOurs(shape)).bytesPerSec;
+}
+
+/** Digesting fresh pages faults each in; digesting them again is what the digests alone cost. */
+function measureFirstTouch(bytes: number): number {
+  const region = createRegion({ name: 'first-touch', sizeBytes: bytes });
+  const digestSeconds = (): number => {
+    const startedAt = performance.now();
+    digestPages(region, 0, bytes / PAGE_BYTES);
+    return (performance.now() - startedAt) / 1000;
+  };
+  try {
+    const fresh = digestSeconds();
+    return Math.max(0, fresh - digestSeconds()) / (bytes / GIB);
+  } finally {
+    region.close();
+  }
+}
+
+function measureMemcpy(bytes: number): number {
+  const source = Buffer.alloc(bytes, 1);
+  const target = Buffer.alloc(bytes, 2);
+  let best = 0;
+  for (let run = 0; run < 3; run += 1) {
+    const startedAt = performance.now();
+    source.copy(target);
+    best = Math.max(best, (bytes * 1000) / (performance.now() - startedAt));
+  }
+  return best;
+}
