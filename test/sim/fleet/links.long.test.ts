@@ -55,7 +55,7 @@ test('moves and plans open the links that they need, which close again afterward
     const [vm, to] = [`vm${index}`, unlinked(from)[0] ?? assert.fail()];
     group.agents.launch(group.host(from), { kind: 'memory', vm, pageCount: 16, epoch: 1 });
     group.until(() => !group.agents.isLaunching(vm), `${vm} runs`);
-    const check = { id: '00000000000f', guestName: vm, options: { to }, linkBytesPerSec: null };
+    const check = { id: '00000000000f', guestName: vm, options: { to }, linkBytesPerSec: 0 };
     if (index === 0) {
       // Simulated hypervisors cannot check a guest. Any answer will do that came after the link.
       const isLinked = answerTo<boolean>((answer) => {
