@@ -40,7 +40,7 @@ export function parseWish(json: string): Wish {
 export async function perform(node: DwcpNode, wish: Wish, operator: string): Promise<object> {
   switch (wish.type) {
     case 'move':
-      return begun(node, wish.vm, wish.to);
+      return begun(node, wish.vm, wish.to, operator);
     case 'cancel':
       await node.cancel(wish.id);
       return { id: wish.id };
@@ -54,8 +54,9 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
 }
 
 /** A move that is refused at once appears in no list, so the answer waits for the first sign of life. */
-function begun(node: DwcpNode, vm: string, to: string): Promise<object> {
+function begun(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
   const { id, progress$, done } = node.migrate(vm, { to });
+  node.placement.attribute(id, operator);
   return new Promise((resolve, reject) => {
     progress$.subscribe(({ phase }) => phase !== 'failed' && resolve({ id }));
     done.then(() => resolve({ id }), reject);
