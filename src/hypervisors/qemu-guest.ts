@@ -20,7 +20,11 @@ import { readCommandLine } from './qemu/command-line.ts';
 import { goesDirect } from './qemu/direct/arriving.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { findRam } from './qemu/direct/ram-files.ts';
-import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
+import {
+  refuseStaleArguments,
+  refuseStaleProcess,
+  refuseStaleTwin,
+} from './qemu/disks/images/stale.ts';
 import { checkTargets, prepareWithDisks } from './qemu/disks/prepare-incoming.ts';
 import { commandLine, folderOf, processesWith, socketOwner } from './qemu/find-process.ts';
 import { QemuGuest } from './qemu/guest.ts';
@@ -242,6 +246,7 @@ class QemuHypervisor implements Hypervisor {
     noteStanding(runDirectory, 'stopped');
     const { pid } = guest.reference;
     const qmp = await guest.qmp();
+    refuseStaleTwin(this.#dataDir, pid);
     if (vm === null) checkTwin(description, guest.description);
     else checkDefinition(name, vm, await readDefinition(qmp, folderOf(pid)));
     return guest;

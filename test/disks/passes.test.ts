@@ -164,16 +164,16 @@ async function find(wishes: DiskWishes, declared: readonly string[] = []) {
   return findDisks(qmp, await readDrives(qmp, folder), new Set(declared), wishes);
 }
 
-test('the choice for a disk counts over the policy and over what was declared', async () => {
+test('the choice for a disk counts over the policy, and copies nothing that was declared shared', async () => {
   const names = async (...args: Parameters<typeof find>) =>
     (await find(...args)).copied.map(({ name }) => name).sort();
   assert.deepEqual(await names({}), []);
   assert.deepEqual(await names({ disks: 'copy' }), ['vda', 'vdb']);
   assert.deepEqual(await names({ disks: 'copy' }, [source]), ['vdb']);
-  assert.deepEqual(
-    await names({ disks: 'auto', diskChoices: { vda: 'copy', vdb: 'shared' } }, [source]),
-    ['vda'],
-  );
+  assert.deepEqual(await names({ disks: 'auto', diskChoices: { vda: 'copy', vdb: 'shared' } }), [
+    'vda',
+  ]);
+  await assert.rejects(find({ diskChoices: { vda: 'copy' } }, [source]), /is declared shared/);
   await assert.rejects(find({ diskChoices: { vdc: 'copy' } }), {
     code: 'ERR_DWCP_USAGE',
     hint: /vda/,

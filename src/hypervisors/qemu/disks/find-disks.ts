@@ -41,6 +41,7 @@ export async function findDisks(
       shared.push(proposed ?? { file, inode: null });
       continue;
     }
+    if (declared.has(file) && !medium.isReadOnly) throw declaredShared(name, file);
     const node = await readNode(qmp, medium.nodeName);
     const whyNot = whyNotCopied(medium, node.image) ?? whyNotBeside(copied, file);
     // A read-only medium may still be found under its name at the destination.
@@ -139,6 +140,14 @@ function whyNotBeside(copied: readonly CopiedDisk[], file: string): string | nul
 function notCopied(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
     hint: `If both hosts see this disk, say --disk ${name}=shared.`,
+  });
+}
+
+/** Every other host would go on taking the shared file for the VM's disk, without the writes to the copy. */
+function declaredShared(name: string, file: string): DwcpError {
+  const what = `disk "${name}" cannot be copied: ${file} is declared shared`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Adopt the VM again without that --shared-disk, and define it again if it has a definition.',
   });
 }
 

@@ -23,8 +23,17 @@ export function refuseStaleProcess(dataDir: string, pid: number): void {
   refuseStale(dataDir, filesOpenIn(pid) ?? []);
 }
 
-function refuseStale(dataDir: string, files: readonly string[]): void {
-  const stale = new ImageRecords(dataDir).about(files).find(({ state }) => state !== 'here');
+/** The targets of a twin's own move are `arriving`, so only an image that a VM left is refused. */
+export function refuseStaleTwin(dataDir: string, pid: number): void {
+  refuseStale(dataDir, filesOpenIn(pid) ?? [], ['left']);
+}
+
+function refuseStale(
+  dataDir: string,
+  files: readonly string[],
+  states = ['left', 'arriving'],
+): void {
+  const stale = new ImageRecords(dataDir).about(files).find(({ state }) => states.includes(state));
   if (stale === undefined) return;
   const { file, vm, disk, state, epoch, path } = stale;
   const what =
