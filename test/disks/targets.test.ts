@@ -64,6 +64,16 @@ function left(file: string, epoch = 2, vm = 'vm1'): string {
 const start = (file: string) => () => refuseStaleArguments(folder, ['-drive', `file=${file}`]);
 
 describe('a target', () => {
+  it('is a read-only copy only where that is named, and nobody wrote to it since', () => {
+    const disc = { likeness: '', target: join(folder, 'a.iso') };
+    claim(choose(disc), arrival);
+    arrival.records.settle('vm1', [disc.target]);
+    assert.notEqual(choose({ likeness: '' }).file, disc.target);
+    assert.equal(choose(disc).holds, 'unknown');
+    utimesSync(disc.target, 1, 1);
+    assert.throws(() => choose(disc), /somebody wrote to it/);
+  });
+
   it('is a new sparse image, which is gone again when no block came', () => {
     const target = choose({});
     claim(target, arrival);

@@ -4,7 +4,15 @@
  * and a stale image from a disk that may be started.
  */
 import { createHash } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { identityOf, isDevice, syncPath } from './files.ts';
@@ -108,7 +116,10 @@ export class ImageRecords {
   /** The VM runs here with these files. Its other images stay as stale as they are. */
   settle(vm: string, files: readonly string[]): void {
     for (const record of among(this.of(vm), files)) {
-      if (record.state !== 'here') this.write({ ...record, state: 'here' });
+      if (record.state === 'here') continue;
+      // A read-only copy is never given up, so a later writer has to show against the time of its arrival.
+      const writtenMs = record.isReadOnly ? statSync(record.file).mtimeMs : record.writtenMs;
+      this.write({ ...record, state: 'here', writtenMs });
     }
   }
 

@@ -65,6 +65,8 @@ function chooseTarget(coming: ComingDisk, arrival: Arrival): Target {
 
 function usualFile({ name, format }: CopiedDisk, { records, vm }: Arrival): string {
   const last = records.of(vm).find((record) => {
+    // The drive may hold another disc by now, and the operator's own file is no place for that disc.
+    if (record.isReadOnly && dirname(record.file) !== records.folderOf(vm)) return false;
     return record.disk === name && record.format === format && existsSync(record.file);
   });
   return last?.file ?? join(records.folderOf(vm), `${name}.${format}`);
