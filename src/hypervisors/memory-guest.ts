@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type {
   Guest,
@@ -137,7 +137,11 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
-    const orphans = listGuestFiles(this.#dataDir).filter(({ socketPath }) => !keep.has(socketPath));
+    // An earlier agent may have reached the folder by another path.
+    const kept = new Set([...keep].map((path) => basename(path)));
+    const orphans = listGuestFiles(this.#dataDir).filter(
+      ({ socketPath }) => !kept.has(basename(socketPath)),
+    );
     let left = orphans.length;
     const removed: string[] = [];
     const finish = (): void => done(succeeded(removed));

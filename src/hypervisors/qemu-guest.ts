@@ -51,6 +51,7 @@ import { noteStanding } from './qemu/standing.ts';
 import { connectTaps } from './qemu/tap-links.ts';
 import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
+import { longPath } from './short-path.ts';
 
 export { DEFAULT_QEMU };
 
@@ -363,12 +364,18 @@ function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
 
 /** A QEMU that was let go is none of ours to end. */
 function isInUse(runDirectory: string): boolean {
-  return processesWith(qmpArgument(runDirectory)).length > 0;
+  return processesOf(runDirectory).length > 0;
+}
+
+/** An earlier release named the folder without its short link. */
+function processesOf(runDirectory: string): readonly number[] {
+  const names = new Set([runDirectory, longPath(runDirectory)]);
+  return [...names].flatMap((name) => processesWith(qmpArgument(name)));
 }
 
 /** Every process that was started for this folder; how many there were. */
 async function killAll(runDirectory: string): Promise<number> {
-  const found = processesWith(qmpArgument(runDirectory)).flatMap((pid) => {
+  const found = processesOf(runDirectory).flatMap((pid) => {
     const startTicks = readStartTicks(pid);
     return startTicks === null ? [] : [{ pid, startTicks }];
   });

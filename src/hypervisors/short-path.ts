@@ -1,7 +1,7 @@
 /** The path of a unix socket has at most 107 bytes, so a long data directory is reached through a short link. */
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, readlinkSync, symlinkSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 
 const SOCKET_PATH_BYTES_MAX = 107;
 /** Nobody but this user writes there, and a link lasts until the host restarts, as the guests do. */
@@ -23,7 +23,9 @@ export function shortPath(dataDir: string, longestSocket: string): string {
   }
 }
 
-/** The data directory that {@link shortPath} was given. */
+/** A path at or below a {@link shortPath}, by way of the data directory itself. */
 export function longPath(path: string): string {
-  return dirname(path) === LINKS ? readlinkSync(path) : path;
+  if (!path.startsWith(`${LINKS}/`)) return path;
+  const [link = '', ...below] = relative(LINKS, path).split('/');
+  return join(readlinkSync(join(LINKS, link)), ...below);
 }
