@@ -27,7 +27,10 @@ export function openToRead(host: ImageHost, disk: CopiedDisk): Promise<OpenImage
 export async function openTarget(host: ImageHost, target: Target): Promise<OpenTarget> {
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw') {
-    return { ...(await open(host, disk, file, holds !== 'medium')), target, holds };
+    const found = await open(host, disk, file, holds !== 'medium');
+    // No record tells whether the base of an overlay has changed since the VM left.
+    const isDoubtful = holds === 'departure' && found.backingFiles.length > 0;
+    return { ...found, target, holds: isDoubtful ? 'unknown' : holds };
   }
   try {
     const made = await open(host, disk, file, true, (server) => server.create(file, disk, base));

@@ -118,7 +118,8 @@ export class ImageRecords {
     for (const record of among(this.of(vm), files)) {
       if (record.state === 'here') continue;
       // A read-only copy is never given up, so a later writer has to show against the time of its arrival.
-      const writtenMs = record.isReadOnly ? statSync(record.file).mtimeMs : record.writtenMs;
+      const copy = record.isReadOnly ? statSync(record.file, { throwIfNoEntry: false }) : undefined;
+      const writtenMs = copy?.mtimeMs ?? record.writtenMs;
       this.write({ ...record, state: 'here', writtenMs });
     }
   }
