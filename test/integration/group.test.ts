@@ -10,7 +10,10 @@ before(async () => {
   await Promise.all(['a', 'b', 'c', 'd'].map((name) => fleet.start(name)));
 });
 
-after(() => fleet.end());
+after(() => {
+  for (const { pid } of fleet.node('d').guests()) process.kill(pid, 'SIGKILL');
+  return fleet.end();
+});
 
 test('a host that founded nothing joins the group and follows its log without a vote', async () => {
   const [a, d] = [fleet.node('a'), fleet.node('d')];
