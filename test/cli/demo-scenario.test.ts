@@ -109,7 +109,16 @@ test('the document has exactly the keys that people script against', async () =>
     owner: { before: 'a', after: 'b', epoch: 2 },
     verified: true,
     postcopy: false,
-    disks: [{ name: 'vda', sizeBytes: 8192, usedBytes: 4096, verified: true }],
+    disks: [
+      {
+        name: 'vda',
+        sizeBytes: 8192,
+        usedBytes: 4096,
+        file: '/images/vda.raw',
+        wireBytes: 512,
+        verified: true,
+      },
+    ],
     back: null,
   });
 });
