@@ -188,6 +188,16 @@ describe('ownership of a moving guest', () => {
     assert.equal(world.guest.copies.source, 'running', 'the abort does, once it is applied');
   });
 
+  it('begins no comparison with a destination that restarted after the commit', () => {
+    const world = run('after', []);
+    while (world.log.settled?.owner !== 'b') assert.ok(world.advance(0), 'it gets to its commit');
+    world.inject('crashDestination');
+    while (world.advance(0));
+    world.linkUp();
+    while (world.advance(0)) assert.notEqual(world.source.phase, 'verifying');
+    assert.equal(world.guest.copies.source, 'killed');
+  });
+
   it('keeps its frozen copy until the destination runs the guest, for an operator to claim', () => {
     const world = run('after', []);
     const commits = (): boolean => world.log.settled?.owner === 'b';

@@ -249,6 +249,7 @@ function stored(state: SourceState, token: string, outcome: Outcome<void>): void
 
 function linkUp(state: SourceState, peerRestarted: boolean): void {
   state.linkIsUp = true;
+  state.hasPeerForgotten ||= peerRestarted && state.isPastNoReturn;
   reattached(state, peerRestarted);
   if (state.phase === 'committed' || state.phase === 'unconfirmed') return askPeer(state);
   if (state.phase === 'switching' || state.phase === 'postcopy') return goOn(state);

@@ -53,6 +53,8 @@ export class SourceState {
    * The default comparison is impossible afterwards and too slow before, so no result is reported.
    */
   isBeyondComparison = false;
+  /** The destination restarted after the fence, and lost the digests of the pages that landed. */
+  hasPeerForgotten = false;
 
   // a broken link
   /** The break being waited out; null if the link is up or is not awaited. */

@@ -13,7 +13,7 @@ import {
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
 import { release, resumeRelease } from './settlement.ts';
-import type { SourceState } from './state.ts';
+import { type SourceState, unreachablePeer } from './state.ts';
 
 /** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
 const VERIFY_TIMEOUT_US = 120_000_000;
@@ -37,6 +37,10 @@ export function startStrictVerification(state: SourceState): void {
 }
 
 export function startVerification(state: SourceState): void {
+  // Digests would go unanswered, and the frozen copy would wait for the time-out.
+  if (!state.linkIsUp || state.hasPeerForgotten) {
+    return verificationFailed(state, unreachablePeer(state.options.to));
+  }
   state.enter('verifying', 'the guest runs at the destination, comparing what arrived');
   state.setTimer('verify', VERIFY_TIMEOUT_US);
   nextDigests(state);
