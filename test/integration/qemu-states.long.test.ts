@@ -41,7 +41,9 @@ let b: AdminClient;
 const dirOf = (host: 0 | 1): string => cluster.dataDirs[host] ?? '';
 
 before(async () => {
-  cluster = await startDemoCluster({ settings: { qemu: { binary, args, env } } });
+  // Progress is told by chunks, and all that this guest has touched would fit into a large one.
+  const settings = { qemu: { binary, args, env }, link: { chunkBytes: 2 ** 16 } };
+  cluster = await startDemoCluster({ settings });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first !== undefined && second !== undefined);
   [a, b] = [first, second];
@@ -64,7 +66,7 @@ async function meanwhile(vm: string, happens: () => Promise<unknown>): Promise<u
     () => null,
     (error: unknown) => error,
   );
-  assert.ok(happening !== null, 'the move ended before its midst');
+  assert.ok(happening !== null, `the move ended before its midst: ${outcome}`);
   await happening;
   return outcome;
 }

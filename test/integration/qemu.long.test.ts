@@ -78,8 +78,14 @@ async function withHosts(
   mode: Mode = 'datacenter',
   resumeGraceMs: number = 2000,
 ): Promise<void> {
+  // Small chunks tell progress in the midst of a small guest. Spinning guests keep a leader from its heartbeats.
   const cluster = await startDemoCluster({
-    settings: { qemu, migrations: { resumeGraceMs }, link: { mode } },
+    settings: {
+      qemu,
+      migrations: { resumeGraceMs },
+      link: { mode, chunkBytes: 2 ** 16 },
+      group: { electionMs: 600 },
+    },
   });
   const watch = new TickWatch([...cluster.dataDirs, operatorsDir(cluster)]);
   try {
