@@ -27,6 +27,7 @@ export async function runInForeground(
   });
   const { controlPort, bulkPort } = agent.node.address;
   const { adminPort, metricsPort } = agent;
+  logger.info({ controlPort, bulkPort, adminPort, metricsPort }, 'the agent listens');
   printResult(
     options,
     { type: 'ready', node: config.id, controlPort, bulkPort, adminPort, metricsPort },
