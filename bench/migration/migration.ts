@@ -46,6 +46,7 @@ interface CellRuns {
 
 export const migrationBench: Bench = {
   name: 'migration',
+  takesSettings: true,
   describe: 'live moves of a memory guest by size and write rate, and of a VM against QEMU itself',
   run: async (options) => runMigrationBench(options),
 };
