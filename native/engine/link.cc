@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <utility>
 
 #include "engine/engine.h"
 #include "engine/stream.h"
@@ -132,8 +133,10 @@ bool Link::Renew(Buffer* buffer) {
   const std::shared_ptr<Sealer> sealer(keys_, &keys_->sealer);
   if (buffer->sealer == sealer && !sealer->IsStale(buffer->nonce)) return true;
   counters_.chunks_resealed++;
+  // The sealer changes under the lock: a late acknowledgement of this chunk reads the field.
+  const std::shared_ptr<Sealer> former = std::exchange(buffer->sealer, sealer);
   Engine::Outside outside(engine_);
-  return buffer->SealAnew(sealer);
+  return buffer->SealAnew(former.get());
 }
 
 RdmaCounters Link::rdma_counters() const {

@@ -69,17 +69,13 @@ struct Buffer {
   // then on, and the same ones whenever the chunk is sent again.
   void Seal(const std::shared_ptr<Sealer>& by) {
     sealer = by;
-    const SealPart body[2] = {{meta + kHeaderBytes, meta_bytes - kHeaderBytes},
-                              {payload, payload_bytes}};
-    sealer->SealChunk({meta, kHeaderBytes}, body, 2, nonce, seal_tag);
+    Encrypt();
   }
-  // Under another key or a fresh nonce. The plain bytes are no longer at hand, but what sealed them
-  // lives as long as they do. False when the bytes were damaged in memory.
-  bool SealAnew(const std::shared_ptr<Sealer>& by) {
-    const SealPart body[2] = {{meta + kHeaderBytes, meta_bytes - kHeaderBytes},
-                              {payload, payload_bytes}};
-    if (!sealer->Unseal(nonce, {meta, kHeaderBytes}, body, 2, seal_tag)) return false;
-    Seal(by);
+  // The chunk goes from the key of `former` to a fresh nonce of `sealer`. The plain bytes are no
+  // longer at hand, so `former` must open them. False when the bytes were damaged in memory.
+  bool SealAnew(Sealer* former) {
+    if (!former->Unseal(nonce, {meta, kHeaderBytes}, Body().data(), 2, seal_tag)) return false;
+    Encrypt();
     return true;
   }
 
@@ -111,6 +107,10 @@ struct Buffer {
   alignas(64) uint8_t meta[kHeaderBytes + kMapBytesMax];
 
  private:
+  std::array<SealPart, 2> Body() {
+    return {{{meta + kHeaderBytes, meta_bytes - kHeaderBytes}, {payload, payload_bytes}}};
+  }
+  void Encrypt() { sealer->SealChunk({meta, kHeaderBytes}, Body().data(), 2, nonce, seal_tag); }
   void Free() {
     pins = Pins{};
     if (payload != nullptr) ::operator delete (payload, std::align_val_t{4096});
