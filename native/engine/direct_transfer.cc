@@ -104,18 +104,21 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   direct_outstanding_--;
   buffer->direct.reset();
   link_->counters().region_copied_bytes += header.raw_bytes;
-  Engine::Outside outside(link_->engine());
-  buffer->Reserve(header.raw_bytes);
-  size_t copied = 0;
-  for (uint32_t i = 0; i < header.map_entries; i++) {
-    const MapEntry entry = buffer->map()[i];
-    if (entry.zero()) continue;
-    for (uint64_t page = entry.first_page; page < entry.first_page + uint64_t{entry.count()};
-         page++, copied++) {
-      digests[copied] =
-          CopyPageWithDigest(buffer->payload + copied * kPageBytes, region_->page(page));
+  {
+    Engine::Outside outside(link_->engine());
+    buffer->Reserve(header.raw_bytes);
+    size_t copied = 0;
+    for (uint32_t i = 0; i < header.map_entries; i++) {
+      const MapEntry entry = buffer->map()[i];
+      if (entry.zero()) continue;
+      for (uint64_t page = entry.first_page; page < entry.first_page + uint64_t{entry.count()};
+           page++, copied++) {
+        digests[copied] =
+            CopyPageWithDigest(buffer->payload + copied * kPageBytes, region_->page(page));
+      }
     }
   }
+  // The sizes change under the lock: a late acknowledgement of this chunk reads them.
   buffer->payload_bytes = header.raw_bytes;
   Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, digests, nullptr);
 }
