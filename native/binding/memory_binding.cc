@@ -47,7 +47,7 @@ Napi::Value MapRegion(const Napi::CallbackInfo& info) {
   });
 }
 
-// joinRegions([fd, sizeBytes, ...])
+// joinRegions([fd, sizeBytes, ...], isCoarse)
 Napi::Value JoinRegions(const Napi::CallbackInfo& info) {
   const auto numbers = info[0].As<Napi::Array>();
   std::vector<Region::Part> parts;
@@ -55,8 +55,9 @@ Napi::Value JoinRegions(const Napi::CallbackInfo& info) {
     const double size_bytes = numbers.Get(index + 1).As<Napi::Number>().DoubleValue();
     parts.push_back({numbers.Get(index).As<Napi::Number>(), static_cast<uint64_t>(size_bytes)});
   }
-  return WithNativeErrors(info.Env(),
-                          [&] { return RegionWrap::New(info.Env(), Region::Join(parts)); });
+  return WithNativeErrors(info.Env(), [&] {
+    return RegionWrap::New(info.Env(), Region::Join(parts, info[1].ToBoolean()));
+  });
 }
 
 // `first_page`, `page_count` as arguments 1 and 2, checked against the region.

@@ -17,6 +17,7 @@ void RegionWrap::Register(Napi::Env env, Napi::Object exports) {
                   {InstanceAccessor<&RegionWrap::SizeBytes>("sizeBytes", napi_enumerable),
                    InstanceAccessor<&RegionWrap::PageBytes>("pageBytes", napi_enumerable),
                    InstanceAccessor<&RegionWrap::Fd>("fd", napi_enumerable),
+                   InstanceAccessor<&RegionWrap::IsLost>("isLost"),
                    InstanceMethod<&RegionWrap::Close>("close")});
   constructor = Napi::Persistent(type);
   constructor.SuppressDestruct();
@@ -64,6 +65,10 @@ Napi::Value RegionWrap::PageBytes(const Napi::CallbackInfo& info) {
 
 Napi::Value RegionWrap::Fd(const Napi::CallbackInfo& info) {
   return Napi::Number::New(info.Env(), pages()->fd());
+}
+
+Napi::Value RegionWrap::IsLost(const Napi::CallbackInfo& info) {
+  return Napi::Boolean::New(info.Env(), region_ != nullptr && region_->lost());
 }
 
 void RegionWrap::Close(const Napi::CallbackInfo&) { region_.reset(); }

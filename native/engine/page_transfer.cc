@@ -1,6 +1,7 @@
 // Pages of a region: the map says which, zero pages are never bytes, each page is read once.
 #include <algorithm>
 #include <cstring>
+#include <optional>
 
 #include "codec/thread_time.h"
 #include "engine/engine.h"
@@ -121,9 +122,17 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   pages_per_chunk_ = 0;
   Batch* batch = NextBatch();
   if (auto pin = DirectPin(stream, batch)) {
+    sent_.reset();
     BuildDirect(buffer, stream, std::move(pin));
     return true;
   }
+  if (batch == resend_.get()) {
+    sent_.reset();
+  } else if (sent_ == nullptr && region_->coarse()) {
+    sent_ = std::make_shared<SentPages>(page_count());
+  }
+  const std::shared_ptr<SentPages> sent = sent_;
+  uint32_t unchanged = 0;
   const uint32_t chunk_bytes = NextChunkBytes();
   const Share share = TakeShare(batch, chunk_bytes);
   batch->building++;
@@ -138,27 +147,33 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   {
     Engine::Outside outside(link_->engine());
     baselines.reset();
+    std::optional<SentPages::Notes> notes;
+    if (sent != nullptr) notes.emplace(sent.get());
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < raw_pages_max && !map.full()) {
       const uint64_t next = batch->pages.Next(page + 1);
       if (next < share.end) PrefetchPage(region_->page(next));
-      const bool zero = IsZeroPage(region_->page(page));
-      map.Add(page, zero);
-      if (zero) {
+      if (IsZeroPage(region_->page(page))) {
+        if (notes) notes->Forget(page);
+        map.Add(page, true);
         built.zero++;
       } else {
-        digests[built.whole] =
-            CopyPageWithDigest(buffer->payload + built.whole * kPageBytes, region_->page(page));
-        built.whole++;
+        uint8_t* copy = buffer->payload + built.whole * kPageBytes;
+        digests[built.whole] = CopyPageWithDigest(copy, region_->page(page));
+        // The first page goes in any case, because a chunk is never empty.
+        const bool goes = !notes || notes->Changed(page, copy) || page == share.first;
+        if (goes) map.Add(page, false);
+        (goes ? built.whole : unchanged)++;
       }
       page = next;
     }
     buffer->payload_bytes = buffer->raw_bytes = built.whole * kPageBytes;
-    buffer->page_count = built.pages();
+    buffer->page_count = built.pages() + unchanged;
     Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, digests, link_->keys());
   }
   core_.Built(seq, buffer->frame_bytes());
   link_->counters().region_copied_bytes += buffer->raw_bytes;
+  counters_.duplicate_pages += unchanged;
   Count(built);
   Built(batch, share, page);
   return true;
@@ -207,6 +222,7 @@ bool PageSender::MayEncode() {
 }
 
 void PageSender::EncodeAhead(PageEncoder* encoder) {
+  sent_.reset();
   CodecChooser& chooser = this->chooser();
   // It may be tuned while this chunk is built.
   const uint32_t chunk_bytes = NextChunkBytes();

@@ -19,6 +19,7 @@
 #include "memory/page_digests.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
+#include "memory/sent_pages.h"
 
 namespace dwcp {
 
@@ -188,6 +189,8 @@ class PageSender final : public Sender {
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
   std::shared_ptr<Baselines> baselines_;
+  // Of a coarse region. Any chunk that is built without these notes makes them void.
+  std::shared_ptr<SentPages> sent_;
   uint64_t named_pages_ = 0;  // sent as a delta or by their hash, ever
   uint64_t named_acked_ = 0;
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per domain

@@ -93,7 +93,7 @@ std::shared_ptr<Region> Region::Of(std::unique_ptr<PageFile> file, uint64_t size
   return region;
 }
 
-std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts) {
+std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse) {
   uint64_t size_bytes = 0;
   for (const Part& part : parts) {
     RequireWholePages(part.size_bytes, 0);
@@ -111,6 +111,8 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts) {
   auto* data = reinterpret_cast<uint8_t*>(start);
   munmap(data + size_bytes, from + kHugestPageBytes - start);
   std::shared_ptr<Region> region(new Region(-1, data, size_bytes));
+  region->coarse_ = coarse;
+  region->guard_ = std::make_unique<BusGuard>(data, size_bytes);
   for (const Part& part : parts) {
     if (mmap(data, part.size_bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE | MAP_FIXED,
              part.fd, 0) == MAP_FAILED) {
@@ -143,6 +145,7 @@ void PutBytes(uint8_t* to, const uint8_t* bytes, size_t count) {
 }
 
 Region::~Region() {
+  guard_.reset();
   if (data_ != nullptr) munmap(data_, size_bytes_);
   if (fd_ >= 0) close(fd_);
 }

@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include "memory/bus_guard.h"
+
 namespace dwcp {
 
 constexpr size_t kPageBytes = 4096;
@@ -44,7 +46,7 @@ class Region {
     int fd;
     uint64_t size_bytes;
   };
-  static std::shared_ptr<Region> Join(const std::vector<Part>& parts);
+  static std::shared_ptr<Region> Join(const std::vector<Part>& parts, bool coarse);
 
   // An unmapped region whose pages live in `file`.
   static std::shared_ptr<Region> Of(std::unique_ptr<PageFile> file, uint64_t size_bytes);
@@ -67,6 +69,10 @@ class Region {
   void Clear(uint64_t page);
   // The PageFile's first errno, or 0.
   int error() const { return error_; }
+  // A joined file was truncated or ran out of room, and the region shows zeros since.
+  bool lost() const { return guard_ != nullptr && guard_->lost(); }
+  // Writes are tracked by huge pages, so most pages that count as written have not changed.
+  bool coarse() const { return coarse_; }
 
   // Promises that from now on pages change only through Change. The keeper then needs no copies of
   // unchanged pages.
@@ -85,6 +91,8 @@ class Region {
   uint64_t size_bytes_;
   std::unique_ptr<PageFile> file_;
   std::atomic<int> error_{0};
+  std::unique_ptr<BusGuard> guard_;
+  bool coarse_ = false;
   bool confined_ = false;
   std::mutex keeper_mutex_;  // held while a page changes
   std::weak_ptr<PageKeeper> keeper_;

@@ -11,6 +11,8 @@ import { addon, coded } from './addon.ts';
 /** A memfd mapped shared: whoever gets `fd` has the same memory. */
 export interface NativeRegion extends Region {
   readonly fd: number;
+  /** A joined file was truncated or ran out of room, and the region shows zeros since. */
+  readonly isLost: boolean;
 }
 
 export interface NativePageSet extends PageSet {
@@ -39,7 +41,7 @@ export interface MemoryAddon {
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
   createScratchRegion(sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
-  joinRegions(fdsAndSizes: readonly number[]): NativeRegion;
+  joinRegions(fdsAndSizes: readonly number[], isCoarse: boolean): NativeRegion;
   addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void;
   digestPages(
     region: Region,
@@ -89,11 +91,16 @@ export function mapRegion(options: MapRegionOptions): NativeRegion {
   return coded(() => addon.mapRegion(options.fd, options.sizeBytes, options.offsetBytes));
 }
 
-/** Whole files, one behind the other; the region has no `fd` of its own. */
+/**
+ * Whole files, one behind the other; the region has no `fd` of its own. `isCoarse` says that writes are tracked by
+ * huge pages: a sender then leaves out each small page that is as the sender last sent that page.
+ */
 export function joinRegions(
   parts: readonly { readonly fd: number; readonly sizeBytes: number }[],
+  { isCoarse = false }: { readonly isCoarse?: boolean } = {},
 ): NativeRegion {
-  return coded(() => addon.joinRegions(parts.flatMap(({ fd, sizeBytes }) => [fd, sizeBytes])));
+  const fdsAndSizes = parts.flatMap(({ fd, sizeBytes }) => [fd, sizeBytes]);
+  return coded(() => addon.joinRegions(fdsAndSizes, isCoarse));
 }
 
 export function createPageSet(pageCount: number): NativePageSet {

@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { test } from 'node:test';
-import { createPageSet, createRegion, digestPages, type NativeRegion } from '../../src/native.ts';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  joinRegions,
+  type NativeRegion,
+} from '../../src/native.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
 import { assertEqualMemory, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
@@ -29,6 +35,35 @@ test('random and zero pages arrive bit-exact under every policy, and cost no mor
     } finally {
       pair.close();
     }
+  }
+});
+
+test('of huge pages only the small pages that changed go again', async (t) => {
+  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  t.after(() => world.close());
+  world.write(0, randomBytes(8 * MIB));
+  const first = await world.send();
+  world.write(700 * PAGE_BYTES + 5, randomBytes(8));
+  const second = await world.send();
+  assert.ok(second.wireBytes - first.wireBytes < MIB / 4, JSON.stringify(second));
+  assert.equal(second.pendingPages, 0);
+});
+
+test('a page of a huge page that returns to its old content goes again, whichever way the new content went', async (t) => {
+  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  t.after(() => world.close());
+  const old = randomBytes(8 * MIB);
+  const steps: readonly (readonly [Uint8Array, CodecPolicy])[] = [
+    [old, { kind: 'raw' }],
+    [new Uint8Array(8 * MIB), { kind: 'raw' }],
+    [old, { kind: 'raw' }],
+    [textOf(8 * MIB), { kind: 'fixed', codec: 'lz4', level: 1 }],
+    [old, { kind: 'raw' }],
+  ];
+  for (const [bytes, policy] of steps) {
+    world.pair.source.setCodecPolicy(policy);
+    world.write(0, bytes);
+    assert.equal((await world.send()).duplicatePages, 0);
   }
 });
 
@@ -184,11 +219,17 @@ class World {
     policy: CodecPolicy,
     streams = 2,
     profile: TransferProfile = 'v3',
+    isCoarse = false,
   ): Promise<World> {
-    return new World(await pairUp({ streams, chunkBytes: MIB }), policy, profile);
+    return new World(await pairUp({ streams, chunkBytes: MIB }), policy, profile, isCoarse);
   }
 
-  private constructor(pair: Pair, policy: CodecPolicy, profile: TransferProfile) {
+  private constructor(
+    pair: Pair,
+    policy: CodecPolicy,
+    profile: TransferProfile,
+    isCoarse: boolean,
+  ) {
     this.pair = pair;
     pair.source.setCodecPolicy(policy);
     const name = { transferId: 9, epoch: 1 };
@@ -196,7 +237,8 @@ class World {
     this.#receiver = pair.target.receivePages({ ...name, region: this.#to }, ({ error }) =>
       settle.fail(error),
     );
-    const sender = pair.source.sendPages({ ...name, profile, region: this.#from }, (event) => {
+    const region = joinRegions([this.#from], { isCoarse });
+    const sender = pair.source.sendPages({ ...name, profile, region }, (event) => {
       if (event.type === 'failed') settle.fail(event.error);
       else settle.done(event.counters);
     });

@@ -7,6 +7,7 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import type { NativeRegion } from '../../../native.ts';
 import type {
   OutgoingMigration,
   OutgoingOptions,
@@ -23,7 +24,7 @@ import type { QemuGuest } from '../guest.ts';
 import { isRunning, prepareMigration, queryMigration } from '../migrate.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
-import { findRam, holesOf, type RamFile, sizeOfAll, trackRam } from './ram-files.ts';
+import { findRam, holesOf, type RamFile, trackRam } from './ram-files.ts';
 
 /** What is left of other memory, such as a screen's, may take so long once the guest stands still. */
 const OWN_MEMORY_MS = 20;
@@ -54,7 +55,7 @@ class DirectOutgoing implements OutgoingMigration {
   readonly #guest: QemuGuest;
   readonly #qmp: Qmp;
   readonly #halt: Halt;
-  readonly #ramBytes: number;
+  readonly #region: NativeRegion;
   readonly #rounds: PageRounds;
   readonly #devices: Carrier;
   readonly #socketPath: string;
@@ -73,8 +74,8 @@ class DirectOutgoing implements OutgoingMigration {
     this.#onFailure = options.onFailure;
     const { transferId, epoch, link, profile } = options;
     const { pid, name } = guest.reference;
-    this.#ramBytes = sizeOfAll(ram);
     const memory = trackRam(pid, ram);
+    this.#region = memory.region;
     const sparse = options.endpoint['isEmpty'] === true ? { holes: () => holesOf(ram) } : {};
     const settle = (done: Completion<void>): void => this.#settle(done);
     const onFailure = (error: DwcpError): void => this.#stopped(error);
@@ -103,7 +104,7 @@ class DirectOutgoing implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(done);
+    this.#rounds.round(this.#unlessLost(done));
   }
 
   throttle(_percent: number, done: Completion<void>): void {
@@ -121,7 +122,9 @@ class DirectOutgoing implements OutgoingMigration {
       // Its operator may have paused it meanwhile.
       await this.#halt.changed();
       await promised<void>((stopped) => this.#stop(stopped));
-      const sent = promised<RoundReport>((landed) => this.#rounds.lastRound(landed));
+      const sent = promised<RoundReport>((landed) =>
+        this.#rounds.lastRound(this.#unlessLost(landed)),
+      );
       const [report] = await Promise.all([sent, this.#requireLeftOut()]);
       if (this.#rounds.isClosed) throw this.#rounds.aborted();
       await this.#qmp.ask('migrate-continue', { state: 'pre-switchover' });
@@ -170,6 +173,16 @@ class DirectOutgoing implements OutgoingMigration {
     if (!this.#rounds.isClosed) this.#devices.writeReturn(bytes);
   }
 
+  /** A round that read a lost file has sent zeros in the place of the guest's memory. */
+  #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
+    return (outcome) => {
+      if (!this.#region.isLost) return done(outcome);
+      const what = `a RAM file of "${this.#guest.reference.name}" was truncated, or its file system is full`;
+      const hint = 'Check the size of mem-path, and the room there with df. The guest stays here.';
+      done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
+    };
+  }
+
   /** QEMU drains all of its disks for a transaction, also for one that does nothing. */
   #settle(done: Completion<void>): void {
     this.#qmp.execute('transaction', { actions: [] }, (outcome) =>
@@ -196,7 +209,7 @@ class DirectOutgoing implements OutgoingMigration {
 
   async #requireLeftOut(): Promise<void> {
     const { ram } = await queryMigration(this.#qmp);
-    if (ram === undefined || ram.total < this.#ramBytes) return;
+    if (ram === undefined || ram.total < this.#region.sizeBytes) return;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'this QEMU sends shared memory all the same', {
       hint: 'Please report its version; with private memory the guest moves within its stream.',
     });

@@ -1,5 +1,5 @@
 /** The shared files that hold a QEMU guest's RAM: one as a rule, more with NUMA nodes or memory modules. */
-import { closeSync, constants, openSync, statSync } from 'node:fs';
+import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import {
   addHoles,
@@ -12,6 +12,9 @@ import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
+
+/** The type that `statfs` gives for files of huge pages. */
+const HUGETLBFS = 0x958458f6;
 
 export interface RamFile extends MappedFile {
   /** Of QEMU's object: its twin's has the same. */
@@ -90,7 +93,8 @@ function identityOf(path: string, pid: number): string | null {
 
 /** All files as one region. */
 export function mapRam(files: readonly RamFile[]): NativeRegion {
-  return withOpen(files, joinRegions);
+  const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
+  return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
 }
 
 /** The pages of that region that nobody touched so far. */
