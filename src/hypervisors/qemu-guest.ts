@@ -176,17 +176,20 @@ class QemuHypervisor implements Hypervisor {
 
   #prepareTwin(options: IncomingOptions, done: Completion<QemuIncoming>): void {
     complete(async () => {
-      const { description } = options;
+      const { description, former } = options;
       const terms = readTwinTerms(description.launch);
       const wanted = ramParts(terms.args, null);
-      const refusal = lacksRoom(description.name, wanted);
+      // The former twin had the room, and leaves that room to this twin.
+      const refusal = former === undefined ? lacksRoom(description.name, wanted) : null;
       if (refusal !== null) throw refusal;
+      const use = { isTwin: true, directUnderKvm: this.#directUnderKvm, former: former?.reference };
+      const ram = new OwnRam(terms.args, use);
       const runDirectory = makeRunDirectory(this.#dataDir);
-      // Until there is a process that it is promised to.
-      const releaseRoom = holdRoom(smallPagesBytes(wanted));
-      const ram = new OwnRam(terms.args, { isTwin: true, directUnderKvm: this.#directUnderKvm });
       const wait = (): Promise<WaitingQemu> => this.#wait(options, { ...terms, ram }, runDirectory);
       try {
+        if (former !== undefined) await promised<void>((killed) => former.kill(killed));
+        // The room is held until there is a process that the room is promised to.
+        const releaseRoom = holdRoom(smallPagesBytes(wanted));
         const waiting = await wait().finally(releaseRoom);
         // The memory is there twice until the guest runs: in QEMU, which has promised it now, and beside it.
         const hasRoom = roomBytes() > description.memoryBytes;

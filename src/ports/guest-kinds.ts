@@ -5,7 +5,7 @@ export type GuestKind = (typeof GUEST_KINDS)[number];
 export interface GuestAbilities {
   /** The guest can run at its destination before all of its memory is there. */
   readonly postcopy: boolean;
-  /** Pages that arrived outlive the agents. A QEMU ends with the stream that it loads. */
+  /** The incoming guest's process outlives the agents. A QEMU ends with the stream that it loads. */
   readonly regain: boolean;
 }
 

@@ -310,6 +310,8 @@ export interface IncomingOptions extends TransferName {
   readonly mayPostcopy?: boolean;
   /** The incoming guest's process died and another has taken its place, from the first page on. */
   readonly onReplaced?: (reference: GuestReference, reason: string) => void;
+  /** The incoming guest of an earlier attempt, which is ended; see {@link IncomingGuest.keepsPages}. */
+  readonly former?: Guest;
 }
 
 /** What the source's side of the guest must know; plain JSON. */
@@ -317,6 +319,11 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
+  /**
+   * The process cannot go on after an agent's death, but its successor can take its memory over. The successor's
+   * endpoint then says `holdsPages`, and the source asks for their hashes.
+   */
+  readonly keepsPages?: boolean;
   /** Of its process of now, see {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
   /**

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -293,7 +293,10 @@ async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
   await rejected;
   await countsOn(hosts.watch, 10);
   await hosts.cluster.restart('b');
-  assert.deepEqual(qemuFolders(hosts.cluster, 1), [], 'the orphan and its folder are gone');
+  await comesTo(
+    () => qemuFolders(hosts.cluster, 1).length === 0,
+    'the twin and its folder are gone',
+  );
   await moveSucceeds(hosts);
 }
 
@@ -307,7 +310,7 @@ async function sourceDies(hosts: Hosts, road: Road): Promise<void> {
   await comesTo(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
   await countsOn(hosts.watch, 10);
   const [guest] = await hosts.b.guests();
-  assert.notEqual(guest?.pid, twin, 'what the first twin had loaded is of no use');
+  assert.notEqual(guest?.pid, twin, 'the first twin ended with its stream');
   await comesTo(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first twin');
 }
@@ -316,10 +319,12 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
   const { cluster, a, b, watch } = hosts;
   await start(hosts, LOUD, road);
   await a.setMaxBandwidth('b', 500_000);
+  const reasons = new Set<string>();
   let crashing: Promise<void> | null = null;
   // A busy machine may load too slowly for less.
   const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
-  const moving = a.migrate('vm', terms, ({ phase, ackedBytes }) => {
+  const moving = a.migrate('vm', terms, ({ phase, ackedBytes, reason }) => {
+    reasons.add(reason);
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
   await comesTo(() => crashing !== null, 'pages come');
@@ -332,6 +337,8 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
     { restarts, verified, comparedPages },
     { restarts: 1, verified: true, comparedPages: PAGES },
   );
+  const said = [...reasons].join('\n');
+  assert.equal(/pages are at b already/.test(said), road === 'direct', said);
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
   assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
@@ -376,26 +383,61 @@ for (const road of ['direct', 'stream'] as const) {
     withHosts((hosts) => twinIsKilled(hosts, road), 'internet'));
 }
 
-test('a twin that dies every time fails the move, and the guest goes on at its source', () =>
-  withHosts(async ({ cluster, a, b, watch }) => {
-    await a.startGuest('qemu', 'vm', { args: NOISY });
-    await watch.ready();
-    const killed = new Set<number>();
-    const kills = setInterval(() => {
-      for (const pid of processesOf(cluster, 1)) {
-        killed.add(pid);
-        process.kill(pid, 'SIGKILL');
-      }
-    }, 400);
-    const move = a.migrate('vm', { to: 'b', maxBandwidth: 300_000 }, () => {});
-    await assert
-      .rejects(move, { code: 'ERR_DWCP_GUEST_FAILED' })
-      .finally(() => clearInterval(kills));
-    assert.ok(killed.size >= 1);
+/** Starts a move that lasts until the link's limit is lifted, and resolves once pages go. */
+async function endlessMove(a: AdminClient) {
+  await a.setMaxBandwidth('b', 100_000);
+  let isUnderWay = false;
+  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
+    isUnderWay ||= wireBytes > 0;
+  });
+  moving.catch(() => {});
+  await comesTo(() => isUnderWay, 'pages go');
+  return { moving };
+}
+
+async function killTwins(cluster: DemoCluster, count: number): Promise<void> {
+  const killed: number[] = [];
+  await comesTo(() => {
+    const pid = processesOf(cluster, 1).find((each) => !killed.includes(each));
+    if (pid !== undefined && process.kill(pid, 'SIGKILL')) killed.push(pid);
+    return killed.length === count;
+  }, `${count} twins are started`);
+}
+
+test('a twin may die ten times; a twin that dies every time fails the move, and the guest goes on', () =>
+  withHosts(async (hosts) => {
+    const { cluster, a, b, watch } = hosts;
+    await start(hosts, LOUD);
+    const failing = await endlessMove(a);
+    await killTwins(cluster, 17);
+    await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
     await countsOn(watch, 10);
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
     await comesTo(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
-  }, 'internet'));
+    const { moving } = await endlessMove(a);
+    await killTwins(cluster, 10);
+    await a.setMaxBandwidth('b', 0);
+    assert.equal((await moving).verified, true);
+    await countsOn(watch, 10);
+  }));
+
+test('a RAM file that is truncated during its move fails the move by name, and the agent lives', (t) =>
+  withHosts(async (hosts) => {
+    const file = `/dev/shm/dwcp-test-ram-${process.pid}`;
+    t.after(() => rmSync(file, { force: true }));
+    const backend = `memory-backend-file,mem-path=${file}`;
+    await start(
+      hosts,
+      LOUD.map((word) => word.replace('memory-backend-memfd', backend)),
+    );
+    const { moving } = await endlessMove(hosts.a);
+    // The guest never touches the noise in its upper memory.
+    truncateSync(file, 24 * 2 ** 20);
+    await hosts.a.setMaxBandwidth('b', 0);
+    await assert.rejects(moving, /a RAM file of "vm" was truncated/);
+    await countsOn(hosts.watch, 10);
+    assert.deepEqual(await states(hosts.a), ['running']);
+  }));
 
 function withNoise(sizeBytes: number): readonly string[] {
   const noise = join(folder, `noise-${sizeBytes}.bin`);

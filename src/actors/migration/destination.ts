@@ -264,9 +264,12 @@ export class DestinationSession {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);
     const resume = (guest: Guest): void => {
-      if (guest.resumeIncoming === undefined || options === null)
-        return done(failed(notRegainable()));
-      guest.resumeIncoming(options, this.#end.opening(done));
+      const { hypervisor } = this.#options;
+      if (hypervisor === null || options === null) return done(failed(notRegainable()));
+      const opening = this.#end.opening(done);
+      if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, opening);
+      this.#returns = new ReturnLog();
+      hypervisor.prepareIncoming({ ...options, former: guest }, opening);
     };
     const left = this.#left;
     if (left !== null) return context.effect(() => resume(left));

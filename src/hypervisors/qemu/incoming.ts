@@ -30,8 +30,8 @@ import { openRamDigests, type RamDigests } from './ram-digests.ts';
 /** Gratuitous ARP and the like: milliseconds between the five announcements, growing. */
 const ANNOUNCE = { initial: 50, max: 550, rounds: 5, step: 100 };
 
-/** One that dies three times over does so for a reason that the fourth would meet as well. */
-const REPLACEMENTS_MAX = 3;
+/** A twin that is fed again costs a load of all memory. A twin on kept RAM costs only its start. */
+const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
 
 export interface WaitingQemu {
   readonly guest: QemuGuest;
@@ -54,6 +54,7 @@ export interface IncomingParts {
 
 export class QemuIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
+  readonly keepsPages: boolean;
   #guest: QemuGuest;
   #qmp: Qmp;
   readonly #waitAgain: () => Promise<WaitingQemu>;
@@ -93,7 +94,9 @@ export class QemuIncoming implements IncomingGuest {
     const onLost = (): void => this.#died();
     const { ram: files } = waiting;
     this.#arriving = files === null ? null : new ArrivingMemory(files, options);
+    this.keepsPages = this.#arriving !== null && ram.isKept;
     this.endpoint = {
+      ...(ram.isTakenOver && this.#arriving?.wasEmpty === false ? { holdsPages: true } : {}),
       ...(this.#arriving === null ? {} : { memory: 'direct', isEmpty: this.#arriving.wasEmpty }),
       ...(byPages ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
     };
@@ -148,6 +151,21 @@ export class QemuIncoming implements IncomingGuest {
       if (this.#arriving !== null) return this.#arriving.digests(firstPage, pageCount);
       this.#memory ??= openRamDigests(this.reference.pid, this.#guest.description.memoryBytes);
       return this.#memory.read(firstPage, pageCount);
+    }, done);
+  }
+
+  held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
+    complete(async () => {
+      if (this.#arriving !== null) return this.#arriving.held(firstPage, pageCount, key);
+      throw new DwcpError('ERR_DWCP_PROTOCOL', 'a QEMU that loads a stream holds no pages');
+    }, done);
+  }
+
+  suspend(done: Completion<Guest>): void {
+    complete(async () => {
+      await this.#replacing;
+      this.#close();
+      return this.#guest;
     }, done);
   }
 
@@ -301,7 +319,7 @@ export class QemuIncoming implements IncomingGuest {
   get #isRepeatable(): boolean {
     if (this.#feeder !== null) return this.#feeder.isRepeatable;
     const hasBegun = (this.#receiver?.counters().localBytes ?? 0) > 0;
-    return this.#arriving !== null && this.#ram.isKept && !hasBegun;
+    return this.keepsPages && !hasBegun;
   }
 
   async #replace(death: DwcpError): Promise<void> {
@@ -309,8 +327,9 @@ export class QemuIncoming implements IncomingGuest {
     this.#guest.onEvent(() => {});
     this.#guest.onExit(() => {});
     this.#guest.detach();
+    const most = REPLACEMENTS_MAX[this.keepsPages ? 'onKeptRam' : 'fed'];
     for (let error = death; !this.#isOver; ) {
-      if (this.#replacements === REPLACEMENTS_MAX) return this.#failed(error);
+      if (this.#replacements === most) return this.#failed(error);
       this.#replacements += 1;
       try {
         const { guest, qmp, qemuPath } = await this.#waitAgain();

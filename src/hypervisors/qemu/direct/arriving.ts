@@ -1,10 +1,10 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
-import { digestPages, type NativeRegion } from '../../../native.ts';
+import { digestPages, hashPages, type NativeRegion } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { digestsIn, type LandedDigests, zerosIfNever } from '../landed-digests.ts';
+import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { holesOf, mapRam, type RamFile } from './ram-files.ts';
 
@@ -18,6 +18,8 @@ export class ArrivingMemory {
   readonly wasEmpty: boolean;
   readonly #region: NativeRegion;
   readonly #receiver: PageReceiver;
+  /** Digests of what an earlier attempt left in the RAM; null where the source asked for none of that. */
+  #before: BigUint64Array | null = null;
   #isClosed = false;
 
   constructor(ram: readonly RamFile[], options: IncomingOptions) {
@@ -39,8 +41,20 @@ export class ArrivingMemory {
     }
   }
 
-  /** Nothing of the peer may be able to write from here on. */
+  /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
+  held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
+    const region = this.#region;
+    this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
+    this.#before.set(digestsIn(this.digests(firstPage, pageCount)), firstPage);
+    return hashPages({ region, firstPage, key }, pageCount);
+  }
+
+  /** Ends the peer's writes. Throws unless all that landed is in the RAM. */
   revoke(): void {
+    if (this.#region.isLost) {
+      const what = 'a RAM file of the incoming QEMU was truncated, or its file system is full';
+      throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: 'The guest goes on at its source.' });
+    }
     if (this.#receiver.revoke()) return;
     throw new DwcpError('ERR_DWCP_NATIVE', 'an RDMA device keeps its key of the guest memory', {
       hint: 'Set link.transport to tcp, and see what the kernel says of the device.',
@@ -57,7 +71,10 @@ export class ArrivingMemory {
     const digests = digestsIn(this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES));
     return (firstPage, pageCount) => {
       const block = digests.slice(firstPage, firstPage + pageCount);
-      return new Uint8Array((this.wasEmpty ? block.map(zerosIfNever) : block).buffer);
+      const before = this.#before?.subarray(firstPage);
+      const orBefore = (digest: bigint, at: number): bigint =>
+        digest === NEVER ? (before?.[at] ?? NEVER) : digest;
+      return new Uint8Array(block.map(this.wasEmpty ? zerosIfNever : orBefore).buffer);
     };
   }
 

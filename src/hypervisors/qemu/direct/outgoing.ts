@@ -103,6 +103,14 @@ class DirectOutgoing implements OutgoingMigration {
     guest.onEvent((event) => this.#happened(event));
   }
 
+  get holdKey(): Uint8Array {
+    return this.#rounds.holdKey;
+  }
+
+  held(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
+    this.#rounds.held(firstPage, hashes, done);
+  }
+
   round(done: Completion<RoundReport>): void {
     this.#rounds.round(this.#unlessLost(done));
   }

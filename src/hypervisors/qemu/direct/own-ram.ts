@@ -3,7 +3,9 @@
  * user. QEMU inherits it, and is told of it as of any file, since several releases move only such memory past their
  * stream.
  */
-import { createRegion, type NativeRegion } from '../../../native.ts';
+import { closeSync, openSync } from 'node:fs';
+import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
+import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -21,19 +23,27 @@ export interface OwnRamUse {
   readonly isTwin?: boolean;
   /** KVM's guests get such RAM as well. */
   readonly directUnderKvm?: boolean;
+  /** An earlier twin with the same arguments, whose RAM is taken over if that twin still lives. */
+  readonly former?: ProcessIdentity | undefined;
 }
 
 export class OwnRam {
   /** For this one QEMU; what travels to other hosts and releases are the arguments of before. */
   readonly args: readonly string[];
+  /** The RAM is that of the former twin, with the pages that had arrived. */
+  readonly isTakenOver: boolean;
   readonly #regions: readonly NativeRegion[];
 
-  constructor(args: readonly string[], { isTwin = false, directUnderKvm = false }: OwnRamUse = {}) {
+  constructor(args: readonly string[], use: OwnRamUse = {}) {
+    const { isTwin = false, directUnderKvm = false, former } = use;
     const options = readCommandLine(args);
     const wanted = ofBackends(options, isTwin) ?? ofNothingSaid(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
     const name = 'dwcp-guest-ram';
-    this.#regions = (wanted?.files ?? []).map((file) => createRegion({ name, ...file }));
+    const files = wanted?.files ?? [];
+    const taken = former === undefined ? null : takeOver(former, files);
+    this.isTakenOver = taken !== null;
+    this.#regions = taken ?? files.map((file) => createRegion({ name, ...file }));
   }
 
   /** What QEMU has to inherit, in this order. */
@@ -50,6 +60,27 @@ export class OwnRam {
   close(): void {
     for (const region of this.#regions) region.close();
   }
+}
+
+/** Null when the process has ended, and its RAM with the process. */
+function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeRegion[] | null {
+  const regions: NativeRegion[] = [];
+  try {
+    for (const [index, { sizeBytes }] of files.entries()) {
+      const fd = openSync(`/proc/${former.pid}/fd/${INHERITED_FD + index}`, 'r+');
+      try {
+        regions.push(mapRegion({ fd, sizeBytes, offsetBytes: 0 }));
+      } finally {
+        closeSync(fd);
+      }
+    }
+    // The pid may be another process's by now.
+    if (isAlive(former)) return regions;
+  } catch {
+    // Fresh RAM serves as well, and only costs a whole round.
+  }
+  for (const region of regions) region.close();
+  return null;
 }
 
 interface WantedRam {

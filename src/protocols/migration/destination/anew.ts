@@ -1,13 +1,14 @@
 /**
  * Restarting a QEMU migration after either agent died. The source repeats `prepareRequest`, and a
- * new waiting QEMU receives all memory.
+ * new waiting QEMU takes the memory of the former over, or receives all memory again.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { isRegainable } from '../types.ts';
 import { prepare } from './arrival.ts';
 import { afterDiscard, fail } from './discard.ts';
 import { reattach } from './interruption.ts';
-import { clear } from './loss.ts';
+import { clear, mayHandOn } from './loss.ts';
+import { resumeIncoming } from './regain.ts';
 import type { DestinationState } from './state.ts';
 
 /** Handles a repeated `prepareRequest` in the session of the earlier attempt. */
@@ -20,6 +21,7 @@ export function beginAnew(state: DestinationState): void {
   state.emit({ type: 'cancelTimer', id: 'grace' });
   // An earlier request is still being prepared, and its reply answers this request too.
   if (state.busy === 'prepareIncoming') return;
+  if (mayHandOn(state)) return resumeIncoming(state, terms);
   state.isAskedAnew = true;
   // The waiting QEMU may hold part of an earlier agent's stream, so it is replaced.
   if (state.phase !== 'preparing') clear(state);

@@ -1,7 +1,7 @@
 /** From `prepareRequest` until the guest could run here: make room, receive memory, load. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import { isRegainable, type MigrationTerms } from '../types.ts';
+import { isRegainable, type MigrationTerms, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
 import { discardNow, fail } from './discard.ts';
 import { memoryCame } from './postcopy.ts';
@@ -20,7 +20,7 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.busy = null;
   const { terms } = state;
   // A regained guest exists already, so a failure must discard that guest.
-  const isHere = state.isRegaining && terms !== null && isRegainable(terms);
+  const isHere = state.isRegaining && state.keepsPages;
   if (!outcome.ok && isHere) {
     return state.wantDiscard ? discardNow(state) : fail(state, outcome.error);
   }
@@ -30,11 +30,12 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
     }
     return finish(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
-  state.reference = outcome.value.reference;
+  const { reference, keepsPages = false } = outcome.value;
+  state.keepsPages = terms !== null && (keepsPages ? outlivesAgents(terms) : isRegainable(terms));
+  noteIncoming(state, reference);
   if (state.wantDiscard) return discardNow(state);
   state.isRegaining = false;
   state.needsRegain = false;
-  if (terms !== null) noteIncoming(state, terms, outcome.value);
   state.enter('receiving', 'receiving memory');
   // The link broke meanwhile. The source will ask again and must get only one reply.
   if (state.isCut) return;
@@ -44,7 +45,7 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
 /** The incoming guest's process died during the transfer, and a new process took its place. */
 export function replaced(state: DestinationState, reference: GuestReference, reason: string): void {
   if (!state.isUndecided || state.isPostcopy) return;
-  state.reference = reference;
+  noteIncoming(state, reference);
   state.note('incoming replaced', reason);
   if (!state.wantDiscard) state.enter(state.phase, `the waiting guest was started anew: ${reason}`);
 }

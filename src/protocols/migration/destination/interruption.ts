@@ -4,8 +4,9 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
+import { isRegainable } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
-import { loseTransfer } from './loss.ts';
+import { loseTransfer, mayHandOn } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
 /** The margin over the source's grace period, for its abort to arrive through the log. */
@@ -45,8 +46,9 @@ export function graceOver(state: DestinationState): void {
 
 /** The source has reconnected and may have missed our last message. */
 export function reattach(state: DestinationState): void {
-  // The incoming guest was removed, but the source wants to continue the old stream.
-  if (state.phase === 'preparing' && state.needsRegain) {
+  // The stream is lost, but the source wants to continue that stream.
+  const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isRegainable(state.terms);
+  if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsRegain) {
     const what = 'what came of the guest was lost while the link was down';
     return fail(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what));
   }

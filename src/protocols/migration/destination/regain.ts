@@ -3,6 +3,7 @@
  * with the received pages. The source asks for their hashes, which are computed from the memory
  * itself and never taken from records.
  */
+import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import {
@@ -17,24 +18,23 @@ import {
 import { fail } from './discard.ts';
 import { reattach, waitForSource } from './interruption.ts';
 import type { DestinationState } from './state.ts';
-import type { PreparedGuest } from './types.ts';
 
 /** Continues with a partly received guest that an earlier agent process left. */
 export function restoreHeld(state: DestinationState, { reference }: IncomingRecord): void {
   state.reference = reference;
   state.hasIncomingRecord = true;
+  state.keepsPages = true;
   state.needsRegain = true;
   state.enter('receiving', 'this agent restarted, waiting for the source');
   waitForSource(state);
 }
 
 /** Records the incoming guest, which a restarted agent would otherwise treat as an orphan. */
-export function noteIncoming(
-  state: DestinationState,
-  terms: MigrationTerms,
-  { reference }: PreparedGuest,
-): void {
-  if (!isRegainable(terms) || state.hasIncomingRecord) return;
+export function noteIncoming(state: DestinationState, reference: GuestReference): void {
+  const { terms } = state;
+  const isNoted = state.hasIncomingRecord && state.reference?.pid === reference.pid;
+  state.reference = reference;
+  if (terms === null || !state.keepsPages || state.wantDiscard || isNoted) return;
   state.hasIncomingRecord = true;
   const { from, migrationId } = state.options;
   const record = { kind: 'incoming', value: { from, terms, reference } } as const;
@@ -45,7 +45,8 @@ export function noteIncoming(
 /** The source asks to continue after a restart of either agent. */
 export function regain(state: DestinationState): void {
   const { terms } = state;
-  const isHere = state.phase === 'receiving' || state.phase === 'loaded';
+  const isAnswering = state.isRegaining && state.busy === 'prepareIncoming';
+  const isHere = state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
   if (state.phase === 'discarding') return reattach(state);
   if (!isHere || terms === null || !isRegainable(terms)) {
     const what = `nothing can be regained while ${state.phase}`;
@@ -53,9 +54,14 @@ export function regain(state: DestinationState): void {
   }
   state.isCut = false;
   state.failure = null;
+  state.emit({ type: 'cancelTimer', id: 'grace' });
+  // The reply to an earlier request answers this request too.
+  if (!isAnswering) resumeIncoming(state, terms);
+}
+
+export function resumeIncoming(state: DestinationState, terms: MigrationTerms): void {
   state.heldInFlight = 0;
   state.forgetComparison();
-  state.emit({ type: 'cancelTimer', id: 'grace' });
   state.enter('preparing', 'finding what is here already');
   state.isRegaining = true;
   state.busy = 'prepareIncoming';

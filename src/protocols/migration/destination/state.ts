@@ -57,6 +57,8 @@ export class DestinationState {
   // an agent that died
   readonly terms: MigrationTerms | null;
   hasIncomingRecord = false;
+  /** The pages that arrived outlive a lost transfer. */
+  keepsPages = false;
   /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
   needsRegain = false;
   isRegaining = false;

@@ -26,6 +26,7 @@ export type DestinationPhase =
 export interface PreparedGuest {
   readonly endpoint: IncomingEndpoint;
   readonly reference: GuestReference;
+  readonly keepsPages?: boolean;
 }
 
 export type DestinationInput =

@@ -71,6 +71,7 @@ export function prepared(state: SourceState, outcome: Outcome<IncomingEndpoint>)
   state.cancelTimer('prepare');
   if (!outcome.ok) return abort(state, outcome.error, state.isRegaining);
   if (!state.isRegaining) state.enter('opening', 'the destination is ready');
+  state.isPeerHolding = isRegainable(state.options.terms) || outcome.value['holdsPages'] === true;
   noteOutgoing(state);
   state.busy = 'openOutgoing';
   state.emit({ type: 'openOutgoing', endpoint: outcome.value });
@@ -89,7 +90,7 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // The incoming guest was lost during the open. If the link is down, `reattached` begins again.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  if (state.isRegaining && isRegainable(terms)) return askHeld(state);
+  if (state.isRegaining && state.isPeerHolding) return askHeld(state);
   state.isRegaining = false;
   state.enter('precopy', 'sending all memory');
   nextRound(state);

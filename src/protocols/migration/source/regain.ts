@@ -6,9 +6,10 @@
  *   [an earlier process: prepare applied -> unfence] -> regain -> prepareReply -> openOutgoing
  *     -> (heldRequest -> heldPages -> held)* -> round
  *
- * A waiting QEMU cannot outlive its stream, so a new QEMU is requested and gets all memory:
+ * A waiting QEMU cannot outlive its stream, so a new QEMU is requested. The hashes follow
+ * where that QEMU took the memory of the former over:
  *
- *   ... -> prepareRequest -> prepareReply -> openOutgoing -> round
+ *   ... -> prepareRequest -> prepareReply -> openOutgoing -> [hashes] -> round
  */
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';

@@ -68,6 +68,8 @@ export class SourceState {
   /** The transfer died with its link, and the chunks in flight are lost. */
   isTransferLost = false;
   isRegaining = false;
+  /** The destination has pages of an earlier attempt. */
+  isPeerHolding = false;
   restarts = 0;
   hasOutgoingRecord = false;
   /** Pages whose hashes were requested, received, compared and found equal. */
