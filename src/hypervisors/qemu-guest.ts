@@ -32,7 +32,7 @@ import { QemuIncoming, type WaitingQemu } from './qemu/incoming.ts';
 import { readDefinition } from './qemu/inventory.ts';
 import { DEFAULT_QEMU, endedBy, launchQemu, openQmp, qmpArgument } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
-import { prepareMigration } from './qemu/migrate.ts';
+import { awaitStream, prepareMigration } from './qemu/migrate.ts';
 import { type Monitor, monitorWords, readMonitors } from './qemu/monitors.ts';
 import { describeMachine } from './qemu/preflight.ts';
 import { ramParts } from './qemu/ram-words.ts';
@@ -222,7 +222,7 @@ class QemuHypervisor implements Hypervisor {
     const files = found !== null && 'files' in found ? found.files : null;
     await prepareMigration(qmp, 'destination', { mayPostcopy, isDirect: files !== null });
     const qemuPath = join(runDirectory, 'in');
-    await qmp.ask('migrate-incoming', { uri: `unix:${qemuPath}` });
+    await awaitStream(qmp, qemuPath, files !== null);
     return { guest, qmp, qemuPath, ram: files };
   }
 

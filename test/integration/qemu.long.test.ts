@@ -12,7 +12,7 @@ import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.t
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import { launchQemu, qmpArgument } from '../../src/hypervisors/qemu/launch.ts';
-import { filledBytes } from '../../src/hypervisors/qemu/memory.ts';
+import { filledBytes, sharedFiles } from '../../src/hypervisors/qemu/memory.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { kill } from '../hypervisors/waiting.ts';
 
@@ -315,20 +315,23 @@ async function sourceDies(hosts: Hosts, road: Road): Promise<void> {
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first twin');
 }
 
+function ramOf(pid = 0): readonly number[] {
+  return sharedFiles(pid).map(({ inode }) => inode);
+}
+
 async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
   const { cluster, a, b, watch } = hosts;
   await start(hosts, LOUD, road);
   await a.setMaxBandwidth('b', 500_000);
-  const reasons = new Set<string>();
   let crashing: Promise<void> | null = null;
   // A busy machine may load too slowly for less.
   const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
-  const moving = a.migrate('vm', terms, ({ phase, ackedBytes, reason }) => {
-    reasons.add(reason);
+  const moving = a.migrate('vm', terms, ({ phase, ackedBytes }) => {
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
   await comesTo(() => crashing !== null, 'pages come');
   await crashing;
+  const ram = road === 'direct' ? ramOf(processesOf(cluster, 1)[0]) : null;
   await countsOn(watch, 10);
   await a.setMaxBandwidth('b', 0);
   await cluster.restart('b');
@@ -337,8 +340,8 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
     { restarts, verified, comparedPages },
     { restarts: 1, verified: true, comparedPages: PAGES },
   );
-  const said = [...reasons].join('\n');
-  assert.equal(/pages are at b already/.test(said), road === 'direct', said);
+  const [arrived] = await b.guests();
+  if (road === 'direct') assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
   assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');

@@ -24,6 +24,7 @@ import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
+import { queryMigration } from './migrate.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
 import { openRamDigests, type RamDigests } from './ram-digests.ts';
 
@@ -162,9 +163,9 @@ export class QemuIncoming implements IncomingGuest {
   }
 
   suspend(done: Completion<Guest>): void {
+    this.#close();
     complete(async () => {
       await this.#replacing;
-      this.#close();
       return this.#guest;
     }, done);
   }
@@ -291,10 +292,17 @@ export class QemuIncoming implements IncomingGuest {
     if (event.name === 'RESUME') this.#runs(succeeded(undefined));
     if (event.name !== 'MIGRATION') return;
     const status = event.data['status'];
-    if (status === 'failed') return this.#failed(this.#refused('could not load the guest'));
+    if (status === 'failed') return void this.#loadFailed();
     if (status === 'postcopy-paused') return this.#failed(this.#refused('lost the stream'));
     if (status === 'completed') this.#isCompleted = true;
     this.#maybeLoaded();
+  }
+
+  /** A QEMU that outlives its failed stream tells the reason only when asked. */
+  async #loadFailed(): Promise<void> {
+    const info = this.#arriving === null ? {} : await queryMigration(this.#qmp).catch(() => ({}));
+    const why = 'error-desc' in info ? ` (${info['error-desc']})` : '';
+    if (!this.#isOver) this.#failed(this.#refused(`could not load the guest${why}`));
   }
 
   #maybeLoaded(): void {
@@ -346,6 +354,8 @@ export class QemuIncoming implements IncomingGuest {
         return this.#options.onReplaced?.(guest.reference, death.message);
       } catch (cause) {
         if (!(cause instanceof DwcpError)) throw cause;
+        // No further twin brings a closed link back.
+        if (cause.code === 'ERR_DWCP_CLOSED') return this.#failed(cause);
         error = cause;
       }
     }
@@ -382,7 +392,8 @@ export class QemuIncoming implements IncomingGuest {
     this.#feeder?.close();
     this.#receiver?.close();
     this.#arriving?.close();
-    this.#ram.close();
+    // A twin that is being started has yet to inherit the RAM.
+    void Promise.resolve(this.#replacing).then(() => this.#ram.close());
     this.#memory?.close();
   }
 }

@@ -118,6 +118,15 @@ export async function measureDirtyRate(qmp: Qmp): Promise<number> {
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'QEMU does not tell how fast its guest writes');
 }
 
+/**
+ * QEMU waits for its stream at `path`. With `outlivesStream` QEMU 9.1 and later stay when the stream breaks, and keep
+ * the RAM that has arrived.
+ */
+export async function awaitStream(qmp: Qmp, path: string, outlivesStream: boolean): Promise<void> {
+  const wait = (more = {}) => qmp.ask('migrate-incoming', { uri: `unix:${path}`, ...more });
+  await (outlivesStream ? wait({ 'exit-on-error': false }).catch(() => wait()) : wait());
+}
+
 export function queryMigration(qmp: Qmp): Promise<MigrationInfo> {
   return qmp.ask<MigrationInfo>('query-migrate');
 }

@@ -16,7 +16,8 @@ export function fail(state: DestinationState, error: DwcpError): void {
 /** The hypervisor lost the incoming guest. After `fenced` the failing resume reports that. */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
-  if (state.busy === 'clearing') return;
+  // The failure belongs to the guest of an earlier attempt.
+  if (state.busy === 'clearing' || (state.busy === 'prepareIncoming' && state.keepsPages)) return;
   // A transfer that died with its link is not fatal: the source may regain or begin anew. QEMU may
   // report a lost stream first, under another error code.
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
