@@ -11,7 +11,7 @@ import type { MigrationProgress } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
-import { launchQemu, qmpArgument } from '../../src/hypervisors/qemu/launch.ts';
+import { launchQemu, openQmp, qmpArgument } from '../../src/hypervisors/qemu/launch.ts';
 import { filledBytes, sharedFiles } from '../../src/hypervisors/qemu/memory.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { kill } from '../hypervisors/waiting.ts';
@@ -422,6 +422,19 @@ test('a twin may die ten times; a twin that dies every time fails the move, and 
     await a.setMaxBandwidth('b', 0);
     assert.equal((await moving).verified, true);
     await countsOn(watch, 10);
+  }));
+
+test('a device that is unplugged during the rounds fails the move by name, and never comes back', () =>
+  withHosts(async (hosts) => {
+    const path = join(hosts.cluster.directory, 'monitor');
+    const usb = ['-device', 'qemu-xhci', '-device', 'usb-tablet,id=tablet'];
+    await start(hosts, [...LOUD, ...usb, '-qmp', `unix:${path},server=on,wait=off`]);
+    const monitor = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
+    const { moving } = await endlessMove(hosts.a);
+    await monitor.ask('device_del', { id: 'tablet' }).finally(() => monitor.close());
+    await hosts.a.setMaxBandwidth('b', 0);
+    await assert.rejects(moving, /"vm" changed while it moved: device tablet/);
+    await countsOn(hosts.watch, 10);
   }));
 
 test('a RAM file that is truncated during its move fails the move by name, and the agent lives', (t) =>

@@ -26,7 +26,7 @@ import { filesOpenIn } from './disks/images/files.ts';
 import { ImageRecords } from './disks/images/records.ts';
 import { openOutgoing } from './disks/open-outgoing.ts';
 import { folderOf } from './find-process.ts';
-import { placed, readDefinition, readDrives } from './inventory.ts';
+import { placed, readDefinition, readDevices, readDrives } from './inventory.ts';
 import { asSaid, DEFAULT_QEMU, openQmp } from './launch.ts';
 import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
@@ -238,12 +238,14 @@ export class QemuGuest implements Guest {
     placeMonitors(this.#record.monitors ?? [], this.runDirectory);
   }
 
-  /** While a guest moves QEMU lets nobody plug anything, yet discs are changed and snapshots taken. */
+  /** Discs are changed and snapshots taken at any time. QEMU forbids plugging only while its own stream runs. */
   async checkUnchanged(launch: GuestDescription['launch'] | undefined): Promise<void> {
     const vm = asDefinition(launch?.['vm']);
     if (vm === null) return;
-    const drives = await readDrives(await this.qmp(), folderOf(this.reference.pid));
-    const difference = differenceBetween({ ...vm, drives }, vm);
+    const qmp = await this.qmp();
+    const folder = folderOf(this.reference.pid);
+    const [drives, devices] = await Promise.all([readDrives(qmp, folder), readDevices(qmp)]);
+    const difference = differenceBetween({ ...vm, drives, devices }, vm);
     if (difference === null) return;
     const what = `"${this.reference.name}" changed while it moved: ${difference}`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move it again, as it is now.' });

@@ -33,12 +33,12 @@ const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
 
 /** `folder` is QEMU's own: files without a full path lie there. */
 export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefinition> {
-  const [machine, memory, cpus, drives, ...devices] = await Promise.all([
+  const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),
     qmp.ask<{ readonly 'base-memory': number }>('query-memory-size-summary'),
     qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast'),
     readDrives(qmp, folder),
-    ...PERIPHERALS.map((path) => childrenOf(qmp, path)),
+    readDevices(qmp),
   ]);
   const first = cpus[0]?.['qom-path'] ?? '';
   return {
@@ -46,12 +46,15 @@ export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefini
     cpuModel: await qmp.ask<string>('qom-get', { path: first, property: 'type' }),
     cpuCount: cpus.length,
     memoryBytes: memory['base-memory'],
-    devices: devices.flat(),
+    devices,
     drives,
   };
 }
 
-/** Alone of all can drives change while a migration is under way. */
+export async function readDevices(qmp: Qmp): Promise<readonly DeviceDefinition[]> {
+  return (await Promise.all(PERIPHERALS.map((path) => childrenOf(qmp, path)))).flat();
+}
+
 export async function readDrives(qmp: Qmp, folder: string): Promise<readonly DriveDefinition[]> {
   const blocks = await qmp.ask<readonly BlockInfo[]>('query-block');
   return blocks.map((block) => driveOf(block, folder));

@@ -127,8 +127,8 @@ class DirectOutgoing implements OutgoingMigration {
 
   stopAndCopy(done: Completion<RoundReport>): void {
     complete(async () => {
-      // Its operator may have paused it meanwhile.
-      await this.#halt.changed();
+      // An operator may have paused the guest during the rounds, or plugged a device in.
+      await Promise.all([this.#halt.changed(), this.#guest.checkUnchanged(this.#launch)]);
       await promised<void>((stopped) => this.#stop(stopped));
       const sent = promised<RoundReport>((landed) =>
         this.#rounds.lastRound(this.#unlessLost(landed)),
