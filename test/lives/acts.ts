@@ -5,6 +5,10 @@ import type { VmModel } from './model.ts';
 export interface Act {
   readonly name: string;
   readonly after: (vm: VmModel, files: Files) => VmModel | null;
+  /** The VM between the commands of the act, where that is a third state. */
+  readonly halfway?: (vm: VmModel) => VmModel;
+  /** The act can deadlock a QEMU whose migration begins: see docs/limits.md. */
+  readonly isUnsafeInMove?: true;
   readonly perform: (qmp: Qmp, after: VmModel) => Promise<unknown>;
 }
 
@@ -54,6 +58,7 @@ export const ACTS: readonly Act[] = [
   },
   {
     name: 'plug memory',
+    isUnsafeInMove: true,
     after: (vm) => plugged(vm, MODULES),
     perform: async (qmp, { devices }) => {
       for (const id of devices.filter((device) => MODULES.includes(device))) {
@@ -110,6 +115,7 @@ export const ACTS: readonly Act[] = [
   },
   {
     name: 'switch on',
+    halfway: (vm) => ({ ...vm, status: 'paused' }),
     after: (vm) => (vm.status === 'shutdown' ? { ...vm, status: 'running' } : null),
     perform: async (qmp) => {
       await qmp.ask('set-action', { reboot: 'reset' });

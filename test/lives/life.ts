@@ -30,7 +30,8 @@ export class Life {
   readonly #disks: readonly string[];
   #host: Host;
   #model: VmModel;
-  #doubt: { readonly before: VmModel; readonly after: VmModel } | null = null;
+  /** What an act in the midst of a move may have made of the VM. */
+  #doubts: readonly VmModel[] = [];
   #count = 0;
 
   constructor(name: string, hosts: Hosts, draw: Draw) {
@@ -159,21 +160,19 @@ export class Life {
   async #actInMidst(act: Act): Promise<void> {
     const before = this.#model;
     const after = act.after(before, this.#files);
-    if (after === null) return;
+    if (after === null || act.isUnsafeInMove) return;
     this.#tell(`meanwhile: ${act.name}`);
     const { dataDir } = this.#host;
     await withMonitor(dataDir, this.name, (qmp) => act.perform(qmp, after)).catch((error) => {
       this.#tell(`which failed: ${(error as Error).message}`);
     });
-    this.#doubt = { before, after };
+    this.#doubts = [after, act.halfway?.(before) ?? before];
   }
 
-  /** Whichever of the two it is now is what it should be from now on. */
+  /** The possible state that the VM has now is its model from now on. */
   #decide(seen: Seen): void {
-    const doubt = this.#doubt;
-    this.#doubt = null;
-    if (doubt === null) return;
-    this.#model = differenceOf(doubt.after, seen) === null ? doubt.after : doubt.before;
+    this.#model = this.#doubts.find((vm) => differenceOf(vm, seen) === null) ?? this.#model;
+    this.#doubts = [];
   }
 
   /** No move is under way any more, and one host has it. */

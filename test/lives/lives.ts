@@ -1,4 +1,5 @@
 /** Lives of VMs, a few at a time on the same hosts. A seed says what is done in one; what comes of it, its time as well. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { Draw } from '../integration/faults/draw.ts';
 import { Hosts } from './hosts.ts';
 import { Life } from './life.ts';
@@ -23,6 +24,7 @@ export interface LivesOptions {
 const LIVES_PER_CLUSTER = 40;
 /** They share what agents cost, and what becomes of those. */
 const AT_ONCE = 4;
+const STUCK_AFTER_MS = 240_000;
 const MODES = ['datacenter', 'internet'];
 
 export async function lives(options: LivesOptions): Promise<readonly LifeReport[]> {
@@ -53,11 +55,16 @@ async function live(seed: number, hosts: Hosts): Promise<LifeReport> {
   const life = new Life(`life${seed}`, hosts, new Draw(seed));
   let fault: string | null = null;
   try {
-    await life.live();
+    await Promise.race([life.live(), stuck()]);
   } catch (error) {
     fault = error instanceof Error ? error.message : String(error);
     life.story.push(...hosts.lastWords());
   }
   for (const pid of processesOf(life.name)) process.kill(pid, 'SIGKILL');
   return { seed, fault, story: life.story, seconds: (performance.now() - startedMs) / 1000 };
+}
+
+async function stuck(): Promise<never> {
+  await delay(STUCK_AFTER_MS, null, { ref: false });
+  throw new Error('the life is stuck');
 }

@@ -28,6 +28,7 @@ import { findRam, holesOf, type RamFile, trackRam } from './ram-files.ts';
 
 /** What is left of other memory, such as a screen's, may take so long once the guest stands still. */
 const OWN_MEMORY_MS = 20;
+const WATCH_EVERY_MS = 5_000;
 
 interface Parts {
   readonly guest: QemuGuest;
@@ -201,7 +202,16 @@ class DirectOutgoing implements OutgoingMigration {
   /** By itself QEMU stops its guest, drains the disks and only then says so. */
   #stop(done: Completion<void>): void {
     if (this.#rounds.isClosed) return done(failed(this.#rounds.aborted()));
-    this.#stopping = done;
+    // A QEMU that hangs sends no event, and only a command's time-out shows the hang.
+    const watch = setInterval(() => {
+      this.#qmp.execute('query-status', {}, (said) => {
+        if (!said.ok && this.#stopping !== null) this.#stopped(said.error);
+      });
+    }, WATCH_EVERY_MS);
+    this.#stopping = (outcome) => {
+      clearInterval(watch);
+      done(outcome);
+    };
     this.#qmp.execute('migrate', { uri: `unix:${this.#socketPath}` }, (outcome) => {
       if (!outcome.ok) this.#stopped(outcome.error);
     });
