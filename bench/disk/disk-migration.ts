@@ -22,7 +22,7 @@ import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, writeImage } from './guest.ts';
 
-const COMMON = { writes: '50', peers: 'libvirt,tuned' };
+const COMMON = { writes: '50', peers: 'libvirt,tuned', storage: 'local' };
 const DEFAULTS = {
   quick: {
     ...COMMON,
@@ -55,6 +55,11 @@ const PEERS = {
   },
 };
 type Peer = keyof typeof PEERS;
+/** With `storage=shared` both hosts have the disk, and only memory moves. */
+const PEERS_WITHOUT_MIRROR: typeof PEERS = {
+  libvirt: { name: "QEMU's plain migration", ratioMax: 0.6 },
+  tuned: { name: 'QEMU multifd 4 with zstd 3', ratioMax: 0.6 },
+};
 /** For each repetition the moves of its run. */
 type Runs = ReadonlyMap<Arm, (readonly DiskMove[])[]>;
 
@@ -74,6 +79,7 @@ export const diskMigrationBench: Bench = {
 async function runDiskMigration(options: BenchRunOptions): Promise<BenchDocument> {
   const settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
   const { size, disk, used, cached, writes, profile } = settings;
+  const storage = accept(word(['local', 'shared']), 'storage', settings.storage);
   const known = word(Object.keys(PEERS) as Peer[]);
   const peers = settings.peers
     .split(',')
@@ -83,8 +89,11 @@ async function runDiskMigration(options: BenchRunOptions): Promise<BenchDocument
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
   const remove = (): void => rmSync(folder, { recursive: true, force: true });
   await cleanedUp(remove, () => runAll(settings, folder, runs, options));
-  const name = `guest ${size} with ${cached} cached, disk ${disk} with ${used} used, ${writes} writes/s, ${profile}`;
-  return benchDocument('disk-migration', resultsOf(name, runs, peers));
+  const name = `guest ${size} with ${cached} cached, ${storage} disk ${disk} with ${used} used, ${writes} writes/s, ${profile}`;
+  return benchDocument(
+    'disk-migration',
+    resultsOf(name, runs, peers, storage === 'shared' ? PEERS_WITHOUT_MIRROR : PEERS),
+  );
 }
 
 async function runAll(
@@ -119,7 +128,16 @@ async function runAll(
       for (const [arm, done] of runs) {
         const image = join(folder, 'disk.raw');
         const moves = await runOnce(
-          { arm, guest, folder, image, checkMs, addresses, enter },
+          {
+            arm,
+            isShared: settings.storage === 'shared',
+            guest,
+            folder,
+            image,
+            checkMs,
+            addresses,
+            enter,
+          },
           template,
         );
         onProgress(`run ${turn}, ${arm}: ${moves.map(describeMove).join('; back: ')}`);
@@ -150,17 +168,22 @@ function describeMove({ totalMs, wireBytes, downtimeMs }: DiskMove): string {
   return `${formatFigure(totalMs / 1000)} s, ${formatBytes(wireBytes)}, downtime ${formatFigure(downtimeMs)} ms`;
 }
 
-function resultsOf(name: string, runs: Runs, peers: readonly Peer[]): readonly BenchResult[] {
+function resultsOf(
+  name: string,
+  runs: Runs,
+  peers: readonly Peer[],
+  table: typeof PEERS,
+): readonly BenchResult[] {
   const samples = (arm: Arm, figure: keyof DiskMove, move = 0): readonly number[] =>
     (runs.get(arm) ?? []).flatMap((moves) => moves[move]?.[figure] ?? []);
   const beside = (what: string, unit: string, figure: keyof DiskMove): BenchResult => {
     const ours = samples('ours', figure);
-    const paired = (peer: Peer) => pairwise(PEERS[peer].name, ours, samples(peer, figure));
+    const paired = (peer: Peer) => pairwise(table[peer].name, ours, samples(peer, figure));
     const targets =
       figure === 'downtimeMs'
         ? [atMost('downtime in ms', MAX_DOWNTIME_MS, median(ours))]
         : peers.map((peer) =>
-            atMost(`ratio to ${peer}`, PEERS[peer].ratioMax, paired(peer).ratio.median),
+            atMost(`ratio to ${peer}`, table[peer].ratioMax, paired(peer).ratio.median),
           );
     return { ...sideResult(`${name}: ${what}`, unit, false, ours, peers.map(paired)), targets };
   };

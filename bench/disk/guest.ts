@@ -14,6 +14,8 @@ export type Arm = 'ours' | 'libvirt' | 'tuned';
 
 export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   readonly arm: Arm;
+  /** Both hosts see the image, so only memory moves. */
+  readonly isShared: boolean;
   readonly guest: LinuxGuest;
   /** Of this move alone, as `image` is. */
   readonly folder: string;

@@ -26,7 +26,7 @@ export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
   writeFileSync(copy, '');
   truncateSync(copy, statSync(plan.image).size);
   const source = await launch(plan, 'a', plan.image);
-  const target = await launch(plan, 'b', copy);
+  const target = await launch(plan, 'b', plan.isShared ? plan.image : copy);
   const watch = new TickWatch([plan.folder]);
   try {
     return await measure(plan, watch, () => move(plan, source.qmp, target.qmp));
@@ -44,17 +44,26 @@ function launch(plan: DiskPlan, side: 'a' | 'b', image: string): Promise<VmHandl
   return launchVm(vm, folder, side, ['-S', '-incoming', 'defer'], plan.enter.b);
 }
 
-async function move({ arm, addresses }: DiskPlan, source: Qmp, target: Qmp): Promise<void> {
+async function move(
+  { arm, addresses, isShared }: DiskPlan,
+  source: Qmp,
+  target: Qmp,
+): Promise<void> {
   const tuned = arm === 'tuned' ? TUNED : null;
   const server = { host: addresses.b, port: PORTS.disk };
   const uri = `tcp:${addresses.b}:${PORTS.memory}`;
-  const wanted = ['return-path', 'pause-before-switchover', ...(tuned ? ['multifd'] : [])];
+  const wanted = [
+    'return-path',
+    ...(isShared ? [] : ['pause-before-switchover']),
+    ...(tuned ? ['multifd'] : []),
+  ];
   const capabilities = wanted.map((capability) => ({ capability, state: true }));
   const limits = { 'max-bandwidth': 0, 'downtime-limit': MAX_DOWNTIME_MS };
   for (const qmp of [source, target]) {
     await qmp.ask('migrate-set-capabilities', { capabilities });
     await qmp.ask('migrate-set-parameters', { ...limits, ...tuned?.parameters });
   }
+  if (isShared) return moveMemory(uri, source, target);
   await target.ask('nbd-server-start', { addr: { type: 'inet', data: server } });
   await target.ask('block-export-add', {
     type: 'nbd',
@@ -86,6 +95,13 @@ async function move({ arm, addresses }: DiskPlan, source: Qmp, target: Qmp): Pro
   await source.ask('migrate-continue', { state: 'pre-switchover' });
   await migrated(target);
   await target.ask('nbd-server-stop');
+  await target.ask('cont');
+}
+
+async function moveMemory(uri: string, source: Qmp, target: Qmp): Promise<void> {
+  await target.ask('migrate-incoming', { uri });
+  await source.ask('migrate', { uri });
+  await migrated(target, { withinMs: STEP_WITHIN_MS });
   await target.ask('cont');
 }
 

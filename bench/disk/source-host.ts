@@ -3,14 +3,16 @@ import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, until } from '../migration/qemu-run.ts';
+import { cached, cacheOf } from '../wan/migration-run.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 import { moveByMirror } from './mirror.ts';
 
-/** There, and back. */
+/** There with empty content caches, and back. */
 async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
-  const { guest, addresses, enter, image } = plan;
+  const { guest, addresses, enter, image, isShared } = plan;
   const cluster = await startDemoCluster({
     settings: { qemu: guest.qemu, link: { mode: 'internet' } },
+    settingsOf: cacheOf,
     hosts: { ...addresses, c: addresses.a },
     prefix: (node) => (node === 'b' ? enter.b : []),
   });
@@ -19,20 +21,25 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
     measure(plan, watch, async () => {
       const wishes = {
         to,
-        disks: 'copy',
+        disks: isShared ? 'auto' : 'copy',
         verify: 'after',
         maxDowntimeMs: MAX_DOWNTIME_MS,
       } as const;
-      const { disks } = await clientOf(cluster, from).migrate('vm', wishes, () => {});
-      assert(disks[0]?.verified === true, 'every block is equal');
+      const { verified } = await clientOf(cluster, from).migrate('vm', wishes, () => {});
+      assert(verified === true, 'every page and every block is equal');
     });
   try {
     await until('the hosts did not find each other', async () => {
       const { peers, group } = await clientOf(cluster, 'a').status();
       return group.leader !== null && peers.every(({ connected }) => connected);
     });
-    await clientOf(cluster, 'a').startGuest('qemu', 'vm', { args: argumentsWith(plan, image) });
-    return [await move('a', 'b'), await move('b', 'a')];
+    await clientOf(cluster, 'a').startGuest('qemu', 'vm', {
+      args: argumentsWith(plan, image),
+      sharedDisks: isShared ? [image] : [],
+    });
+    const there = await move('a', 'b');
+    await cached(cluster, 'a');
+    return [there, await move('b', 'a')];
   } finally {
     watch.close();
     await cluster.stop();

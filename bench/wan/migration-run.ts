@@ -153,7 +153,7 @@ export async function moveByAgents(
     assert(seen !== null, 'another VM of the image was saved');
     const before = { ...options, vm: seen, name: `${options.name}-before`, onShare: () => {} };
     await moveInCluster(before, cluster, arm.profile);
-    await cached(cluster);
+    await cached(cluster, 'b');
     return await moveInCluster(options, cluster, arm.profile);
   } finally {
     await cluster.stop();
@@ -161,7 +161,7 @@ export async function moveByAgents(
 }
 
 /** A cache with room for all that ever comes, under a secret that the agents share. */
-function cacheOf(directory: string, node: string): Readonly<Record<string, unknown>> {
+export function cacheOf(directory: string, node: string): Readonly<Record<string, unknown>> {
   const secretFile = join(directory, 'tenant');
   if (!existsSync(secretFile))
     writeFileSync(secretFile, randomBytes(32).toString('hex'), { mode: 0o600 });
@@ -169,11 +169,15 @@ function cacheOf(directory: string, node: string): Readonly<Record<string, unkno
 }
 
 /** The destination has stored what came. */
-async function cached(cluster: DemoCluster): Promise<void> {
-  await until('the content cache of b was filled', async () => {
-    const { contentCache } = await clientOf(cluster, 'b').status();
-    return contentCache !== null && contentCache.storedPages > 0 && !contentCache.isFilling;
-  });
+export async function cached(cluster: DemoCluster, node: string): Promise<void> {
+  await until(
+    `the content cache of ${node} was not filled`,
+    async () => {
+      const { contentCache } = await clientOf(cluster, node).status();
+      return contentCache !== null && contentCache.storedPages > 0 && !contentCache.isFilling;
+    },
+    300_000,
+  );
 }
 
 async function moveInCluster(

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstring>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -171,7 +172,9 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(env, "DiskContents", {InstanceMethod<&ContentsWrap::Close>("close")});
+    return DefineClass(env, "DiskContents",
+                       {InstanceMethod<&ContentsWrap::Note>("note"),
+                        InstanceMethod<&ContentsWrap::Close>("close")});
   }
 
   explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
@@ -186,6 +189,17 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
 
  private:
+  // note(firstPage, digests)
+  void Note(const Napi::CallbackInfo& info) {
+    const auto bytes = info[1].As<Napi::Uint8Array>();
+    const uint64_t first = Wide(info[0]), count = bytes.ByteLength() / sizeof(PageDigest);
+    for (uint64_t i = 0; i < count && contents_ != nullptr; i++) {
+      PageDigest digest;
+      std::memcpy(&digest, bytes.Data() + i * sizeof digest, sizeof digest);
+      contents_->Note(first + i, digest);
+    }
+  }
+
   void Close(const Napi::CallbackInfo&) { contents_.reset(); }
 
   std::shared_ptr<disk::DiskContents> contents_;

@@ -1,5 +1,6 @@
 #include "disk/disk_contents.h"
 
+#include <chrono>
 #include <cstring>
 #include <utility>
 
@@ -9,6 +10,9 @@ namespace {
 // 128 MiB of slots, enough for some 50 GiB of different pages.
 constexpr uint64_t kSlotsMax = 1 << 24;
 constexpr uint64_t kProbes = 8;
+// A link of 100 Mbit/s carries a page in this time. Storage that is far away takes much longer.
+constexpr int64_t kReadUs = 330;
+constexpr int64_t kOverdueUsMax = 3000000;
 constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
@@ -52,7 +56,12 @@ bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
   }
   uint64_t page;
   std::memcpy(&page, &name[kPageAt], sizeof page);
-  return page < image_->page_count() && image_->Read(page, out) == 0 && NameOf(page, out) == name;
+  if (page >= image_->page_count() || overdue_us_ > kOverdueUsMax) return false;
+  const auto start = std::chrono::steady_clock::now();
+  const int error = image_->Read(page, out);
+  overdue_us_ +=
+      (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1) - kReadUs;
+  return error == 0 && NameOf(page, out) == name;
 }
 
 ContentHash DiskContents::NameOf(uint64_t page, const uint8_t* bytes) const {

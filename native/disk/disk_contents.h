@@ -7,6 +7,7 @@
 // named page and checks its hash. A page that has changed is refused, and comes whole.
 #pragma once
 #include <array>
+#include <atomic>
 #include <memory>
 
 #include "codec/content.h"
@@ -27,6 +28,7 @@ class DiskContents {
 
   // At the destination.
   DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
+  // False also once the image has proven slower than a link.
   bool Read(const ContentHash& name, uint8_t* out) const;
 
  private:
@@ -41,6 +43,8 @@ class DiskContents {
   const DiskSecret secret_;
   PageTable<Slot> slots_;
   const std::shared_ptr<OpenImage> image_;
+  // The time that reads have taken beyond what they may take.
+  mutable std::atomic<int64_t> overdue_us_{0};
 };
 
 }  // namespace dwcp::disk

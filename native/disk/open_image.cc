@@ -1,6 +1,7 @@
 #include "disk/open_image.h"
 
 #include <cerrno>
+#include <cstring>
 #include <mutex>
 #include <system_error>
 #include <utility>
@@ -11,7 +12,8 @@ namespace {
 
 constexpr uint64_t kScanPages = 256;
 
-struct alignas(64) Page {
+// The alignment is what a file with O_DIRECT asks for.
+struct alignas(kPageBytes) Page {
   uint8_t bytes[kPageBytes] = {};
 };
 
@@ -57,7 +59,11 @@ int OpenImage::Use(Work work) {
 }
 
 int OpenImage::Read(uint64_t page, uint8_t* to) {
-  return Use([&] { image_->Read(page, 1, to); });
+  return Use([&] {
+    Page aligned;
+    image_->Read(page, 1, aligned.bytes);
+    std::memcpy(to, aligned.bytes, kPageBytes);
+  });
 }
 
 int OpenImage::Write(uint64_t page, const uint8_t* bytes) {

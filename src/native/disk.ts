@@ -50,6 +50,8 @@ export interface DiskSurvey {
 
 /** What lets pages go by their place on a disk; for `BulkLink.shareDisk`. */
 export interface DiskContents {
+  /** At the source, before the contents are shared: the pages from `firstPage` on have these digests. */
+  note(firstPage: number, digests: Uint8Array): void;
   close(): void;
 }
 

@@ -210,6 +210,8 @@ export interface OutgoingOptions extends TransferName {
    */
   readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
+  /** Called before the guest stops, and when the migration is closed. QEMU only. */
+  readonly onRoundsOver?: () => void;
 }
 
 /**

@@ -424,6 +424,18 @@ test('a twin may die ten times; a twin that dies every time fails the move, and 
     await countsOn(watch, 10);
   }));
 
+test('memory that lies on a shared disk goes by name', () =>
+  withHosts(async ({ a, watch }) => {
+    const file = join(folder, `noise-${16 * 2 ** 20}.bin`);
+    const args = [...LOUD, '-drive', `if=virtio,format=raw,file=${file}`];
+    await a.startGuest('qemu', 'vm', { args, sharedDisks: [file] });
+    await watch.ready();
+    const wishes = { to: 'b', disks: 'auto', maxDowntimeMs: 5_000 } as const;
+    const { verified, duplicatePages } = await a.migrate('vm', wishes, () => {});
+    assert.equal(verified, true);
+    assert.ok(duplicatePages > 4000, `${duplicatePages} of the noise's 4096 pages`);
+  }, 'internet'));
+
 test('a device that is unplugged during the rounds fails the move by name, and never comes back', () =>
   withHosts(async (hosts) => {
     const path = join(hosts.cluster.directory, 'monitor');

@@ -114,7 +114,17 @@ export class QemuGuest implements Guest {
       const disks = sharedDisks.map((disk) => placed(disk, folder));
       const taps = tapLinks(networks, pid);
       const terms = await findDisks(qmp, vm.drives, new Set(disks), wishes);
-      const launch = { args, sharedDisks: disks, folder, vm, monitors, taps, disks: terms };
+      const namesByKeptDisks = wishes.disks === 'auto';
+      const launch = {
+        args,
+        sharedDisks: disks,
+        folder,
+        vm,
+        monitors,
+        taps,
+        disks: terms,
+        namesByKeptDisks,
+      };
       if (terms.copied.length > 0) {
         this.memory = { road: 'stream', reason: 'its local disks go along' };
         return { ...this.description, launch, disks: terms.copied.map(toldDisk) };

@@ -19,6 +19,7 @@ import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from './carrier.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import type { RamFile } from './direct/ram-files.ts';
+import { KeptDisks } from './disks/kept-disks.ts';
 import { QemuFeeder } from './feeder.ts';
 import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
@@ -64,6 +65,7 @@ export class QemuIncoming implements IncomingGuest {
   /** Its RAM, where pages come past QEMU's stream. */
   readonly #arriving: ArrivingMemory | null;
   readonly #ram: OwnRam;
+  readonly #keptDisks: KeptDisks;
   /** Null where a feeder has it. */
   #receiver: ByteReceiver | null;
   readonly #returnPath = new ReturnPath();
@@ -96,7 +98,9 @@ export class QemuIncoming implements IncomingGuest {
     const { ram: files } = waiting;
     this.#arriving = files === null ? null : new ArrivingMemory(files, options);
     this.keepsPages = this.#arriving !== null && ram.isKept;
+    this.#keptDisks = KeptDisks.offer(options);
     this.endpoint = {
+      keptDisks: this.#keptDisks.secrets,
       ...(ram.isTakenOver && this.#arriving?.wasEmpty === false ? { holdsPages: true } : {}),
       ...(this.#arriving === null ? {} : { memory: 'direct', isEmpty: this.#arriving.wasEmpty }),
       ...(byPages ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
@@ -392,6 +396,7 @@ export class QemuIncoming implements IncomingGuest {
     this.#feeder?.close();
     this.#receiver?.close();
     this.#arriving?.close();
+    this.#keptDisks.close();
     // A twin that is being started has yet to inherit the RAM.
     void Promise.resolve(this.#replacing).then(() => this.#ram.close());
     this.#memory?.close();

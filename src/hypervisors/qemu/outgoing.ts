@@ -127,6 +127,7 @@ class QemuOutgoing implements OutgoingMigration {
   readonly #mayThrottle: boolean;
   readonly #socketPath: string;
   readonly #launch: OutgoingOptions['launch'];
+  readonly #onRoundsOver: OutgoingOptions['onRoundsOver'];
   readonly #onFailure: (error: DwcpError) => void;
   readonly #sampling: NodeJS.Timeout;
   #memory: RamDigests | null = null;
@@ -156,6 +157,7 @@ class QemuOutgoing implements OutgoingMigration {
     this.#mayThrottle = options.mayThrottle ?? false;
     this.#launch = options.launch;
     this.#onFailure = options.onFailure;
+    this.#onRoundsOver = options.onRoundsOver;
     this.#socketPath = join(guest.runDirectory, `out-${options.transferId.toString(36)}`);
     const carried = {
       link: options.link,
@@ -219,6 +221,7 @@ class QemuOutgoing implements OutgoingMigration {
 
   /** What is left follows by itself; the destination's `loaded` says when all of it arrived. */
   stopAndCopy(done: Completion<RoundReport>): void {
+    this.#onRoundsOver?.();
     const startedUs = nowUs();
     complete(async () => {
       this.#carrier.setReading(true);
@@ -463,6 +466,7 @@ class QemuOutgoing implements OutgoingMigration {
     if (this.#isClosed) return;
     this.#isClosed = true;
     clearInterval(this.#sampling);
+    this.#onRoundsOver?.();
     this.#guest.onEvent(() => {});
     this.#carrier.close();
     this.#memory?.close();

@@ -61,6 +61,7 @@ class DirectOutgoing implements OutgoingMigration {
   readonly #devices: Carrier;
   readonly #socketPath: string;
   readonly #launch: OutgoingOptions['launch'];
+  readonly #onRoundsOver: OutgoingOptions['onRoundsOver'];
   readonly #onFailure: (error: DwcpError) => void;
   /** Whether it leaves as what its twin was made from. */
   #unchanged: Promise<void> = Promise.resolve();
@@ -73,6 +74,7 @@ class DirectOutgoing implements OutgoingMigration {
     this.#halt = halt;
     this.#launch = options.launch;
     this.#onFailure = options.onFailure;
+    this.#onRoundsOver = options.onRoundsOver;
     const { transferId, epoch, link, profile } = options;
     const { pid, name } = guest.reference;
     const memory = trackRam(pid, ram);
@@ -127,6 +129,7 @@ class DirectOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
+    this.#onRoundsOver?.();
     complete(async () => {
       // An operator may have paused the guest during the rounds, or plugged a device in.
       await Promise.all([this.#halt.changed(), this.#guest.checkUnchanged(this.#launch)]);
@@ -254,6 +257,7 @@ class DirectOutgoing implements OutgoingMigration {
     const error = this.#rounds.aborted();
     this.#rounds.close();
     this.#stopped(error);
+    this.#onRoundsOver?.();
     this.#guest.onEvent(() => {});
     this.#devices.close();
   }

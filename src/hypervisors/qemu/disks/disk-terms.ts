@@ -95,14 +95,16 @@ const termsSchema: z.ZodType<DiskTerms> = z.object({
   shared: z.array(z.object({ file: z.string(), inode: z.string().nullable() })),
 });
 
+export const secretSchema: z.ZodString = z
+  .string()
+  .regex(/^[0-9a-f]*$/)
+  .length(2 * DISK_SECRET_BYTES);
+
 const offerSchema: z.ZodType<DiskOffer> = z.object({
   file: path,
   holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
   isSurveyed: z.boolean(),
-  secret: z
-    .string()
-    .regex(/^[0-9a-f]*$/)
-    .length(2 * DISK_SECRET_BYTES),
+  secret: secretSchema,
 });
 
 /** Throws `ERR_DWCP_PROTOCOL` unless the launch tells of exactly the disks that the session moves. */

@@ -6,6 +6,7 @@ import { openQemuOutgoing } from '../outgoing.ts';
 import { DiskSender } from './disk-sender.ts';
 import { startDiskServer, stopDiskServer } from './disk-server.ts';
 import { type CopiedDisk, readDiskTerms, readOffers } from './disk-terms.ts';
+import { KeptDisks } from './kept-disks.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
 import { laneOf } from './page-batches.ts';
 
@@ -15,9 +16,7 @@ export async function openOutgoing(
 ): Promise<OutgoingMigration> {
   const terms = readDiskTerms(options);
   const offers = readOffers(options.endpoint, terms);
-  const openMemory = (): Promise<OutgoingMigration> =>
-    promised((done) => openQemuOutgoing(guest, options, done));
-  if (offers.length === 0) return openMemory();
+  if (offers.length === 0) return openMemory(guest, options);
   await guest.checkUnchanged(options.launch);
   const qmp = await guest.qmp();
   const socketPath = await startDiskServer(qmp, guest.runDirectory);
@@ -27,10 +26,28 @@ export async function openOutgoing(
       const disk = terms.copied[index] as CopiedDisk;
       senders.push(new DiskSender({ qmp, disk, offer, socketPath, lane: laneOf(options, index) }));
     }
-    return new OutgoingWithDisks({ memory: await openMemory(), guest, qmp, senders, options });
+    return new OutgoingWithDisks({
+      memory: await openMemory(guest, options),
+      guest,
+      qmp,
+      senders,
+      options,
+    });
   } catch (error) {
     for (const sender of senders) sender.close();
     await stopDiskServer(qmp, guest.runDirectory).catch(() => {});
+    throw error;
+  }
+}
+
+async function openMemory(guest: QemuGuest, options: OutgoingOptions): Promise<OutgoingMigration> {
+  const kept = await KeptDisks.index(options, guest.description.memoryBytes);
+  try {
+    // A name that is refused costs a round trip, which a stopped guest does not have.
+    const onRoundsOver = (): void => kept.close();
+    return await promised((done) => openQemuOutgoing(guest, { ...options, onRoundsOver }, done));
+  } catch (error) {
+    kept.close();
     throw error;
   }
 }

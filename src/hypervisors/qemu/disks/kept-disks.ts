@@ -1,0 +1,119 @@
+/**
+ * Disks that stay where they are, and that the destination sees as well. A page of memory that lies in such a file goes
+ * by name. The files are read as plain bytes, since qcow2 keeps a guest's blocks aligned too.
+ */
+import { randomBytes } from 'node:crypto';
+import { closeSync, constants, openSync } from 'node:fs';
+import { z } from 'zod';
+import {
+  DISK_SECRET_BYTES,
+  type DiskContents,
+  DiskImage,
+  indexDisk,
+  inspectFile,
+} from '../../../native.ts';
+import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import { asDefinition } from '../definition.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import { type DiskTerms, secretSchema } from './disk-terms.ts';
+
+const FILES_MAX = 16;
+/** The first 64 GiB of a file are what an index can hold. */
+const PAGES_MAX = 2 ** 24;
+const SCAN_PAGES = 4096;
+/** Indexing delays the first round. A link of 1 Gbit/s carries a GiB in twice this time. */
+const INDEX_MS_PER_GIB = 4_000;
+
+const secretsSchema = z.record(z.string(), secretSchema);
+
+/** One host's share in the names of a move. */
+export class KeptDisks {
+  /** By file, for the endpoint. Empty at the source. */
+  readonly secrets: Record<string, string> = {};
+  readonly #open: { readonly image: DiskImage; readonly contents: DiskContents }[] = [];
+
+  /** At the destination, once the twin was found to have the source's drives. */
+  static offer({ description, link }: IncomingOptions): KeptDisks {
+    const kept = new KeptDisks();
+    for (const file of keptFiles(description.launch)) {
+      const image = openPlain(file)?.image;
+      if (image === undefined) continue;
+      const secret = randomBytes(DISK_SECRET_BYTES);
+      const contents = image.contents(secret);
+      kept.secrets[file] = secret.toString('hex');
+      kept.#open.push({ image, contents });
+      link.shareDisk?.(contents);
+    }
+    return kept;
+  }
+
+  /** At the source. A file that cannot be read costs only what its names would have saved. */
+  static async index(options: OutgoingOptions, memoryBytes: number): Promise<KeptDisks> {
+    const { link, launch = {}, endpoint } = options;
+    const kept = new KeptDisks();
+    const secrets = secretsSchema.safeParse(endpoint['keptDisks']).data ?? {};
+    const untilMs = performance.now() + INDEX_MS_PER_GIB * Math.max(1, memoryBytes / 2 ** 30);
+    for (const file of link.codecPolicy().kind === 'raw' ? [] : keptFiles(launch)) {
+      const secret = secrets[file];
+      const plain = secret === undefined ? null : openPlain(file);
+      if (secret === undefined || plain === null) continue;
+      const contents = indexDisk(Buffer.from(secret, 'hex'), plain.pageCount);
+      kept.#open.push({ image: plain.image, contents });
+      await fill(contents, plain, untilMs).catch(() => {});
+      link.shareDisk?.(contents);
+    }
+    return kept;
+  }
+
+  /** No page goes by these names any more. Idempotent. */
+  close(): void {
+    for (const { image, contents } of this.#open.splice(0)) {
+      contents.close();
+      image.close({ flushes: false }).catch(() => {});
+    }
+  }
+}
+
+/** The files behind the drives that are not copied; none unless the move was asked to use them. */
+function keptFiles(launch: Readonly<Record<string, unknown>>): readonly string[] {
+  if (launch['namesByKeptDisks'] !== true) return [];
+  const copied = (launch['disks'] as DiskTerms | undefined)?.copied ?? [];
+  const media = asDefinition(launch['vm'])?.drives.flatMap(({ medium }) => medium ?? []) ?? [];
+  const files = media
+    .filter(({ nodeName }) => !copied.some((disk) => disk.nodeName === nodeName))
+    .flatMap(({ file, backingFiles }) => [...backingFiles, file]);
+  return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, FILES_MAX);
+}
+
+interface PlainFile {
+  readonly image: DiskImage;
+  readonly pageCount: number;
+}
+
+/** O_DIRECT keeps old blocks of a shared volume out of the page cache, where the twin would find them later. */
+function openPlain(file: string): PlainFile | null {
+  try {
+    const fd = openSync(file, constants.O_RDONLY | constants.O_DIRECT | constants.O_NONBLOCK);
+    try {
+      const pageCount = Math.min(PAGES_MAX, Math.floor(inspectFile(fd).sizeBytes / PAGE_BYTES));
+      return pageCount > 0 ? { image: new DiskImage(pageCount * PAGE_BYTES, fd), pageCount } : null;
+    } finally {
+      closeSync(fd);
+    }
+  } catch {
+    return null;
+  }
+}
+
+async function fill(
+  contents: DiskContents,
+  { image, pageCount }: PlainFile,
+  untilMs: number,
+): Promise<void> {
+  for (let first = 0; first < pageCount && performance.now() < untilMs; first += SCAN_PAGES) {
+    const count = Math.min(SCAN_PAGES, pageCount - first);
+    await image.scan(first, count);
+    contents.note(first, image.digests(first, count));
+  }
+  image.forgetDigests();
+}
