@@ -6,7 +6,7 @@ import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { GUEST_KINDS } from '../../src/ports/guest-kinds.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, listOf } from '../../src/util/input/form.ts';
-import { word } from '../../src/util/input/number.ts';
+import { whole, word } from '../../src/util/input/number.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
@@ -59,12 +59,16 @@ async function runMigrationBench(options: BenchRunOptions): Promise<BenchDocumen
     pages: 'small',
     size,
     writes,
+    fill: '80',
+    runs: options.quick ? '1' : '5',
   };
   const set = chosen(defaults, options.settings);
   const guests = accept(listOf(word(GUEST_KINDS)), 'guests', set.guests.split(','));
   const vm = {
     memoryBytes: parseBytes(set.size),
     dirtyBytesPerSec: parseBytes(set.writes),
+    fillPercent: accept(whole({ min: 1, max: 90 }), 'fill', Number(set.fill)),
+    repetitions: accept(whole({ min: 1, max: 100 }), 'runs', Number(set.runs)),
     hasHugePages: accept(word(['small', 'huge']), 'pages', set.pages) === 'huge',
     links: accept(listOf(word(['gigabit', 'loopback'] as const)), 'links', set.links.split(',')),
   };

@@ -15,8 +15,10 @@ import type { VmContender } from './qemu-lab.ts';
 import { killVm, launchVm, migrated, restoreVm, type SavedVm, serialFolderOf } from './qemu-vm.ts';
 
 export interface VmMove {
-  /** From the command until the source is rid of the guest and it runs at its destination. */
+  /** From the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */
   readonly totalMs: number;
+  /** With the start of the twin and the end of the source, which our command always includes. */
+  readonly wholeMs: number;
   /** Longest time between two counts of the guest, which come every 20 ms when nothing holds it up. */
   readonly downtimeMs: number;
   /** Source and destination together: agents, if any, and both QEMUs with the guest in them. */
@@ -27,6 +29,8 @@ export interface VmMove {
 export interface VmHosts {
   readonly addressB: string;
   readonly enterB: readonly string[];
+  /** Of a shaped link; QEMU is told, as its manual advises. */
+  readonly bytesPerSec?: number;
 }
 
 const DOWNTIME_LIMIT_MS = 300;
@@ -48,6 +52,7 @@ export async function moveByQemu(options: RunOptions, channels: number): Promise
   const source = await restoreVm(vm, folder, name);
   try {
     const more = ['-incoming', 'defer'];
+    const launchedAt = performance.now();
     const target = await launchVm(vm, folder, `twin-${name}`, more, hosts.enterB);
     try {
       const uri = `tcp:${hosts.addressB}:${await freePort()}`;
@@ -56,8 +61,10 @@ export async function moveByQemu(options: RunOptions, channels: number): Promise
       await source.qmp.ask('migrate-set-parameters', {
         'max-bandwidth': 0,
         'downtime-limit': DOWNTIME_LIMIT_MS,
+        'avail-switchover-bandwidth': hosts.bytesPerSec ?? 0,
       });
       await target.qmp.ask('migrate-incoming', { uri });
+      const twinMs = performance.now() - launchedAt;
       await settled(watch);
       const cpu = new CpuMeter([source.running.process.pid, target.running.process.pid]);
       const startedAt = performance.now();
@@ -68,7 +75,15 @@ export async function moveByQemu(options: RunOptions, channels: number): Promise
       const cpuSeconds = cpu.seconds();
       const info = (await queryMigration(source.qmp)) as { ram?: { transferred?: number } };
       const wireBytes = info.ram?.transferred ?? 0;
-      return { totalMs, wireBytes, ...(await arrived(watch)), ...perGb(cpuSeconds, wireBytes) };
+      await killVm(source.running);
+      const wholeMs = twinMs + performance.now() - startedAt;
+      return {
+        totalMs,
+        wholeMs,
+        wireBytes,
+        ...(await arrived(watch)),
+        ...perGb(cpuSeconds, wireBytes),
+      };
     } finally {
       target.qmp.close();
       await killVm(target.running);
@@ -96,11 +111,9 @@ export async function moveByAgents(
     const cpu = new CpuMeter([...agentPids(cluster), source.running.process.pid]);
     const startedAt = performance.now();
     const move = { to: 'b', verify, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-    const receipt = await a.migrate(name, move, () => {
-      cpu.join(processesWith(serialArgument(folder, name)));
-      cpu.sample();
-    });
+    const receipt = await a.migrate(name, move, () => cpu.sample());
     const totalMs = performance.now() - startedAt;
+    cpu.join(processesWith(serialArgument(folder, name)));
     const cpuSeconds = cpu.seconds();
     assert(receipt.memory === road, `it took the road that was planned: ${receipt.memoryReason}`);
     assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
@@ -110,7 +123,7 @@ export async function moveByAgents(
     process.kill(guest.pid, 'SIGKILL');
     await gone(b, name);
     const { wireBytes } = receipt;
-    return { totalMs, wireBytes, ...moved, ...perGb(cpuSeconds, wireBytes) };
+    return { totalMs, wholeMs: totalMs, wireBytes, ...moved, ...perGb(cpuSeconds, wireBytes) };
   } finally {
     watch.close();
     await killVm(source.running);

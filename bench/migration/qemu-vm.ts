@@ -44,6 +44,7 @@ export async function saveVm(
   options: {
     readonly memoryBytes: number;
     readonly dirtyBytesPerSec: number;
+    readonly fillPercent?: number;
     readonly hasHugePages?: boolean;
   },
 ): Promise<SavedVm> {

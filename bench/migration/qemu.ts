@@ -44,6 +44,9 @@ export interface VmSettings {
   readonly dirtyBytesPerSec: number;
   /** The RAM comes from the host's pool of 2 MiB pages, where a first touch costs little. */
   readonly hasHugePages: boolean;
+  /** The share of its memory that the guest fills; the rest stays untouched. */
+  readonly fillPercent: number;
+  readonly repetitions: number;
   readonly links: readonly ('gigabit' | 'loopback')[];
 }
 
@@ -60,10 +63,10 @@ export async function qemuResults(
     const vm = await saveVm(folder, settings);
     const size =
       formatBytes(settings.memoryBytes) + (settings.hasHugePages ? ' in huge pages' : '');
-    const guest = `qemu ${size} writes=${formatBytes(settings.dirtyBytesPerSec)}/s`;
+    const guest = `qemu ${size} fill=${settings.fillPercent}% writes=${formatBytes(settings.dirtyBytesPerSec)}/s`;
     options.onProgress(`${guest}: booted, filled and saved`);
     const contenders = [OURS, OURS_STREAM, ...plannedRivals(options.quick)];
-    const common = { vm, folder, options, repetitions: options.quick ? 1 : 5 };
+    const common = { vm, folder, options, repetitions: settings.repetitions };
     const gigabit = (): Promise<Course> =>
       onShapedLink(LINK_BITS_PER_SEC, ({ addresses, enter }) =>
         runCourse({
@@ -73,7 +76,7 @@ export async function qemuResults(
           contenders,
           enterA: enter.a,
           addressA: addresses.a,
-          hosts: { addressB: addresses.b, enterB: enter.b },
+          hosts: { addressB: addresses.b, enterB: enter.b, bytesPerSec: LINK_BITS_PER_SEC / 8 },
         }),
       );
     const loopback = (): Promise<Course> =>
@@ -193,7 +196,7 @@ export function killVms(folder: string): void {
 
 // ---- the document -------------------------------------------------------------------------------
 
-type Figure = 'totalMs' | 'downtimeMs' | 'cpuSecondsPerGb';
+type Figure = 'totalMs' | 'wholeMs' | 'downtimeMs' | 'cpuSecondsPerGb';
 
 /** Runs that every contender finished, so that neighbours stay neighbours. */
 function wholeRuns({ moves }: Course): VmMove[][] {
@@ -252,6 +255,7 @@ function courseResults(course: Course): BenchResult[] {
   const over = median(samples(0, 'downtimeMs')) - median(samples(best, 'downtimeMs'));
   return [
     { ...result('total', 'ms', 'totalMs'), targets: [...judged('totalMs'), ...enough] },
+    result("total with the twin's start and the source's end", 'ms', 'wholeMs'),
     {
       ...result('downtime', 'ms', 'downtimeMs'),
       targets: isJudged ? [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)] : [],

@@ -90,7 +90,11 @@ export async function moveByQemu(
     try {
       const uri = `tcp:${hosts.addressB}:${await freePort()}`;
       for (const { qmp } of [source, target]) await configure(qmp, arm, vm.memoryBytes);
-      const limits = { 'max-bandwidth': 0, 'downtime-limit': maxDowntimeMs };
+      const limits = {
+        'max-bandwidth': 0,
+        'downtime-limit': maxDowntimeMs,
+        'avail-switchover-bandwidth': options.rateBitsPerSec / 8,
+      };
       await source.qmp.ask('migrate-set-parameters', limits);
       await target.qmp.ask('migrate-incoming', { uri });
       return await measured(async () => {

@@ -20,14 +20,16 @@ export interface LinuxGuestOptions {
   /** A multiple of 1 MiB. */
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
-  /** It works on a disk, too, which `args` lack. */
+  /** The share of its memory that the guest fills. */
+  readonly fillPercent?: number;
+  /** The guest works on a disk, too, which `args` lack. */
   readonly disk?: boolean;
 }
 
 /** Fetches what is missing once; `args` are for StartGuest. */
 export async function linuxGuest(options: LinuxGuestOptions): Promise<LinuxGuest> {
   // Beside a disk the kernel needs memory that it does not tell of.
-  const fillPercent = options.disk ? 10 : 80;
+  const { fillPercent = options.disk ? 10 : 80 } = options;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
   if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload);
   return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`);
