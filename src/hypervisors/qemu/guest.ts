@@ -159,6 +159,11 @@ export class QemuGuest implements Guest {
   /** The one connection that QEMU allows; a frozen process does not answer a new one. */
   qmp(): Promise<Qmp> {
     if (this.#qmp !== null) return this.#qmp;
+    // A new connection would keep the VM's next manager out.
+    if (this.#isDetached) {
+      const what = `this agent has let go of "${this.reference.name}"`;
+      return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
+    }
     const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
     this.#qmp = opening;
     opening.catch(() => {
