@@ -35,7 +35,7 @@ import { portableArguments } from './qemu/launch-arguments.ts';
 import { awaitStream, prepareMigration } from './qemu/migrate.ts';
 import { type Monitor, monitorWords, readMonitors } from './qemu/monitors.ts';
 import { describeMachine } from './qemu/preflight.ts';
-import { ramParts } from './qemu/ram-words.ts';
+import { ramParts, withHugePagesSaid } from './qemu/ram-words.ts';
 import {
   findRecord,
   findReleased,
@@ -344,7 +344,7 @@ function running(
   }
   const words = commandLine(pid).slice(1);
   const monitors = readMonitors(readCommandLine(words), folderOf(pid), qmpPath);
-  const args = portableArguments(words, null);
+  const args = portableArguments(withHugePagesSaid(words, pid), null);
   return { qmpPath, process, args, monitors };
 }
 

@@ -1,7 +1,7 @@
 /** How much RAM a QEMU has and of what pages, by its command line. */
 import { statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { type CommandOption, readCommandLine, Settings } from './command-line.ts';
+import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 
 export interface RamPart {
   readonly sizeBytes: number;
@@ -11,7 +11,8 @@ export interface RamPart {
 
 /** Files that a process inherits are known by these names to itself alone. */
 export const DESCRIPTORS = '/proc/self/fd/';
-const HUGETLBFS = 0x958458f6;
+/** The type that `statfs` gives for files of huge pages. */
+export const HUGETLBFS = 0x958458f6;
 const MIB = 2 ** 20;
 /** What a machine has when nothing is said. */
 const DEFAULT_BYTES = 128 * MIB;
@@ -31,6 +32,26 @@ export function ramParts(words: readonly string[], pid: number | null): readonly
   const path = options.findLast(({ name }) => name === 'mem-path')?.value ?? null;
   const rest = { sizeBytes: machineBytes(options), hugePageBytes: hugePagesAt(path, pid) };
   return [...(said.length === 0 ? [rest] : said), ...partsOf(modules)];
+}
+
+/** The words of a running QEMU, with the size of each inherited file's huge pages, which no other host can look up. */
+export function withHugePagesSaid(words: readonly string[], pid: number): readonly string[] {
+  if (!words.some((word) => word.includes(DESCRIPTORS))) return words;
+  const said = readCommandLine(words).map((option) => {
+    if (!isBackend(option)) return option;
+    const settings = Settings.read(option.value ?? '', 'qom-type');
+    const path = settings.get('mem-path');
+    const pageBytes = path?.startsWith(DESCRIPTORS) ? hugePagesAt(path, pid) : 0;
+    if (pageBytes === 0) return option;
+    const memfd = settings.with({
+      'qom-type': 'memory-backend-memfd',
+      'mem-path': null,
+      hugetlb: 'on',
+      hugetlbsize: String(pageBytes),
+    });
+    return { ...option, value: String(memfd) };
+  });
+  return writeCommandLine(said);
 }
 
 /** Of `-m`. */

@@ -12,9 +12,7 @@ import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
-
-/** The type that `statfs` gives for files of huge pages. */
-const HUGETLBFS = 0x958458f6;
+import { HUGETLBFS } from '../ram-words.ts';
 
 export interface RamFile extends MappedFile {
   /** Of QEMU's object: its twin's has the same. */
