@@ -8,7 +8,6 @@ import { createNactHost } from '../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../src/actors/host/system.ts';
 import type { LinkReport } from '../../src/actors/link/reports.ts';
 import { type LinksOptions, type ModeRules, spawnLinks } from '../../src/actors/link/spawn.ts';
-import { spawnTelemetry, type TelemetrySample } from '../../src/actors/link/telemetry.ts';
 import type { BulkKeys, BulkLink, BulkTransport } from '../../src/ports/transport.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { ManualClock } from '../conformance/manual-clock.ts';
@@ -27,7 +26,6 @@ interface WorldNode {
 export interface TestNode {
   readonly host: ActorHost;
   readonly reports: LinkReport[];
-  readonly samples: TelemetrySample[];
   /** How often its links dialled a control channel. */
   dials: number;
   /** What its links were told to send and receive under, session by session; null: under no key. */
@@ -64,7 +62,6 @@ export class World {
     const { mailboxLimit = 100, streams = 3, isDeaf = () => false } = options;
     const { mode = 'datacenter', modeRules } = options;
     const reports: LinkReport[] = [];
-    const samples: TelemetrySample[] = [];
     const fatal = (error: Error): void => {
       throw error;
     };
@@ -86,15 +83,12 @@ export class World {
       incarnation: listening.incarnation,
       tell: (message) => (isDeaf() ? 'full' : listening.tell(message)),
     };
-    const node: TestNode = { host, reports, samples, dials: 0, keys: [] };
+    const node: TestNode = { host, reports, dials: 0, keys: [] };
     const control = simControlTransport(this.network, nodeId);
-    const telemetry = spawnTelemetry(host);
-    telemetry.samples$.subscribe((sample) => samples.push(sample));
     spawnLinks(host, {
       nodeId,
       report,
       random: systemRandom(),
-      telemetry: telemetry.ref,
       peers: peers.map((id) => ({ id, address: { host: id, port: 1 } })),
       control: {
         listen: control.listen,

@@ -29,15 +29,11 @@ onWorld(
   },
 );
 
-onWorld('a quiet link stays up, and its health is measured', async (world) => {
+onWorld('a quiet link stays up with all its streams', async (world) => {
   const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];
   await world.run(12 * SECOND_US);
   assert.deepEqual([a.reports.length, b.reports.length], [1, 1]);
-  const link = a.samples.filter((sample) => sample.type === 'link').at(-1);
-  assert.ok(link?.type === 'link' && link.counters.streams === 3);
-  assert.ok(link.rttUs !== null && link.rttUs >= 1000 && link.rttUs < 20_000, `${link.rttUs} us`);
-  const streams = new Set(b.samples.map((sample) => sample.type === 'stream' && sample.stream));
-  assert.equal(streams.size, 4);
+  assert.deepEqual([streamsOf(a), streamsOf(b)], [3, 3]);
 });
 
 onWorld(
