@@ -245,10 +245,12 @@ function buildVerbs(program, binary) {
 }
 
 /** The library's own deletes every other field, there or not, which is most of the cost to decode a short message. */
-const ONE_OF_SETTER = `$protobuf.util.oneOfSetter = (fields) =>
-  function (chosen) {
-    for (const field of fields) if (field !== chosen && this[field] !== null) delete this[field];
-  };`;
+const ONE_OF_SETTER = `$protobuf.util.oneOfSetter = (names) => {
+  const fields = new Set(names);
+  return function (chosen) {
+    for (const key of Object.keys(this)) if (key !== chosen && fields.has(key)) delete this[key];
+  };
+};`;
 
 function generateWire() {
   mkdirSync(join(root, 'build/wire'), { recursive: true });

@@ -209,20 +209,21 @@ export class Cell<S, M> implements ActorContext<M> {
   #store(state: S): void {
     const returned = state as { then?: unknown } | null | undefined;
     const isPromise = typeof returned === 'object' && typeof returned?.then === 'function';
-    assert(
-      !isPromise,
-      `the behaviour of ${this.self.path} returned a promise; it must be synchronous`,
-    );
+    // The texts of assertions are built only on failure, because every message passes here.
+    if (isPromise) {
+      assert(
+        false,
+        `the behaviour of ${this.self.path} returned a promise; it must be synchronous`,
+      );
+    }
     this.#state = { value: state };
     // An effect may add further effects, so the list is drained, not copied.
     for (let run = this.#effects.shift(); run !== undefined; run = this.#effects.shift()) run();
   }
 
   #assertInTurn(what: string): void {
-    assert(
-      this.#runtime.isRunning(this),
-      `${what} is asked for inside a turn of ${this.self.path}`,
-    );
+    if (this.#runtime.isRunning(this)) return;
+    assert(false, `${what} is asked for inside a turn of ${this.self.path}`);
   }
 
   #deadLetter(message: M, reason: DeadLetter['reason']): void {
