@@ -284,7 +284,7 @@ export class SimAgents {
   /** Both ends of a way see the same. */
   #roundTrip(a: string, b: string): number {
     const { nowUs } = this.world;
-    const pair = [a, b].sort().join(' ');
+    const pair = a < b ? `${a} ${b}` : `${b} ${a}`;
     const way = this.#ways.get(pair);
     if (way !== undefined && nowUs < way.untilUs) return way.rttUs;
     const random = this.world.random(`way/${pair}`);
@@ -369,9 +369,11 @@ export class SimAgents {
 
   /** Every process of a VM that lives, wherever. */
   processesOf(vm: string): GuestProcess[] {
-    return [...this.#guests.values()].flatMap(({ processes }) =>
-      [...processes.values()].filter((process) => process.vm === vm && process.isAlive),
-    );
+    const found: GuestProcess[] = [];
+    for (const guests of this.#guests.values()) {
+      for (const process of guests.living) if (process.vm === vm) found.push(process);
+    }
+    return found;
   }
 
   /** It could not start, said why and exited. */

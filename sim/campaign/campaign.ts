@@ -41,7 +41,9 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
     options.onSeed(report, replay);
   };
   const workers = Math.min(options.workers, options.seeds.length);
-  if (workers > 1) await runOnThreads(options, workers, onRun);
+  // Even a single thread pays in a campaign, because only a thread's heap can be sized.
+  if (workers > 1 || options.seeds.length >= CAMPAIGN_SEEDS_MIN)
+    await runOnThreads(options, workers, onRun);
   else for (const seed of options.seeds) onRun(runSeed(scenario, seed, options));
   const missed =
     options.seeds.length < CAMPAIGN_SEEDS_MIN

@@ -36,6 +36,7 @@ export class HostGuests {
   readonly world: GuestWorld;
   readonly sockets: LocalSockets;
   readonly processes: Map<string, GuestProcess> = new Map();
+  #living: GuestProcess[] = [];
 
   constructor(host: SimHost, world: GuestWorld, sockets: LocalSockets) {
     this.host = host;
@@ -57,7 +58,14 @@ export class HostGuests {
     const process =
       options.kind === 'qemu' ? new QemuProcess(all, this.sockets) : new GuestProcess(all);
     this.processes.set(process.reference.socketPath, process);
+    this.#living.push(process);
     return process;
+  }
+
+  /** The processes that have not ended. Checkers ask after every event. */
+  get living(): readonly GuestProcess[] {
+    if (!this.#living.every(isAlive)) this.#living = this.#living.filter(isAlive);
+    return this.#living;
   }
 
   /** Null when it is gone. */
@@ -124,6 +132,10 @@ export class HostGuests {
     process.kill();
     this.answer(done, () => succeeded(undefined));
   }
+}
+
+function isAlive(process: GuestProcess): boolean {
+  return process.isAlive;
 }
 
 export function gone(name: string): DwcpError {

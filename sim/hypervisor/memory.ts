@@ -1,8 +1,9 @@
 /** A guest's memory, byte by byte, with the kernel's notes of which pages were written. */
+
+import { pageKernels } from '../../src/native.ts';
 import type { PageSet, Region } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
 import { assert } from '../../src/util/assert.ts';
-import { crc32c } from '../transport/bulk/crc32c.ts';
 
 export const PAGE_BYTES = 4096;
 const WORDS_PER_PAGE = PAGE_BYTES / 4;
@@ -87,16 +88,22 @@ export function hashOf(bytes: Uint8Array, from: number, into: Uint8Array, at: nu
   const view = new DataView(into.buffer, into.byteOffset + at, PAGE_HASH_BYTES);
   for (let index = 0; index < 4; index += 1) {
     const start = from + index * quarter;
-    view.setUint32(index * 4, crc32c(bytes, start, start + quarter), true);
+    view.setUint32(
+      index * 4,
+      pageKernels.crc32c(0, bytes.subarray(start, start + quarter), false),
+      true,
+    );
   }
 }
 
 /** The CRC32C of each half, little-endian. */
 export function digestOf(bytes: Uint8Array, from: number, into: Uint8Array, at: number): void {
-  const half = from + PAGE_BYTES / 2;
   const view = new DataView(into.buffer, into.byteOffset + at, PAGE_DIGEST_BYTES);
-  view.setUint32(0, crc32c(bytes, from, half), true);
-  view.setUint32(4, crc32c(bytes, half, from + PAGE_BYTES), true);
+  view.setBigUint64(
+    0,
+    pageKernels.digestPage(bytes.subarray(from, from + PAGE_BYTES), false),
+    true,
+  );
 }
 
 /** What a transfer names; the pages stay in the model. */

@@ -30,7 +30,7 @@ export function createSimActorHost(
         rung = true;
         name ??= `${host.name}${cell.self.path}`;
         const atUs = world.nowUs + order.below(overrides.turnSpreadUs ?? TURN_SPREAD_US);
-        world.schedule(atUs, 'turn', name, null, () => turn(), host);
+        world.schedule(atUs, 'turn', name, null, turn, host);
       };
       const turn = (): void => {
         rung = false;

@@ -118,8 +118,8 @@ class SimChannel implements ControlChannel {
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
     if (this.#isClosed || !this.#end.isOpen) return 'closed';
     if (this.#end.unackedBytes + frame.length > MAX_BUFFERED_BYTES) return 'full';
-    const bytes = Uint8Array.from(frame);
-    this.#end.send(bytes, bytes.length, bytes);
+    // A socket keeps the caller's bytes too, without a copy.
+    this.#end.send(frame, frame.length, frame);
     return 'accepted';
   }
 

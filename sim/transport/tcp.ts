@@ -147,6 +147,8 @@ export class TcpEnd {
   readonly remote: SimHost;
   readonly #tcp: SimTcp;
   readonly #incarnation: number;
+  /** The direction's name in the trace. */
+  readonly #label: string;
   #peer: TcpEnd | null = null;
   #listener: ((event: TcpEvent) => void) | null = null;
   /** Received events that the process has not taken yet, perhaps because it is paused. */
@@ -172,6 +174,7 @@ export class TcpEnd {
     this.host = host;
     this.remote = remote;
     this.#incarnation = host.incarnation;
+    this.#label = `${host.name}>${remote.name}`;
   }
 
   pairWith(peer: TcpEnd): void {
@@ -249,11 +252,10 @@ export class TcpEnd {
 
   #schedule(atUs: number, trace: unknown): void {
     const generation = this.#generation;
-    const label = `${this.host.name}>${this.remote.name}`;
     const arrive = (): void => {
       if (generation === this.#generation) this.#arrive(trace);
     };
-    this.#tcp.world.schedule(atUs, 'segment', label, trace, arrive);
+    this.#tcp.world.schedule(atUs, 'segment', this.#label, trace, arrive);
   }
 
   /** Always delivers the oldest segment, so that reordered events cannot reorder the stream. */
@@ -311,20 +313,25 @@ export class TcpEnd {
     }
     if (this.#retry !== null) return;
     this.#stalledSinceUs ??= world.nowUs;
-    const label = `${this.host.name}>${this.remote.name}`;
-    this.#retry = world.schedule(world.nowUs + this.#retryUs, 'retransmit', label, null, () => {
-      this.#retry = null;
-      if (!this.#open) return;
-      this.#retryUs = Math.min(RETRY_MAX_US, this.#retryUs * 2);
-      if (world.nowUs - (this.#stalledSinceUs ?? world.nowUs) > GIVE_UP_US) {
-        return this.broke('ETIMEDOUT');
-      }
-      const { network } = world;
-      const mute = network.isCut(this.remote, this.host) || network.isCut(this.host, this.remote);
-      if (this.#ackWaitsBytes > 0 && !mute) this.#acknowledged(0);
-      else if (this.#ackWaitsBytes > 0) this.#stall(false);
-      this.#pump();
-    });
+    this.#retry = world.schedule(
+      world.nowUs + this.#retryUs,
+      'retransmit',
+      this.#label,
+      null,
+      () => {
+        this.#retry = null;
+        if (!this.#open) return;
+        this.#retryUs = Math.min(RETRY_MAX_US, this.#retryUs * 2);
+        if (world.nowUs - (this.#stalledSinceUs ?? world.nowUs) > GIVE_UP_US) {
+          return this.broke('ETIMEDOUT');
+        }
+        const { network } = world;
+        const mute = network.isCut(this.remote, this.host) || network.isCut(this.host, this.remote);
+        if (this.#ackWaitsBytes > 0 && !mute) this.#acknowledged(0);
+        else if (this.#ackWaitsBytes > 0) this.#stall(false);
+        this.#pump();
+      },
+    );
   }
 
   #sendReset(): void {
@@ -332,8 +339,7 @@ export class TcpEnd {
     const { world } = this.#tcp;
     const arriveUs = world.network.carry(this.host, this.remote, SEGMENT_OVERHEAD_BYTES);
     if (arriveUs === null) return;
-    const label = `${this.host.name}>${this.remote.name}`;
-    world.schedule(arriveUs, 'rst', label, null, () => {
+    world.schedule(arriveUs, 'rst', this.#label, null, () => {
       if (!world.network.isCut(this.host, this.remote)) peer.broke('ECONNRESET');
     });
   }
