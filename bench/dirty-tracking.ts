@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { MemoryGuest } from '../src/hypervisors/memory/guest.ts';
 import { mapGuestMemory, PAGE_BYTES } from '../src/hypervisors/memory/memory.ts';
+import { NativeMemoryGuest } from '../src/hypervisors/memory/process.ts';
 import { memoryGuest } from '../src/hypervisors/memory-guest.ts';
 import { createPageSet, createTracker } from '../src/native.ts';
 import type { DirtyTracker, DirtyTrackingBackend } from '../src/ports/memory.ts';
@@ -71,7 +71,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
   const { memoryBytes } = plan;
   const guest = await memoryGuest({ name: 'bench', memoryBytes, zeroShare: 0 }).open({ dataDir });
   try {
-    assert(guest instanceof MemoryGuest, 'a memory guest has a process to ask');
+    assert(guest instanceof NativeMemoryGuest, 'a memory guest has a process to ask');
     // Only what we ask for is written from here on.
     await promised<void>((done) => guest.pause(done));
     const region = mapGuestMemory(guest.process);
@@ -91,7 +91,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
 
 async function measureTracker(
   tracker: DirtyTracker,
-  guest: MemoryGuest,
+  guest: NativeMemoryGuest,
   plan: Plan,
 ): Promise<Figures> {
   const dataPages = plan.memoryBytes / PAGE_BYTES - FIRST_DATA_PAGE;
@@ -189,7 +189,7 @@ function resultsOf(
 const writtenSchema = z.object({ elapsedNs: z.number().int().nonnegative() });
 
 async function writePages(
-  guest: MemoryGuest,
+  guest: NativeMemoryGuest,
   start: number,
   stride: number,
   count: number,

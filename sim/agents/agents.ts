@@ -23,8 +23,7 @@ import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
-import { MemoryGuestModel } from '../hypervisor/memory-guest.ts';
-import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
+import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
 import { QemuGuestModel } from '../hypervisor/qemu-guest.ts';
 import { QemuHypervisorModel } from '../hypervisor/qemu-hypervisor.ts';
 import { QemuProcess } from '../hypervisor/qemu-process.ts';
@@ -329,7 +328,7 @@ export class SimAgents {
         const guest =
           process instanceof QemuProcess
             ? new QemuGuestModel(guests, process)
-            : new MemoryGuestModel(guests, process);
+            : memoryGuestIn(guests, process);
         done(succeeded(guest));
       });
     };

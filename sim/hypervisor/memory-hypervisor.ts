@@ -1,7 +1,5 @@
-/**
- * The Hypervisor port over simulated memory guests: the same steps in the same order as
- * `src/hypervisors/memory/`, each after a time that is drawn.
- */
+/** Starts and finds the simulated processes in which the shipped memory guest runs. */
+import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import type {
   Guest,
   GuestReference,
@@ -9,11 +7,15 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../src/ports/hypervisor.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import type { GuestProcess } from './guest-process.ts';
 import type { HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
-import { MemoryGuestModel } from './memory-guest.ts';
-import { MemoryIncoming } from './memory-incoming.ts';
+import { SimMemoryProcess } from './memory-process.ts';
+
+export function memoryGuestIn(guests: HostGuests, process: GuestProcess): MemoryGuest {
+  return new MemoryGuest(new SimMemoryProcess(guests, process));
+}
 
 export class MemoryHypervisorModel implements Hypervisor {
   readonly kind = 'memory';
@@ -25,7 +27,7 @@ export class MemoryHypervisorModel implements Hypervisor {
 
   adopt(reference: GuestReference, done: Completion<Guest>): void {
     this.#guests.adopt(reference, done, (process) => {
-      return succeeded(new MemoryGuestModel(this.#guests, process));
+      return succeeded(memoryGuestIn(this.#guests, process));
     });
   }
 
@@ -35,17 +37,7 @@ export class MemoryHypervisorModel implements Hypervisor {
     this.#guests.afterStart(() => {
       const pageCount = memoryBytes / PAGE_BYTES;
       const process = this.#guests.start({ kind: 'memory', vm, pageCount, epoch });
-      try {
-        done(
-          succeeded(
-            new MemoryIncoming(new MemoryGuestModel(this.#guests, process), options, false),
-          ),
-        );
-      } catch (error) {
-        process.kill();
-        if (!(error instanceof DwcpError)) throw error;
-        done(failed(error));
-      }
+      memoryGuestIn(this.#guests, process).openIncoming(options, done);
     });
   }
 

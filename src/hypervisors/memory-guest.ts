@@ -17,7 +17,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { accept } from '../util/input/form.ts';
 import { type Range, real, whole } from '../util/input/number.ts';
 import { leaveOurGroup } from './control-group.ts';
-import { type MemoryGuest, openFrozenGuest, openGuest } from './memory/guest.ts';
+import type { MemoryGuest } from './memory/guest.ts';
 import {
   type GuestFile,
   guestDirectory,
@@ -26,8 +26,8 @@ import {
   removeGuestFiles,
   writeGuestFile,
 } from './memory/guest-files.ts';
-import { openMemoryIncoming } from './memory/incoming.ts';
 import { PAGE_BYTES } from './memory/memory.ts';
+import { openFrozenGuest, openGuest } from './memory/process.ts';
 import { allThreadsStopped, isAlive, kill, readStartTicks } from './process-fence.ts';
 import { lacksRoom } from './room.ts';
 
@@ -122,11 +122,7 @@ class MemoryHypervisor implements Hypervisor {
       { dataDir: this.#dataDir, name, sizeBytes: memoryBytes, flags: ['--incoming'] },
       (outcome) => {
         if (!outcome.ok) return done(outcome);
-        const guest = outcome.value;
-        openMemoryIncoming(guest, { ...options, isResumed: false }, (opened) => {
-          if (!opened.ok) guest.kill(() => {});
-          done(opened);
-        });
+        outcome.value.openIncoming(options, done);
       },
     );
   }

@@ -2,10 +2,15 @@
  * Sending a region that its guest goes on writing to: what was written is found and protected, then read, so that a
  * write is in what is sent or in what the next scan finds.
  */
-import { randomBytes } from 'node:crypto';
-import { createPageSet, digestPages, type NativeRegion, removeEqualPages } from '../native.ts';
+
 import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
-import { type DirtyTracker, PAGE_HASH_KEY_BYTES, type PageSet } from '../ports/memory.ts';
+import {
+  type DirtyTracker,
+  PAGE_HASH_KEY_BYTES,
+  type PageSet,
+  type Region,
+} from '../ports/memory.ts';
+import type { PageHost } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
@@ -15,7 +20,8 @@ const PAGE_BYTES = 4096;
 
 export interface WrittenMemory {
   readonly guestName: string;
-  readonly region: NativeRegion;
+  readonly host: PageHost;
+  readonly region: Region;
   readonly tracker: DirtyTracker;
   /**
    * Done once all has landed that devices were writing when it was called. They write by pins that the kernel took
@@ -42,7 +48,8 @@ interface Round {
 }
 
 export class PageRounds {
-  readonly holdKey: Uint8Array = randomBytes(PAGE_HASH_KEY_BYTES);
+  readonly holdKey: Uint8Array;
+  readonly #host: PageHost;
   readonly #memory: WrittenMemory;
   readonly #dirty: PageSet;
   readonly #sender: PageSender;
@@ -58,10 +65,12 @@ export class PageRounds {
   /** Closes the region and the tracker in the end, also when it throws. */
   constructor(memory: WrittenMemory, options: PageRoundsOptions) {
     const { link, transferId, epoch, profile, onFailure } = options;
-    const { region } = memory;
+    const { host, region } = memory;
+    this.holdKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
+    this.#host = host;
     this.#memory = memory;
     this.#onFailure = onFailure;
-    this.#dirty = createPageSet(region.sizeBytes / PAGE_BYTES);
+    this.#dirty = host.createPageSet(region.sizeBytes / PAGE_BYTES);
     try {
       this.#sender = link.sendPages(
         { transferId, epoch, profile, region, isDirect: true },
@@ -84,13 +93,13 @@ export class PageRounds {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();
         const pages = { region: this.#memory.region, firstPage, key: this.holdKey };
-        return removeEqualPages(pages, hashes, this.#dirty);
+        return this.#host.removeEqualPages(pages, hashes, this.#dirty);
       });
-      setImmediate(() => done(compared));
+      this.#host.later(() => done(compared));
     };
     if (this.#isScanned || this.#isClosed) return compare();
     const scanned = this.#scan();
-    if (!scanned.ok) return void setImmediate(() => done(scanned));
+    if (!scanned.ok) return this.#host.later(() => done(scanned));
     this.#settled((settled) => (settled.ok ? compare() : done(settled)));
   }
 
@@ -106,9 +115,9 @@ export class PageRounds {
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const digested = attempt(() => {
       this.#lastHoles ??= this.#memory.holes?.() ?? null;
-      return digestPages(this.#memory.region, firstPage, pageCount, this.#lastHoles);
+      return this.#host.digestPages(this.#memory.region, firstPage, pageCount, this.#lastHoles);
     });
-    setImmediate(() => done(digested));
+    this.#host.later(() => done(digested));
   }
 
   progress(): TransferProgress {
@@ -133,9 +142,9 @@ export class PageRounds {
 
   #begin(done: Completion<RoundReport>, isLast: boolean): void {
     assert(this.#round === null, 'one round at a time');
-    const round = { done, startedUs: nowUs(), isLast, sentPages: 0 };
+    const round = { done, startedUs: this.#host.nowUs(), isLast, sentPages: 0 };
     const scanned = this.#scan();
-    if (!scanned.ok) return void setImmediate(() => done(scanned));
+    if (!scanned.ok) return this.#host.later(() => done(scanned));
     this.#round = round;
     if (isLast) return this.#send(round);
     this.#settled((settled) => {
@@ -162,7 +171,7 @@ export class PageRounds {
     if (round === null) return;
     this.#round = null;
     const { sentPages, isLast, startedUs, done } = round;
-    const elapsedUs = Math.max(1, Math.round(nowUs() - startedUs));
+    const elapsedUs = Math.max(1, Math.round(this.#host.nowUs() - startedUs));
     if (!isLast) {
       const scanned = this.#scan();
       if (!scanned.ok) return done(scanned);
@@ -197,14 +206,11 @@ export class PageRounds {
   }
 }
 
-function attempt<T>(run: () => T): Outcome<T> {
+/** The outcome of a call into a guest's memory, which throws when the guest is gone. */
+export function attempt<T>(run: () => T): Outcome<T> {
   try {
     return succeeded(run());
   } catch (error) {
     return failed(guestError(error));
   }
-}
-
-function nowUs(): number {
-  return performance.now() * 1000;
 }

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import { mapGuestMemory } from '../../src/hypervisors/memory/memory.ts';
+import type { NativeMemoryGuest } from '../../src/hypervisors/memory/process.ts';
 import { memoryGuest } from '../../src/hypervisors/memory-guest.ts';
 import { createPageSet, createTracker, digestPages, type NativeRegion } from '../../src/native.ts';
 import type { DirtyTracker, DirtyTrackingBackend } from '../../src/ports/memory.ts';
@@ -17,7 +17,7 @@ const PAGES = MEMORY_BYTES / 4096;
 const WRITES_FOR_MS = 300;
 
 export interface TrackedGuest {
-  readonly guest: MemoryGuest;
+  readonly guest: NativeMemoryGuest;
   readonly region: NativeRegion;
   readonly tracker: DirtyTracker;
 }
@@ -29,7 +29,7 @@ export async function withTrackedGuest(
 ): Promise<void> {
   const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-tracker-'));
   const options = { name: 'tracked', memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: 20 * 2 ** 20 };
-  const guest = (await memoryGuest(options).open({ dataDir })) as MemoryGuest;
+  const guest = (await memoryGuest(options).open({ dataDir })) as NativeMemoryGuest;
   const region = mapGuestMemory(guest.process);
   try {
     const address = BigInt(guest.process.address);

@@ -2,13 +2,13 @@
 import { test } from 'node:test';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { SimMemory } from '../../sim/hypervisor/memory.ts';
-import { MemoryGuestModel } from '../../sim/hypervisor/memory-guest.ts';
 import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { SimContentCache } from '../../sim/transport/bulk/content-cache.ts';
 import { PageReceiving } from '../../sim/transport/bulk/page-receiving.ts';
 import { PageSending } from '../../sim/transport/bulk/page-sending.ts';
 import { SimSealer } from '../../sim/transport/bulk/seal.ts';
+import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import { ModeGovernor } from '../../src/protocols/link/mode-governor.ts';
 import { assertFound, planted } from './planted.ts';
 
@@ -123,10 +123,9 @@ test('a counter of nonces that is too short is caught when it begins anew', () =
 });
 
 test('a guest that nobody wakes up is stuck, not lost', () => {
-  assertCaught('progress', MemoryGuestModel.prototype, 'unfence', () => {
-    return function (this: MemoryGuestModel, done) {
-      this.process.thaw();
-      this.guests.answer(done, () => ({ ok: true, value: undefined }));
+  assertCaught('progress', MemoryGuest.prototype, 'unfence', () => {
+    return function (this: MemoryGuest, done) {
+      this.pause(done);
     };
   });
 });

@@ -31,10 +31,10 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/cli', ['src/*', 'bench', 'sim', '#wire']],
   [
     'sim',
-    // Of native code only the rules of the link core, which are as pure as what is in protocols.
+    // Of native code only `native/core` and the page kernels; of hypervisors only what stands on a port.
     [
       ...['src/util', 'src/ports', 'src/protocols', 'src/storage', 'src/actors', 'src/native'],
-      ...['src/api', '#wire'],
+      ...['src/api', 'src/hypervisors', '#wire'],
     ],
   ],
 ]);

@@ -11,42 +11,34 @@ import type {
   PreflightOptions,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import * as fence from '../process-fence.ts';
-import {
-  acknowledgedSchema,
-  connectControl,
-  descriptionSchema,
-  type GuestControl,
-  type GuestProcess,
-  reportSchema,
-} from './control.ts';
-import { openMemoryIncoming } from './incoming.ts';
+import type { MemoryProcess } from '../../ports/memory-process.ts';
+import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { attempt } from '../page-rounds.ts';
+import { MemoryIncoming } from './incoming.ts';
 import { PAGE_BYTES } from './memory.ts';
-import { openMemoryOutgoing } from './outgoing.ts';
+import { MemoryOutgoing } from './outgoing.ts';
 
 export class MemoryGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  readonly process: GuestProcess;
-  readonly control: GuestControl;
+  readonly #process: MemoryProcess;
   #onExit: (error: DwcpError | null) => void = () => {};
   #isKilled = false;
   readonly #cleanUps: (() => void)[] = [];
 
-  constructor(reference: GuestReference, process: GuestProcess, control: GuestControl) {
+  constructor(process: MemoryProcess) {
+    const { reference } = process;
     this.reference = reference;
-    this.process = process;
-    this.control = control;
+    this.#process = process;
     this.description = {
       kind: 'memory',
       name: reference.name,
       memoryBytes: process.sizeBytes,
       pageBytes: PAGE_BYTES,
-      machine: { architecture: globalThis.process.arch },
+      machine: { architecture: process.architecture },
       launch: {},
     };
-    control.onClose(() => this.#exited());
+    process.onGone(() => this.#exited());
   }
 
   onExit(listener: (error: DwcpError | null) => void): void {
@@ -59,67 +51,72 @@ export class MemoryGuest implements Guest {
   }
 
   state(done: Completion<GuestState>): void {
-    if (fence.allThreadsStopped(this.reference)) {
-      setImmediate(() => done(succeeded('fenced')));
-      return;
-    }
-    this.control.ask('describe', descriptionSchema, (outcome) => {
-      done(outcome.ok ? succeeded(outcome.value.isRunning ? 'running' : 'paused') : outcome);
+    if (this.#process.isFrozen()) return this.#answer(done, 'fenced');
+    this.#process.isRunning((outcome) => {
+      done(outcome.ok ? succeeded(outcome.value ? 'running' : 'paused') : outcome);
     });
   }
 
   workload(done: Completion<WorkloadReport | null>): void {
-    if (fence.allThreadsStopped(this.reference)) {
-      setImmediate(() => done(succeeded(null)));
-      return;
-    }
-    this.control.ask('report', reportSchema, (outcome) => {
-      if (!outcome.ok) return done(outcome);
-      const { longestGapUs, ...rest } = outcome.value;
-      done(succeeded({ ...rest, longestGapMs: longestGapUs / 1000 }));
-    });
+    if (this.#process.isFrozen()) this.#answer(done, null);
+    else this.#process.report(done);
   }
 
   /** Pauses the workload between two operations. The process keeps answering commands. */
   pause(done: Completion<void>): void {
-    this.#command('pause', done);
+    this.#process.command('pause', done);
   }
 
   /** Always succeeds: nothing ties a memory guest to its host. */
   preflight(_options: PreflightOptions, done: Completion<void>): void {
-    setImmediate(() => done(succeeded(undefined)));
+    this.#answer(done, undefined);
   }
 
   unfence(done: Completion<void>): void {
-    fence.thaw(this.reference);
-    this.#command('resume', done);
+    this.#process.thaw();
+    this.#process.command('resume', done);
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
-    openMemoryOutgoing(this, options, done);
+    this.#open(() => new MemoryOutgoing(this, this.#process, options), done);
+  }
+
+  /** Receives into this guest, which is empty. A guest that cannot receive is killed. */
+  openIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    const open = () => new MemoryIncoming(this, this.#process, { ...options, isResumed: false });
+    this.#open(open, (opened) => {
+      if (!opened.ok) this.kill(() => {});
+      done(opened);
+    });
   }
 
   resumeIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    openMemoryIncoming(this, { ...options, isResumed: true }, done);
+    this.#open(
+      () => new MemoryIncoming(this, this.#process, { ...options, isResumed: true }),
+      done,
+    );
   }
 
   kill(done: Completion<void>): void {
     this.#isKilled = true;
-    fence.kill(this.reference, (outcome) => {
+    this.#process.kill((outcome) => {
       this.detach();
       done(outcome);
     });
   }
 
   detach(): void {
-    this.control.close();
+    this.#process.disconnect();
     for (const cleanUp of this.#cleanUps.splice(0)) cleanUp();
   }
 
-  #command(command: string, done: Completion<void>): void {
-    this.control.ask(command, acknowledgedSchema, (outcome) => {
-      done(outcome.ok ? succeeded(undefined) : outcome);
-    });
+  #answer<T>(done: Completion<T>, value: T): void {
+    this.#process.host.later(() => done(succeeded(value)));
+  }
+
+  #open<T>(open: () => T, done: Completion<T>): void {
+    const opened = attempt(open);
+    this.#process.host.later(() => done(opened));
   }
 
   #exited(): void {
@@ -131,52 +128,4 @@ export class MemoryGuest implements Guest {
         : new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${this.reference.name}" is gone`),
     );
   }
-}
-
-/** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
-export function openGuest(
-  reference: Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number },
-  isPossible: () => boolean,
-  done: Completion<MemoryGuest>,
-): void {
-  connectControl(reference.socketPath, isPossible, (connected) => {
-    if (!connected.ok) return done(connected);
-    const control = connected.value;
-    control.ask('describe', descriptionSchema, (outcome) => {
-      const startTicks = outcome.ok ? fence.readStartTicks(outcome.value.pid) : null;
-      const isOther = reference.startTicks !== undefined && reference.startTicks !== startTicks;
-      if (!outcome.ok || startTicks === null || isOther) {
-        control.close();
-        if (!outcome.ok) return done(outcome);
-        return done(
-          failed(
-            new DwcpError(
-              'ERR_DWCP_GUEST_UNKNOWN',
-              `another process answers at ${reference.socketPath}`,
-            ),
-          ),
-        );
-      }
-      const { name, socketPath } = reference;
-      const { pid } = outcome.value;
-      const found: GuestReference = { kind: 'memory', name, pid, startTicks, socketPath };
-      done(succeeded(new MemoryGuest(found, outcome.value, control)));
-    });
-  });
-}
-
-/** A frozen guest cannot answer until it is unfenced, so the caller describes the process. */
-export function openFrozenGuest(
-  reference: GuestReference,
-  process: GuestProcess,
-  done: Completion<MemoryGuest>,
-): void {
-  connectControl(
-    reference.socketPath,
-    () => false,
-    (connected) =>
-      done(
-        connected.ok ? succeeded(new MemoryGuest(reference, process, connected.value)) : connected,
-      ),
-  );
 }

@@ -1,5 +1,5 @@
 /** The destination's end: an empty guest process whose memory the link's pages land in. */
-import { digestPages, hashPages, type NativeRegion } from '../../native.ts';
+
 import type {
   Guest,
   GuestReference,
@@ -7,51 +7,40 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
+import { PAGE_DIGEST_BYTES, type Region } from '../../ports/memory.ts';
+import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { guestError } from '../../util/promised.ts';
+import { attempt } from '../page-rounds.ts';
 import type { MemoryGuest } from './guest.ts';
-import { mapGuestMemory, PAGE_BYTES } from './memory.ts';
+import { PAGE_BYTES } from './memory.ts';
 
 export interface MemoryIncomingOptions extends IncomingOptions {
   /** An earlier agent or link has already filled part of the guest's memory. */
   readonly isResumed: boolean;
 }
 
-export function openMemoryIncoming(
-  guest: MemoryGuest,
-  options: MemoryIncomingOptions,
-  done: Completion<IncomingGuest>,
-): void {
-  let outcome: Outcome<IncomingGuest>;
-  try {
-    outcome = succeeded(new MemoryIncoming(guest, options));
-  } catch (error) {
-    outcome = failed(guestError(error));
-  }
-  setImmediate(() => done(outcome));
-}
-
 /** Every digest byte of a page that never landed over this link; see `native/engine/transfer.h`. */
 const NEVER_LANDED = 0xff;
 
-class MemoryIncoming implements IncomingGuest {
+export class MemoryIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint = {};
   readonly reference: GuestReference;
   readonly #guest: MemoryGuest;
   readonly #receiver: PageReceiver;
   readonly #closeReceiver: () => void;
-  readonly #region: NativeRegion;
+  readonly #region: Region;
+  readonly #host: PageHost;
   readonly #hasBefore: boolean;
   /** Digests of the memory before anything landed over this link, by each block's first page. */
   readonly #before = new Map<number, Uint8Array>();
   #isResumed = false;
 
-  constructor(guest: MemoryGuest, options: MemoryIncomingOptions) {
+  constructor(guest: MemoryGuest, process: MemoryProcess, options: MemoryIncomingOptions) {
     this.#guest = guest;
     this.reference = guest.reference;
-    const region = mapGuestMemory(guest.process);
+    this.#host = process.host;
+    const region = process.map();
     this.#region = region;
     this.#hasBefore = options.isResumed;
     let isOpen = true;
@@ -85,31 +74,30 @@ class MemoryIncoming implements IncomingGuest {
             hint: 'Set link.transport to tcp, and see what the kernel says of the device.',
           }),
         );
-    setImmediate(() => done(outcome));
+    this.#host.later(() => done(outcome));
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const digests = this.#landed(firstPage, pageCount);
-    setImmediate(() => done(digests));
+    this.#host.later(() => done(digests));
     const isLast = (firstPage + pageCount) * PAGE_BYTES >= this.#guest.description.memoryBytes;
     if (isLast && this.#isResumed) this.#closeReceiver();
   }
 
   held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
-    let hashed: Outcome<Uint8Array>;
-    try {
+    const hashed = attempt(() => {
       const region = this.#region;
-      if (this.#hasBefore) this.#before.set(firstPage, digestPages(region, firstPage, pageCount));
-      hashed = succeeded(hashPages({ region, firstPage, key }, pageCount));
-    } catch (error) {
-      hashed = failed(guestError(error));
-    }
-    setImmediate(() => done(hashed));
+      if (this.#hasBefore) {
+        this.#before.set(firstPage, this.#host.digestPages(region, firstPage, pageCount, null));
+      }
+      return this.#host.hashPages({ region, firstPage, key }, pageCount);
+    });
+    this.#host.later(() => done(hashed));
   }
 
   suspend(done: Completion<Guest>): void {
     this.#closeReceiver();
-    setImmediate(() => done(succeeded(this.#guest)));
+    this.#host.later(() => done(succeeded(this.#guest)));
   }
 
   /** The link keeps the digests of landed pages, so they are lost when the link closes. */

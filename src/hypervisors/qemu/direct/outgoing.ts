@@ -17,6 +17,7 @@ import type {
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
+import { nativePageHost } from '../../memory/page-host.ts';
 import { PageRounds } from '../../page-rounds.ts';
 import * as fence from '../../process-fence.ts';
 import { type Carrier, passThrough } from '../carrier.ts';
@@ -83,7 +84,7 @@ class DirectOutgoing implements OutgoingMigration {
     const settle = (done: Completion<void>): void => this.#settle(done);
     const onFailure = (error: DwcpError): void => this.#stopped(error);
     this.#rounds = new PageRounds(
-      { guestName: name, ...memory, settle, ...sparse },
+      { guestName: name, host: nativePageHost, ...memory, settle, ...sparse },
       { link, epoch, profile, transferId: pagesTransferId(transferId), onFailure },
     );
     this.#socketPath = join(guest.runDirectory, `out-${transferId.toString(36)}`);

@@ -1,0 +1,115 @@
+/** The real twin of `MemoryProcess`: a control socket, signals and `/proc`. */
+import { createTracker } from '../../native.ts';
+import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { MemoryProcess } from '../../ports/memory-process.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import * as fence from '../process-fence.ts';
+import {
+  acknowledgedSchema,
+  connectControl,
+  descriptionSchema,
+  type GuestControl,
+  type GuestProcess,
+  reportSchema,
+} from './control.ts';
+import { MemoryGuest } from './guest.ts';
+import { mapGuestMemory } from './memory.ts';
+import { nativePageHost } from './page-host.ts';
+
+/** A memory guest in a real process. */
+export class NativeMemoryGuest extends MemoryGuest {
+  readonly process: GuestProcess;
+  readonly control: GuestControl;
+
+  constructor(reference: GuestReference, process: GuestProcess, control: GuestControl) {
+    super(nativeProcess(reference, process, control));
+    this.process = process;
+    this.control = control;
+  }
+}
+
+function nativeProcess(
+  reference: GuestReference,
+  process: GuestProcess,
+  control: GuestControl,
+): MemoryProcess {
+  const { pid, address, sizeBytes } = process;
+  return {
+    reference,
+    sizeBytes,
+    architecture: globalThis.process.arch,
+    host: nativePageHost,
+    isRunning: (done) =>
+      control.ask('describe', descriptionSchema, (outcome) => {
+        done(outcome.ok ? succeeded(outcome.value.isRunning) : outcome);
+      }),
+    report: (done) =>
+      control.ask('report', reportSchema, (outcome) => {
+        if (!outcome.ok) return done(outcome);
+        const { longestGapUs, ...rest } = outcome.value;
+        done(succeeded({ ...rest, longestGapMs: longestGapUs / 1000 }));
+      }),
+    command: (command, done) =>
+      control.ask(command, acknowledgedSchema, (outcome) => {
+        done(outcome.ok ? succeeded(undefined) : outcome);
+      }),
+    isFrozen: () => fence.allThreadsStopped(reference),
+    freeze: (done) => fence.freeze(reference, done),
+    thaw: () => void fence.thaw(reference),
+    kill: (done) => fence.kill(reference, done),
+    map: () => mapGuestMemory(process),
+    track: (region) => createTracker({ backend: 'auto', pid, address: BigInt(address), region }),
+    onGone: (listener) => control.onClose(listener),
+    disconnect: () => control.close(),
+  };
+}
+
+/** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
+export function openGuest(
+  reference: Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number },
+  isPossible: () => boolean,
+  done: Completion<NativeMemoryGuest>,
+): void {
+  connectControl(reference.socketPath, isPossible, (connected) => {
+    if (!connected.ok) return done(connected);
+    const control = connected.value;
+    control.ask('describe', descriptionSchema, (outcome) => {
+      const startTicks = outcome.ok ? fence.readStartTicks(outcome.value.pid) : null;
+      const isOther = reference.startTicks !== undefined && reference.startTicks !== startTicks;
+      if (!outcome.ok || startTicks === null || isOther) {
+        control.close();
+        if (!outcome.ok) return done(outcome);
+        return done(
+          failed(
+            new DwcpError(
+              'ERR_DWCP_GUEST_UNKNOWN',
+              `another process answers at ${reference.socketPath}`,
+            ),
+          ),
+        );
+      }
+      const { name, socketPath } = reference;
+      const { pid } = outcome.value;
+      const found: GuestReference = { kind: 'memory', name, pid, startTicks, socketPath };
+      done(succeeded(new NativeMemoryGuest(found, outcome.value, control)));
+    });
+  });
+}
+
+/** A frozen guest cannot answer until it is unfenced, so the caller describes the process. */
+export function openFrozenGuest(
+  reference: GuestReference,
+  process: GuestProcess,
+  done: Completion<NativeMemoryGuest>,
+): void {
+  connectControl(
+    reference.socketPath,
+    () => false,
+    (connected) =>
+      done(
+        connected.ok
+          ? succeeded(new NativeMemoryGuest(reference, process, connected.value))
+          : connected,
+      ),
+  );
+}

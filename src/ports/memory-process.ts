@@ -1,0 +1,54 @@
+/** What the memory hypervisor needs of its host. The real twin is the kernel with the addon; the simulator has another. */
+import type { Completion } from '../util/errors.ts';
+import type { GuestReference, WorkloadReport } from './hypervisor.ts';
+import type { DirtyTracker, PageSet, Region } from './memory.ts';
+
+/** Pages from `firstPage` on, hashed under `key`. */
+export interface HashedPages {
+  readonly region: Region;
+  readonly firstPage: number;
+  readonly key: Uint8Array;
+}
+
+/** Reads guest memory on behalf of JavaScript. A call on a closed region throws. */
+export interface PageHost {
+  nowUs(): number;
+  /** Runs `run` soon, never inside the call. */
+  later(run: () => void): void;
+  randomBytes(count: number): Uint8Array;
+  createPageSet(pageCount: number): PageSet;
+  /** Pages in `holes` count as zeros and are not read. */
+  digestPages(
+    region: Region,
+    firstPage: number,
+    pageCount: number,
+    holes: PageSet | null,
+  ): Uint8Array;
+  hashPages(pages: HashedPages, pageCount: number): Uint8Array;
+  /** Takes the pages that have these hashes out of `set`, and returns their number. */
+  removeEqualPages(pages: HashedPages, hashes: Uint8Array, set: PageSet): number;
+}
+
+/** An agent's connection to the process of one memory guest. Commands take effect in order. */
+export interface MemoryProcess {
+  readonly reference: GuestReference;
+  readonly sizeBytes: number;
+  readonly architecture: string;
+  readonly host: PageHost;
+  isRunning(done: Completion<boolean>): void;
+  report(done: Completion<WorkloadReport>): void;
+  /** A pause parks the workload between two operations. The process keeps answering. */
+  command(command: 'pause' | 'resume', done: Completion<void>): void;
+  /** True when the process lives and every thread is stopped. */
+  isFrozen(): boolean;
+  freeze(done: Completion<void>): void;
+  thaw(): void;
+  /** Done when the exit was seen. */
+  kill(done: Completion<void>): void;
+  /** Maps the guest's memory into the agent. Throws when the process is gone. */
+  map(): Region;
+  track(region: Region): DirtyTracker;
+  /** The listener is not called after `disconnect`. */
+  onGone(listener: () => void): void;
+  disconnect(): void;
+}
