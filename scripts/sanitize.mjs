@@ -200,7 +200,7 @@ function unpackStreams(corpus) {
 }
 
 function sources(folder) {
-  return readdirSync(join(root, folder))
+  return readdirSync(join(root, folder), { recursive: true })
     .filter((name) => name.endsWith('.cc'))
     .map((name) => join(folder, name));
 }
