@@ -5,7 +5,7 @@
 #include <string>
 
 #include "binding/engine_binding.h"
-#include "engine/link_core.h"
+#include "core/link_core.h"
 
 namespace dwcp {
 namespace {

@@ -1,4 +1,4 @@
-#include "engine/link_core.h"
+#include "core/link_core.h"
 
 #include <algorithm>
 

@@ -11,7 +11,7 @@
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
 #include "crypto/link_keys.h"
-#include "engine/link_core.h"
+#include "core/link_core.h"
 #include "engine/pollable.h"
 #include "engine/refusal_log.h"
 #include "engine/staging.h"

@@ -4,7 +4,7 @@
 #include <set>
 #include <vector>
 
-#include "engine/link_core.h"
+#include "core/link_core.h"
 
 namespace {
 
