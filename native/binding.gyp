@@ -58,7 +58,7 @@
         'engine/frame.cc',
         'engine/io_loop.cc',
         'engine/link.cc',
-        'engine/link_core.cc',
+        'core/link_core.cc',
         'engine/local_socket.cc',
         'engine/page_transfer.cc',
         'engine/pollable.cc',

@@ -27,7 +27,8 @@ const codec = sources('native/codec');
 const memory = sources('native/memory');
 const cache = [...sources('native/cache'), ...sources('native/crypto')];
 const rdma = sources('native/rdma');
-const engine = [...sources('native/engine'), ...rdma, ...cache, ...memory, ...codec];
+const core = sources('native/core');
+const engine = [...sources('native/engine'), ...core, ...rdma, ...cache, ...memory, ...codec];
 const qemu = ['multifd_parser', 'stream_parser', 'stream_writer', 'token_reader'].map(
   (name) => `native/qemu/${name}.cc`,
 );
@@ -45,7 +46,7 @@ const runs = [
   {
     name: 'link_core_fuzz',
     sanitize: 'fuzzer,address,undefined',
-    files: ['native/fuzz/link_core_fuzz.cc', 'native/engine/link_core.cc'],
+    files: ['native/fuzz/link_core_fuzz.cc', 'native/core/link_core.cc'],
     seconds: 10,
     args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
   },
