@@ -13,7 +13,7 @@
 #include "crypto/link_keys.h"
 #include "core/link_core.h"
 #include "engine/pollable.h"
-#include "engine/refusal_log.h"
+#include "core/refusal_log.h"
 #include "engine/staging.h"
 #include "engine/transfer_name.h"
 #include "memory/page_digests.h"

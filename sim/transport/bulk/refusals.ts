@@ -1,4 +1,4 @@
-/** Refused pages, repeated until the sender confirms them; see `native/engine/refusal_log.h`. */
+/** Refused pages, repeated until the sender confirms them; see `native/core/refusal_log.h`. */
 import { assert } from '../../../src/util/assert.ts';
 
 /** The sender keeps its unsettled named pages below this bound, as the native sender does. */
