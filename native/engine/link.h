@@ -9,7 +9,7 @@
 #include "codec/content.h"
 #include "crypto/link_keys.h"
 #include "engine/content_exchange.h"
-#include "engine/pacing.h"
+#include "core/pacing.h"
 #include "engine/path_facts.h"
 #include "engine/rdma_path.h"
 #include "engine/staging.h"

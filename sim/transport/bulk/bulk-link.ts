@@ -479,7 +479,7 @@ export class SimBulkLink implements BulkLink {
     this.#around.seals?.sent(staged.seal as Seal, tag);
   }
 
-  /** A token bucket that may go into debt, as in `native/engine/pacing.h`. */
+  /** A token bucket that may go into debt, as in `native/core/pacing.h`. */
   #isThrottled(): boolean {
     if (this.#bytesPerSec === 0) return false;
     const { world } = this.#host;
