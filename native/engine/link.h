@@ -13,7 +13,7 @@
 #include "engine/path_facts.h"
 #include "engine/rdma_path.h"
 #include "engine/staging.h"
-#include "engine/staging_target.h"
+#include "core/staging_target.h"
 #include "engine/stream_share.h"
 #include "engine/transfer.h"
 #include "engine/tuning.h"
