@@ -14,7 +14,7 @@
 #include "engine/rdma_path.h"
 #include "engine/staging.h"
 #include "core/staging_target.h"
-#include "engine/stream_share.h"
+#include "core/stream_share.h"
 #include "engine/transfer.h"
 #include "engine/tuning.h"
 
