@@ -14,7 +14,7 @@
 
 #include "crypto/key_chain.h"
 #include "crypto/nonce.h"
-#include "crypto/replay_window.h"
+#include "core/replay_window.h"
 
 namespace dwcp {
 
