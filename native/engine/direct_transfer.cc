@@ -6,7 +6,7 @@
 #include "engine/engine.h"
 #include "engine/link.h"
 #include "engine/map_writer.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 #include "engine/transfer.h"
 
 namespace dwcp {

@@ -18,7 +18,7 @@
 #include "engine/encode_pool.h"
 #include "engine/io_loop.h"
 #include "engine/link.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 
 namespace dwcp {
 

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "engine/engine.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 
 namespace dwcp {
 namespace {

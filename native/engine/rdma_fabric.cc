@@ -6,7 +6,7 @@
 
 #include "engine/engine.h"
 #include "engine/rdma_path.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 #include "rdma/byte_channel.h"
 
 #if DWCP_HAS_VERBS

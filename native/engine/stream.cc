@@ -1,4 +1,4 @@
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 
 #include <errno.h>
 #include <linux/tcp.h>

@@ -4,7 +4,7 @@
 #include <cstring>
 
 #include "engine/engine.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 
 namespace dwcp {
 

@@ -2,7 +2,7 @@
 
 #include "engine/engine.h"
 #include "engine/link.h"
-#include "engine/stream.h"
+#include "engine/stream/stream.h"
 
 namespace dwcp {
 
