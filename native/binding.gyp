@@ -63,7 +63,7 @@
         'engine/page_transfer.cc',
         'engine/pollable.cc',
         'engine/rdma_fabric.cc',
-        'engine/stream.cc',
+        'engine/stream/stream.cc',
         'engine/stream_inbound.cc',
         'engine/stream_direct.cc',
         'engine/stream_rdma.cc',
