@@ -65,7 +65,7 @@
         'engine/rdma_fabric.cc',
         'engine/stream/stream.cc',
         'engine/stream_inbound.cc',
-        'engine/stream_direct.cc',
+        'engine/stream/stream_direct.cc',
         'engine/stream_rdma.cc',
         'engine/transfer.cc',
         # memory
