@@ -64,7 +64,7 @@
         'engine/pollable.cc',
         'engine/rdma_fabric.cc',
         'engine/stream/stream.cc',
-        'engine/stream_inbound.cc',
+        'engine/stream/stream_inbound.cc',
         'engine/stream/stream_direct.cc',
         'engine/stream_rdma.cc',
         'engine/transfer.cc',
