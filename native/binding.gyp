@@ -66,7 +66,7 @@
         'engine/stream/stream.cc',
         'engine/stream/stream_inbound.cc',
         'engine/stream/stream_direct.cc',
-        'engine/stream_rdma.cc',
+        'engine/stream/stream_rdma.cc',
         'engine/transfer.cc',
         # memory
         'binding/memory_binding.cc',
