@@ -62,7 +62,7 @@
         'engine/local_socket.cc',
         'engine/page_transfer.cc',
         'engine/pollable.cc',
-        'engine/rdma_fabric.cc',
+        'engine/stream/rdma_fabric.cc',
         'engine/stream/stream.cc',
         'engine/stream/stream_inbound.cc',
         'engine/stream/stream_direct.cc',

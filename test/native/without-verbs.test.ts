@@ -22,7 +22,7 @@ test('without the headers of rdma-core all of RDMA compiles, and says what to in
     );
     const paths = sources.map((name) => join('native/rdma', name));
     compile('bench/rdma/channel_bench.cc', ...paths, '-o', program);
-    compile('-fsyntax-only', 'native/engine/rdma_fabric.cc');
+    compile('-fsyntax-only', 'native/engine/stream/rdma_fabric.cc');
     const { status, stderr } = spawnSync(program, { encoding: 'utf8' });
     assert.equal(status, 1);
     assert.match(stderr, /built without RDMA: apt-get install libibverbs-dev librdmacm-dev/);
