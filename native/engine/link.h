@@ -11,7 +11,7 @@
 #include "engine/content_exchange.h"
 #include "core/pacing.h"
 #include "engine/path_facts.h"
-#include "engine/rdma_path.h"
+#include "engine/stream/rdma_path.h"
 #include "engine/staging.h"
 #include "core/staging_target.h"
 #include "core/stream_share.h"

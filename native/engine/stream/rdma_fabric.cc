@@ -5,7 +5,7 @@
 #include <map>
 
 #include "engine/engine.h"
-#include "engine/rdma_path.h"
+#include "engine/stream/rdma_path.h"
 #include "engine/stream/stream.h"
 #include "rdma/byte_channel.h"
 

@@ -6,7 +6,7 @@
 #include "engine/frame.h"
 #include "engine/link.h"
 #include "engine/pollable.h"
-#include "engine/rdma_path.h"
+#include "engine/stream/rdma_path.h"
 
 namespace dwcp {
 
