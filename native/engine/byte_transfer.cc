@@ -10,7 +10,7 @@
 #include "engine/engine.h"
 #include "engine/link.h"
 #include "engine/stream/stream.h"
-#include "engine/transfer.h"
+#include "engine/transfer/transfer.h"
 
 namespace dwcp {
 namespace {

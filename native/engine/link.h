@@ -15,7 +15,7 @@
 #include "engine/staging.h"
 #include "core/staging_target.h"
 #include "core/stream_share.h"
-#include "engine/transfer.h"
+#include "engine/transfer/transfer.h"
 #include "engine/tuning.h"
 
 namespace dwcp {

@@ -8,7 +8,7 @@
 #include "engine/link.h"
 #include "engine/map_writer.h"
 #include "engine/stream/stream.h"
-#include "engine/transfer.h"
+#include "engine/transfer/transfer.h"
 
 namespace dwcp {
 namespace {

@@ -1,4 +1,4 @@
-#include "engine/transfer.h"
+#include "engine/transfer/transfer.h"
 
 #include "engine/engine.h"
 #include "engine/link.h"

@@ -20,7 +20,7 @@ export interface MemoryIncomingOptions extends IncomingOptions {
   readonly isResumed: boolean;
 }
 
-/** Every digest byte of a page that never landed over this link; see `native/engine/transfer.h`. */
+/** Every digest byte of a page that never landed over this link; see `native/engine/transfer/transfer.h`. */
 const NEVER_LANDED = 0xff;
 
 export class MemoryIncoming implements IncomingGuest {
