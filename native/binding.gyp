@@ -67,7 +67,7 @@
         'engine/stream/stream_inbound.cc',
         'engine/stream/stream_direct.cc',
         'engine/stream/stream_rdma.cc',
-        'engine/transfer.cc',
+        'engine/transfer/transfer.cc',
         # memory
         'binding/memory_binding.cc',
         'binding/page_set_wrap.cc',
