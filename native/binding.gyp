@@ -50,7 +50,7 @@
         'binding/engine_binding.cc',
         'binding/engine_wrap.cc',
         'binding/link_core_wrap.cc',
-        'engine/byte_transfer.cc',
+        'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
         'engine/direct_transfer.cc',
         'engine/encode_pool.cc',

@@ -1,4 +1,4 @@
-/** A carried byte stream; see `native/engine/byte_transfer.cc`. */
+/** A carried byte stream; see `native/engine/transfer/byte_transfer.cc`. */
 import { type LinkCore, LinkReceiveCore } from '../../../src/native.ts';
 import type {
   ByteCounters,
