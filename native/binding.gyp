@@ -52,7 +52,7 @@
         'binding/link_core_wrap.cc',
         'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
-        'engine/direct_transfer.cc',
+        'engine/transfer/direct_transfer.cc',
         'engine/encode_pool.cc',
         'engine/engine.cc',
         'engine/frame.cc',
