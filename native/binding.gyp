@@ -60,7 +60,7 @@
         'engine/link.cc',
         'core/link_core.cc',
         'engine/local_socket.cc',
-        'engine/page_transfer.cc',
+        'engine/transfer/page_transfer.cc',
         'engine/pollable.cc',
         'engine/stream/rdma_fabric.cc',
         'engine/stream/stream.cc',

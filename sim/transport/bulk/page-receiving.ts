@@ -1,4 +1,4 @@
-/** Lands or refuses the received pages of a region; see `native/engine/page_transfer.cc`. */
+/** Lands or refuses the received pages of a region; see `native/engine/transfer/page_transfer.cc`. */
 import { type LinkCore, LinkReceiveCore } from '../../../src/native.ts';
 import { PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
 import type {

@@ -1,4 +1,4 @@
-/** Sends a region's pages, each in its cheapest form; see `native/engine/page_transfer.cc`. */
+/** Sends a region's pages, each in its cheapest form; see `native/engine/transfer/page_transfer.cc`. */
 import type { PageSet } from '../../../src/ports/memory.ts';
 import type {
   PageSendCounters,
