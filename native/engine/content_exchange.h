@@ -10,7 +10,7 @@
 #include "cache/content_store.h"
 #include "cache/peer_contents.h"
 #include "engine/frame.h"
-#include "engine/transfer_name.h"
+#include "engine/transfer/transfer_name.h"
 
 namespace dwcp {
 

@@ -15,7 +15,7 @@
 #include "engine/pollable.h"
 #include "core/refusal_log.h"
 #include "engine/staging.h"
-#include "engine/transfer_name.h"
+#include "engine/transfer/transfer_name.h"
 #include "memory/page_digests.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
