@@ -5,7 +5,7 @@
 
 #include "engine/engine.h"
 #include "engine/link.h"
-#include "engine/map_writer.h"
+#include "engine/transfer/map_writer.h"
 #include "engine/stream/stream.h"
 #include "engine/transfer/transfer.h"
 
