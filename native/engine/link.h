@@ -12,7 +12,7 @@
 #include "core/pacing.h"
 #include "engine/path_facts.h"
 #include "engine/stream/rdma_path.h"
-#include "engine/staging.h"
+#include "engine/transfer/staging.h"
 #include "core/staging_target.h"
 #include "core/stream_share.h"
 #include "engine/transfer/transfer.h"

@@ -1,5 +1,5 @@
 // Memory registered with a device: pinned, counted against a budget of the whole process, and
-// revoked by the destructor. Reused buffers keep their registration (engine/staging.h), so a chunk
+// revoked by the destructor. Reused buffers keep their registration (engine/transfer/staging.h), so a chunk
 // costs no registration in the steady state.
 #pragma once
 #include <atomic>

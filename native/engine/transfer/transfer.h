@@ -14,7 +14,7 @@
 #include "core/link_core.h"
 #include "engine/pollable.h"
 #include "core/refusal_log.h"
-#include "engine/staging.h"
+#include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
 #include "memory/page_digests.h"
 #include "memory/page_set.h"
