@@ -10,7 +10,7 @@
 
 #include "crypto/sealer.h"
 #include "engine/frame.h"
-#include "engine/region_pin.h"
+#include "engine/transfer/region_pin.h"
 
 namespace dwcp {
 
