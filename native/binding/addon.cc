@@ -5,7 +5,7 @@
 #include "binding/codec_binding.h"
 #include "binding/disk_binding.h"
 #include "binding/engine_binding.h"
-#include "binding/memory_binding.h"
+#include "binding/memory/memory_binding.h"
 #include "binding/qemu_binding.h"
 #include "binding/rdma_binding.h"
 #include "binding/relay_binding.h"

@@ -1,4 +1,4 @@
-#include "binding/memory_binding.h"
+#include "binding/memory/memory_binding.h"
 
 #include <cstring>
 #include <string>
