@@ -69,7 +69,7 @@
         'engine/stream/stream_rdma.cc',
         'engine/transfer/transfer.cc',
         # memory
-        'binding/memory_binding.cc',
+        'binding/memory/memory_binding.cc',
         'binding/page_set_wrap.cc',
         'binding/region_wrap.cc',
         'binding/tracker_wrap.cc',
