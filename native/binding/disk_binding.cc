@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "binding/native_error.h"
-#include "binding/page_set_wrap.h"
+#include "binding/memory/page_set_wrap.h"
 #include "binding/region_wrap.h"
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"

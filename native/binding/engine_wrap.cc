@@ -13,7 +13,7 @@
 #include "binding/codec_policy.h"
 #include "binding/digest_buffer.h"
 #include "binding/disk_binding.h"
-#include "binding/page_set_wrap.h"
+#include "binding/memory/page_set_wrap.h"
 #include "binding/region_wrap.h"
 #include "disk/link_contents.h"
 #include "engine/local_socket.h"

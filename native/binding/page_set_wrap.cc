@@ -1,4 +1,4 @@
-#include "binding/page_set_wrap.h"
+#include "binding/memory/page_set_wrap.h"
 
 namespace dwcp {
 

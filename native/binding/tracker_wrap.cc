@@ -5,7 +5,7 @@
 #include <system_error>
 
 #include "binding/native_error.h"
-#include "binding/page_set_wrap.h"
+#include "binding/memory/page_set_wrap.h"
 #include "binding/region_wrap.h"
 
 namespace dwcp {

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "binding/native_error.h"
-#include "binding/page_set_wrap.h"
+#include "binding/memory/page_set_wrap.h"
 #include "binding/region_wrap.h"
 #include "binding/tracker_wrap.h"
 #include "memory/file_holes.h"
