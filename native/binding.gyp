@@ -70,7 +70,7 @@
         'engine/transfer/transfer.cc',
         # memory
         'binding/memory/memory_binding.cc',
-        'binding/page_set_wrap.cc',
+        'binding/memory/page_set_wrap.cc',
         'binding/region_wrap.cc',
         'binding/tracker_wrap.cc',
         'memory/bus_guard.cc',
