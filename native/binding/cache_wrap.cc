@@ -2,7 +2,7 @@
 
 #include "binding/fingerprint_sample.h"
 #include "binding/native_error.h"
-#include "binding/region_wrap.h"
+#include "binding/memory/region_wrap.h"
 #include "engine/frame.h"
 
 namespace dwcp {

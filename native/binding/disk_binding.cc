@@ -18,7 +18,7 @@
 
 #include "binding/native_error.h"
 #include "binding/memory/page_set_wrap.h"
-#include "binding/region_wrap.h"
+#include "binding/memory/region_wrap.h"
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
 #include "disk/served_image.h"

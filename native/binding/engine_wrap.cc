@@ -14,7 +14,7 @@
 #include "binding/digest_buffer.h"
 #include "binding/disk_binding.h"
 #include "binding/memory/page_set_wrap.h"
-#include "binding/region_wrap.h"
+#include "binding/memory/region_wrap.h"
 #include "disk/link_contents.h"
 #include "engine/local_socket.h"
 

@@ -1,4 +1,4 @@
-#include "binding/region_wrap.h"
+#include "binding/memory/region_wrap.h"
 
 #include <utility>
 

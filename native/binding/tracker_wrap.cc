@@ -6,7 +6,7 @@
 
 #include "binding/native_error.h"
 #include "binding/memory/page_set_wrap.h"
-#include "binding/region_wrap.h"
+#include "binding/memory/region_wrap.h"
 
 namespace dwcp {
 namespace {
