@@ -71,7 +71,7 @@
         # memory
         'binding/memory/memory_binding.cc',
         'binding/memory/page_set_wrap.cc',
-        'binding/region_wrap.cc',
+        'binding/memory/region_wrap.cc',
         'binding/tracker_wrap.cc',
         'memory/bus_guard.cc',
         'memory/dirty_tracker.cc',
