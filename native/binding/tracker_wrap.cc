@@ -1,4 +1,4 @@
-#include "binding/tracker_wrap.h"
+#include "binding/memory/tracker_wrap.h"
 
 #include <chrono>
 #include <string>
