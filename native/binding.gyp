@@ -72,7 +72,7 @@
         'binding/memory/memory_binding.cc',
         'binding/memory/page_set_wrap.cc',
         'binding/memory/region_wrap.cc',
-        'binding/tracker_wrap.cc',
+        'binding/memory/tracker_wrap.cc',
         'memory/bus_guard.cc',
         'memory/dirty_tracker.cc',
         'memory/file_holes.cc',
