@@ -11,7 +11,7 @@
 
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
-#include "binding/digest_buffer.h"
+#include "binding/memory/digest_buffer.h"
 #include "binding/disk_binding.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"

@@ -3,7 +3,7 @@
 #include <string>
 #include <vector>
 
-#include "binding/digest_buffer.h"
+#include "binding/memory/digest_buffer.h"
 #include "binding/native_error.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
