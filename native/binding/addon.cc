@@ -4,7 +4,7 @@
 #include "binding/cache_wrap.h"
 #include "binding/codec_binding.h"
 #include "binding/disk_binding.h"
-#include "binding/engine_binding.h"
+#include "binding/engine/engine_binding.h"
 #include "binding/memory/memory_binding.h"
 #include "binding/qemu_binding.h"
 #include "binding/rdma_binding.h"

@@ -1,7 +1,7 @@
 // Sealer and opener as JavaScript sees them, for tests and the simulator: buffers in, buffers out.
 #include <napi.h>
 
-#include "binding/engine_binding.h"
+#include "binding/engine/engine_binding.h"
 #include "crypto/opener.h"
 #include "crypto/sealer.h"
 

@@ -1,4 +1,4 @@
-#include "binding/engine_binding.h"
+#include "binding/engine/engine_binding.h"
 
 #include "binding/engine_wrap.h"
 

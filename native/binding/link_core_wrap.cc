@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "binding/engine_binding.h"
+#include "binding/engine/engine_binding.h"
 #include "core/link_core.h"
 
 namespace dwcp {
