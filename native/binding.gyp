@@ -47,7 +47,7 @@
         'disk/served_image.cc',
         # engine
         'binding/crypto_wrap.cc',
-        'binding/engine_binding.cc',
+        'binding/engine/engine_binding.cc',
         'binding/engine_wrap.cc',
         'binding/link_core_wrap.cc',
         'engine/transfer/byte_transfer.cc',
