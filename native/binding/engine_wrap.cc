@@ -1,4 +1,4 @@
-#include "binding/engine_wrap.h"
+#include "binding/engine/engine_wrap.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/** The bulk engine as the addon has it: integers, plain objects and errno names. See `native/binding/engine_wrap.h`. */
+/** The bulk engine as the addon has it: integers, plain objects and errno names. See `native/binding/engine/engine_wrap.h`. */
 import type { PageSet, Region } from '../ports/memory.ts';
 import type { RdmaWish } from '../ports/rdma.ts';
 import type {

@@ -1,6 +1,6 @@
 #include "binding/engine/engine_binding.h"
 
-#include "binding/engine_wrap.h"
+#include "binding/engine/engine_wrap.h"
 
 namespace dwcp {
 
