@@ -48,7 +48,7 @@
         # engine
         'binding/crypto_wrap.cc',
         'binding/engine/engine_binding.cc',
-        'binding/engine_wrap.cc',
+        'binding/engine/engine_wrap.cc',
         'binding/link_core_wrap.cc',
         'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
