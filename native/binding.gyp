@@ -46,7 +46,7 @@
         'disk/open_image.cc',
         'disk/served_image.cc',
         # engine
-        'binding/crypto_wrap.cc',
+        'binding/engine/crypto_wrap.cc',
         'binding/engine/engine_binding.cc',
         'binding/engine/engine_wrap.cc',
         'binding/link_core_wrap.cc',
