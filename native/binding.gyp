@@ -49,7 +49,7 @@
         'binding/engine/crypto_wrap.cc',
         'binding/engine/engine_binding.cc',
         'binding/engine/engine_wrap.cc',
-        'binding/link_core_wrap.cc',
+        'binding/engine/link_core_wrap.cc',
         'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
         'engine/transfer/direct_transfer.cc',
