@@ -1,4 +1,4 @@
-#include "qemu/awaited_pages.h"
+#include "qemu/pages/awaited_pages.h"
 
 #include "qemu/token_reader.h"
 

@@ -8,7 +8,7 @@
 
 #include "memory/page_kernels.h"
 #include "memory/region.h"
-#include "qemu/awaited_pages.h"
+#include "qemu/pages/awaited_pages.h"
 #include "qemu/ram_sections.h"
 #include "qemu/relay.h"
 
