@@ -94,7 +94,7 @@
         # qemu
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
-        'qemu/awaited_pages.cc',
+        'qemu/pages/awaited_pages.cc',
         'qemu/due_pages.cc',
         'qemu/multifd_parser.cc',
         'qemu/ram_sections.cc',
