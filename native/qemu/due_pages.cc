@@ -1,4 +1,4 @@
-#include "qemu/due_pages.h"
+#include "qemu/pages/due_pages.h"
 
 namespace dwcp::qemu {
 namespace {

@@ -8,7 +8,7 @@
 
 #include "memory/page_digests.h"
 #include "memory/region.h"
-#include "qemu/due_pages.h"
+#include "qemu/pages/due_pages.h"
 
 namespace dwcp::qemu {
 
