@@ -95,7 +95,7 @@
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
         'qemu/pages/awaited_pages.cc',
-        'qemu/due_pages.cc',
+        'qemu/pages/due_pages.cc',
         'qemu/multifd_parser.cc',
         'qemu/ram_sections.cc',
         'qemu/relay.cc',
