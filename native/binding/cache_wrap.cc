@@ -1,8 +1,8 @@
 #include "binding/cache_wrap.h"
 
 #include "binding/fingerprint_sample.h"
-#include "binding/native_error.h"
 #include "binding/memory/region_wrap.h"
+#include "binding/native_error.h"
 #include "engine/frame.h"
 
 namespace dwcp {

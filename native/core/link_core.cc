@@ -12,6 +12,7 @@ bool SendCore::MayStage(uint64_t bytes) const {
 }
 
 uint64_t SendCore::Stage(uint64_t bytes, int stream) {
+  DWCP_CHECK(next_ - 1 - cumulative_ < kOutstandingMax, "a new chunk has a free slot");
   const uint64_t seq = next_++;
   at(seq) = Slot{bytes, stream, State::kCarried, false};
   staged_bytes_ += bytes;
@@ -25,10 +26,17 @@ uint64_t SendCore::Reserve(uint64_t bytes, int stream) {
 }
 
 void SendCore::Built(uint64_t seq, uint64_t bytes) {
+  DWCP_CHECK(Is(seq, State::kBuilding), "a reserved chunk is built once");
+  DWCP_CHECK(bytes <= at(seq).bytes, "a chunk fits its reservation");
   Slot& slot = at(seq);
   staged_bytes_ -= slot.bytes - bytes;
   slot.bytes = bytes;
   slot.state = State::kCarried;
+}
+
+void SendCore::Bind(uint64_t seq) {
+  DWCP_CHECK(Is(seq, State::kBuilding), "a chunk is bound before it leaves");
+  at(seq).bound = true;
 }
 
 void SendCore::Ready(uint64_t seq, uint64_t bytes) {
@@ -37,6 +45,7 @@ void SendCore::Ready(uint64_t seq, uint64_t bytes) {
 }
 
 void SendCore::Carry(uint64_t seq, int stream) {
+  DWCP_CHECK(Is(seq, State::kReady), "a stream takes only a ready chunk");
   at(seq).state = State::kCarried;
   at(seq).stream = stream;
 }
@@ -46,6 +55,7 @@ uint64_t SendCore::PullReinjection(int stream) {
   for (uint64_t seq = cumulative_ + 1; seq < next_; seq++) {
     Slot& slot = at(seq);
     if (slot.state != State::kReinject) continue;
+    DWCP_CHECK(!slot.bound, "no card still writes a chunk that goes another way");
     slot.state = State::kCarried;
     slot.stream = stream;
     reinject_count_--;
@@ -109,13 +119,21 @@ Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
   return Offer::kNew;
 }
 
+bool ReceiveCore::MayAdmit(uint64_t page, uint64_t seq) const {
+  DWCP_CHECK(page < versions_.size(), "a page lies in its region");
+  DWCP_CHECK(IsClaimed(seq), "only a claimed chunk writes pages");
+  return versions_[page] < seq;
+}
+
 bool ReceiveCore::AdmitPage(uint64_t page, uint64_t seq) {
-  if (versions_[page] >= seq) return false;
+  if (!MayAdmit(page, seq)) return false;
   versions_[page] = seq;
   return true;
 }
 
 void ReceiveCore::Landed(uint64_t seq) {
+  DWCP_CHECK(seq > cumulative_ && seq <= cumulative_ + kOutstandingMax && IsClaimed(seq),
+             "a claimed chunk lands once");
   slots_[seq % kOutstandingMax].state = State::kLanded;
   highest_ = std::max(highest_, seq);
   while (slots_[(cumulative_ + 1) % kOutstandingMax].state == State::kLanded) {

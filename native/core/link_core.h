@@ -5,7 +5,8 @@
 #include <array>
 #include <cstdint>
 
-#include "engine/frame.h"
+#include "core/bounds.h"
+#include "core/check.h"
 #include "memory/page_table.h"
 
 namespace dwcp {
@@ -35,7 +36,7 @@ class SendCore {
   void Built(uint64_t seq, uint64_t bytes);
   // A card writes its pages into their places. When its stream goes down, it may still be doing so:
   // nobody else carries the chunk until the peer said that the stream's queue pair is gone.
-  void Bind(uint64_t seq) { at(seq).bound = true; }
+  void Bind(uint64_t seq);
   // Instead of Built, for a chunk that no stream carries yet: nobody may acknowledge it until
   // Carry.
   void Ready(uint64_t seq, uint64_t bytes);
@@ -70,6 +71,9 @@ class SendCore {
   };
 
   Slot& at(uint64_t seq) { return slots_[seq % kOutstandingMax]; }
+  bool Is(uint64_t seq, State state) {
+    return seq > cumulative_ && seq < next_ && at(seq).state == state;
+  }
   bool Unsent(uint64_t seq) {
     return at(seq).state == State::kBuilding || at(seq).state == State::kReady;
   }
@@ -98,7 +102,7 @@ class ReceiveCore {
   // credit we gave is impossible, so that a peer cannot make us hold more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
   // Would AdmitPage say yes?
-  bool MayAdmit(uint64_t page, uint64_t seq) const { return versions_[page] < seq; }
+  bool MayAdmit(uint64_t page, uint64_t seq) const;
   // May this page of this chunk be written? An older or equal chunk never touches a page.
   bool AdmitPage(uint64_t page, uint64_t seq);
   // The chunk is in its place: it counts as acknowledged and frees its credit.
@@ -117,6 +121,8 @@ class ReceiveCore {
     uint64_t bytes = 0;
     State state = State::kAbsent;
   };
+
+  bool IsClaimed(uint64_t seq) const { return slots_[seq % kOutstandingMax].state == State::kHeld; }
 
   uint64_t window_bytes_;
   uint64_t cumulative_ = 0;

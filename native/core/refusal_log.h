@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <deque>
 
-#include "engine/frame.h"
+#include "core/bounds.h"
 
 namespace dwcp {
 
@@ -21,6 +21,7 @@ class RefusalLog {
   bool HasRoom(size_t pages) const { return pages_.size() + pages <= kRefusalsMax; }
   void Add(uint32_t page) { pages_.push_back(page); }
   uint64_t total() const { return heard_ + pages_.size(); }
+  bool unheard() const { return !pages_.empty(); }
   bool untold() const { return told_ < total(); }
   // The next ones that were not told: the number of the first, and how many were written.
   size_t Tell(uint64_t* first, uint32_t* out) {
@@ -32,9 +33,10 @@ class RefusalLog {
     quiet_ticks_ = 0;
     return count;
   }
-  // False when nobody told so many.
+  // False when there were not so many. A late answer may name more than a repetition has told yet.
   bool Heard(uint64_t number) {
-    if (number > told_) return false;
+    if (number > total()) return false;
+    told_ = std::max(told_, number);
     for (; heard_ < number; heard_++) pages_.pop_front();
     return true;
   }

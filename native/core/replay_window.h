@@ -3,6 +3,10 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <memory>
+#include <vector>
+
+#include "core/check.h"
 
 namespace dwcp {
 
@@ -34,6 +38,37 @@ class ReplayWindow {
 
   uint64_t highest_ = 0;
   std::array<uint64_t, kReplayWindow / 64> words_{};
+};
+
+// The kept keys: the previous key for frames in flight, the current key and the next key.
+constexpr uint32_t kKeysKept = 3;
+
+// One window for each lane of each kept key.
+class SeenNonces {
+ public:
+  explicit SeenNonces(size_t lanes) {
+    for (Key& key : keys_) key.windows.resize(lanes);
+  }
+  // For a frame that was opened. True the first time only.
+  bool Mark(uint32_t generation, uint32_t lane, uint64_t counter) {
+    Key& key = keys_[generation % kKeysKept];
+    DWCP_CHECK(lane < key.windows.size(), "only an opened frame is marked");
+    if (key.generation > generation) return false;
+    if (key.generation < generation) {
+      key.generation = generation;
+      for (auto& window : key.windows) window.reset();
+    }
+    std::unique_ptr<ReplayWindow>& window = key.windows[lane];
+    if (window == nullptr) window = std::make_unique<ReplayWindow>();
+    return window->Mark(counter);
+  }
+
+ private:
+  struct Key {
+    uint32_t generation = 0;
+    std::vector<std::unique_ptr<ReplayWindow>> windows;
+  };
+  std::array<Key, kKeysKept> keys_;
 };
 
 }  // namespace dwcp

@@ -34,7 +34,7 @@ bool Opener::Prepare(Context* context, uint32_t generation) {
   if (!IsKept(generation)) return false;
   if (context->generation == generation) return true;
   if (context->gcm == nullptr) context->gcm = std::make_unique<GcmContext>();
-  context->gcm->SetKey(keys_[generation % kKept], false);
+  context->gcm->SetKey(keys_[generation % kKeysKept], false);
   context->generation = generation;
   return true;
 }
@@ -44,20 +44,12 @@ void Opener::Opened(uint32_t generation) {
   std::lock_guard<std::mutex> lock(keys_mutex_);
   if (generation != newest_) return;
   newest_++;
-  keys_[newest_ % kKept] = chain_.Next();
+  keys_[newest_ % kKeysKept] = chain_.Next();
 }
 
 bool Opener::Mark(const uint8_t* nonce) {
   const Nonce sealed = Nonce::Read(nonce);
-  const size_t slot = sealed.generation % kKept;
-  if (window_generations_[slot] != sealed.generation) {
-    if (window_generations_[slot] > sealed.generation) return false;
-    window_generations_[slot] = sealed.generation;
-    for (auto& window : windows_[slot]) window.reset();
-  }
-  std::unique_ptr<ReplayWindow>& window = windows_[slot][sealed.lane];
-  if (window == nullptr) window = std::make_unique<ReplayWindow>();
-  return window->Mark(sealed.counter);
+  return seen_.Mark(sealed.generation, sealed.lane, sealed.counter);
 }
 
 }  // namespace dwcp

@@ -8,9 +8,9 @@
 #include <memory>
 #include <mutex>
 
+#include "core/replay_window.h"
 #include "crypto/key_chain.h"
 #include "crypto/nonce.h"
-#include "core/replay_window.h"
 
 namespace dwcp {
 
@@ -26,8 +26,6 @@ class Opener {
   bool Mark(const uint8_t* nonce);
 
  private:
-  // The kept keys: the previous key for frames in flight, the current key and the next key.
-  static constexpr uint32_t kKept = 3;
   static constexpr uint32_t kContexts = 16;
   struct Context {
     std::mutex mutex;
@@ -36,7 +34,7 @@ class Opener {
   };
 
   bool IsKept(uint32_t generation) const {
-    return generation <= newest_ && generation + kKept > newest_;
+    return generation <= newest_ && generation + kKeysKept > newest_;
   }
   Context* Take(std::unique_lock<std::mutex>* held);
   bool Prepare(Context* context, uint32_t generation);
@@ -44,12 +42,11 @@ class Opener {
 
   std::mutex keys_mutex_;
   KeyChain chain_;
-  std::array<SealKey, kKept> keys_;
+  std::array<SealKey, kKeysKept> keys_;
   uint32_t newest_ = 0;  // one more than the highest generation received
   std::array<Context, kContexts> contexts_;
 
-  std::array<std::unique_ptr<ReplayWindow>, kLanes> windows_[kKept];
-  std::array<int64_t, kKept> window_generations_{-1, -1, -1};
+  SeenNonces seen_{kLanes};
 };
 
 }  // namespace dwcp

@@ -12,9 +12,9 @@
 #include <mutex>
 #include <vector>
 
+#include "core/replay_window.h"
 #include "crypto/key_chain.h"
 #include "crypto/nonce.h"
-#include "core/replay_window.h"
 
 namespace dwcp {
 

@@ -4,6 +4,8 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "core/bounds.h"
+
 namespace dwcp {
 
 constexpr uint32_t kFrameMagic = 0x42435744;  // "DWCB"
@@ -14,10 +16,7 @@ constexpr size_t kChallengeBytes = 16;
 constexpr uint32_t kMapEntriesMax = 4096;
 constexpr uint32_t kMapBytesMax = kMapEntriesMax * 8;
 constexpr uint32_t kChunkBytesMax = 16u << 20;
-// How far beyond the cumulative acknowledgement a sequence may be; the size of the ack bitmap.
-constexpr uint32_t kOutstandingMax = 1024;
 constexpr uint32_t kAckBytesMax = kOutstandingMax / 8;
-constexpr uint32_t kRefusedBytesMax = 1024;
 // What a receiver says it holds comes in pieces of so many bytes, and so many at most.
 constexpr uint32_t kRdmaOfferBytes = 16 + 8;
 constexpr uint32_t kRdmaReasonBytesMax = 240;

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <utility>
-#include <utility>
 
 #include "engine/engine.h"
 #include "engine/stream/stream.h"
@@ -15,7 +14,6 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kWireIntervalUs = 400000;
-constexpr uint64_t kPathAskEveryUs = 20000;
 
 void AddFacts(int fd, PathFacts* facts) {
   tcp_info info{};
@@ -54,25 +52,17 @@ void Link::StreamGone(Stream* stream) {
   }
   if (is_held) {
     counters_.paths_held++;
-    held_paths_.push_back({stream->rdma_token(), stream->id(), 0});
+    held_paths_.Hold(stream->rdma_token(), stream->id());
   }
   if (lost > 0) Kick();
   AskPaths();
 }
 
-// What was acknowledged after all, or whose transfer ended, is nobody's question any more.
-void Link::ForgetPaths() {
-  const auto is_settled = [this](const HeldPath& path) {
-    return std::none_of(senders_.begin(), senders_.end(),
-                        [&path](const auto& sender) { return sender->HoldsBack(path.stream); });
-  };
-  held_paths_.erase(std::remove_if(held_paths_.begin(), held_paths_.end(), is_settled),
-                    held_paths_.end());
-}
-
 void Link::AskPaths() {
-  if (held_paths_.empty()) return;
-  ForgetPaths();
+  held_paths_.KeepIf([this](int stream) {
+    return std::any_of(senders_.begin(), senders_.end(),
+                       [stream](const auto& sender) { return sender->HoldsBack(stream); });
+  });
   if (held_paths_.empty() || streams_.empty()) return;
   // Each time another one: whoever is stuck delays the question, and does not keep it.
   streams_[ask_turn_++ % streams_.size()]->Arm();
@@ -80,25 +70,17 @@ void Link::AskPaths() {
 
 bool Link::NextPathAsk(RdmaToken* token) {
   if (held_paths_.empty()) return false;
-  const uint64_t now_us = Engine::NowUs();
-  for (HeldPath& path : held_paths_) {
-    if (path.asked_us != 0 && now_us - path.asked_us < kPathAskEveryUs) continue;
-    path.asked_us = now_us;
-    *token = path.token;
-    return true;
-  }
-  return false;
+  const std::optional<RdmaToken> due = held_paths_.NextAsk(Engine::NowUs());
+  if (due) *token = *due;
+  return due.has_value();
 }
 
 void Link::PathGone(const RdmaToken& token) {
-  for (auto it = held_paths_.begin(); it != held_paths_.end(); ++it) {
-    if (it->token != token) continue;
-    for (auto& sender : senders_) sender->Settled(it->stream);
-    held_paths_.erase(it);
-    counters_.paths_gone++;
-    Kick();
-    return;
-  }
+  const std::optional<int> stream = held_paths_.Gone(token);
+  if (!stream) return;
+  for (auto& sender : senders_) sender->Settled(*stream);
+  counters_.paths_gone++;
+  Kick();
 }
 
 Stream* Link::FindByToken(const RdmaToken& token) const {

@@ -7,14 +7,15 @@
 
 #include "codec/chooser.h"
 #include "codec/content.h"
+#include "core/held_paths.h"
+#include "core/pacing.h"
+#include "core/staging_target.h"
+#include "core/stream_share.h"
 #include "crypto/link_keys.h"
 #include "engine/content_exchange.h"
-#include "core/pacing.h"
 #include "engine/path_facts.h"
 #include "engine/stream/rdma_path.h"
 #include "engine/transfer/staging.h"
-#include "core/staging_target.h"
-#include "core/stream_share.h"
 #include "engine/transfer/transfer.h"
 #include "engine/tuning.h"
 
@@ -181,16 +182,8 @@ class Link {
   RdmaCounters rdma_gone_;
   bool is_direct_ = false;
   std::string direct_fallback_;
-  // Queue pairs of ours that are down, while it is open whether the peer's card still writes what
-  // they carried. The peer is asked until it answers, or until nothing of them is missing.
-  struct HeldPath {
-    RdmaToken token;
-    int stream;
-    uint64_t asked_us;
-  };
-  std::vector<HeldPath> held_paths_;
+  HeldPaths<RdmaToken> held_paths_;
   size_t ask_turn_ = 0;
-  void ForgetPaths();
   void AskPaths();
   void MeasureWire(uint64_t now_us);
   CodecChooser chooser_;

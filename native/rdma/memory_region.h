@@ -1,6 +1,6 @@
 // Memory registered with a device: pinned, counted against a budget of the whole process, and
-// revoked by the destructor. Reused buffers keep their registration (engine/transfer/staging.h), so a chunk
-// costs no registration in the steady state.
+// revoked by the destructor. Reused buffers keep their registration (engine/transfer/staging.h), so
+// a chunk costs no registration in the steady state.
 #pragma once
 #include <atomic>
 #include <cstddef>

@@ -3,6 +3,7 @@ import { createRequire } from 'node:module';
 import { DwcpError } from '../util/errors.ts';
 import type { CacheAddon } from './cache.ts';
 import type { CodecAddon } from './codec.ts';
+import type { CoreAddon } from './core.ts';
 import type { DiskAddon } from './disk.ts';
 import type { EngineAddon } from './engine.ts';
 import type { MemoryAddon } from './memory.ts';
@@ -12,6 +13,7 @@ import type { RelayAddon } from './relay.ts';
 
 type Addon = MemoryAddon &
   EngineAddon &
+  CoreAddon &
   CodecAddon &
   CacheAddon &
   QemuAddon &

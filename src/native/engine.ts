@@ -131,22 +131,6 @@ export interface NativeEngine {
   close(): void;
 }
 
-/** The rules of one transfer end, without sockets: `step(event) -> actions`. */
-export interface LinkCore {
-  step(event: object): readonly LinkAction[];
-}
-
-export interface LinkAction {
-  readonly type: string;
-  readonly seq?: number;
-  readonly reinjected?: boolean;
-  readonly count?: number;
-  readonly page?: number;
-  readonly cumulative?: number;
-  readonly creditBytes?: number;
-  readonly landed?: readonly number[];
-}
-
 export interface SealedFrame {
   readonly nonce: Uint8Array;
   readonly body: Uint8Array;
@@ -187,12 +171,8 @@ export interface EngineAddon {
     framesPerLaneAndKey?: number,
   ) => FrameSealer;
   readonly FrameOpener: new (secret: Uint8Array, keyBytes: number) => FrameOpener;
-  readonly LinkSendCore: new (windowBytes: number) => LinkCore;
-  readonly LinkReceiveCore: new (windowBytes: number, pageCount: number) => LinkCore;
 }
 
 export const NativeEngine: EngineAddon['Engine'] = addon.Engine;
 export const FrameSealer: EngineAddon['FrameSealer'] = addon.FrameSealer;
 export const FrameOpener: EngineAddon['FrameOpener'] = addon.FrameOpener;
-export const LinkSendCore: EngineAddon['LinkSendCore'] = addon.LinkSendCore;
-export const LinkReceiveCore: EngineAddon['LinkReceiveCore'] = addon.LinkReceiveCore;

@@ -1,17 +1,32 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { type LinkAction, LinkReceiveCore, LinkSendCore } from '../../src/native.ts';
+import { type LinkAck, LinkReceiveCore, LinkSendCore } from '../../src/native.ts';
 
 const CHUNK_BYTES = 100;
 const WINDOW_BYTES = 450;
 const PAGES = 6;
 const STREAMS = 3;
 
-interface Ack {
-  readonly cumulative: number;
-  readonly creditBytes: number;
-  readonly landed: readonly number[];
+/** The chunk that a stream gets, as in the engine: a lost chunk first. Null when none may go. */
+function pullFrom(sender: LinkSendCore, stream: number, isBound = false) {
+  const lost = sender.pullReinjection(stream);
+  if (lost !== 0) return { seq: lost, reinjected: true };
+  if (!sender.mayStage(CHUNK_BYTES)) return null;
+  const seq = sender.reserve(CHUNK_BYTES, stream);
+  if (isBound) sender.bind(seq);
+  sender.built(seq, CHUNK_BYTES);
+  return { seq, reinjected: false };
+}
+
+/** The pages that the chunk may write. */
+function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]): number[] {
+  const offer = receiver.offered(seq, CHUNK_BYTES);
+  if (offer === 'duplicate') return [];
+  assert.equal(offer, 'new');
+  const written = pages.filter((page) => receiver.admitPage(page, seq));
+  receiver.landed(seq);
+  return written;
 }
 
 /** Deliberately dumb: a set of what landed and the newest sequence of every page. */
@@ -53,7 +68,7 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
       const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
       const model = new Model();
       const wires: number[][] = Array.from({ length: STREAMS }, () => []);
-      const acks: Ack[] = [];
+      const acks: LinkAck[] = [];
       const delivered: number[] = [];
       const released = new Set<number>();
       /** By sequence, the stream whose card writes its pages; and those whose stream is down. */
@@ -61,14 +76,14 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
       const held = new Map<number, number>();
       let staged = 0;
 
-      const pull = (stream: number): LinkAction => {
-        const [action] = sender.step({ type: 'pull', stream, bytes: CHUNK_BYTES });
-        assert.ok(action);
-        if (action.type === 'idle') return action;
-        const seq = action.seq ?? 0;
+      const pull = (stream: number, isBound = false): void => {
+        const pulled = pullFrom(sender, stream, isBound);
+        if (pulled === null) return;
+        const { seq, reinjected } = pulled;
         assert.ok(!released.has(seq), 'a released chunk was sent again');
         assert.ok(!held.has(seq), 'a chunk went another way while a card might still write it');
-        if (action.reinjected !== true) {
+        if (!reinjected) {
+          if (isBound) bound.set(seq, stream);
           staged += 1;
           assert.equal(seq, staged);
           const outstanding = staged - released.size;
@@ -78,15 +93,11 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
           assert.ok(within || outstanding === 1, 'sent beyond window or credit');
         }
         wires[stream]?.push(seq);
-        return action;
       };
       const deliver = (seq: number): void => {
         const pages = pagesOf(seq).filter((page, index, all) => all.indexOf(page) === index);
-        const actions = receiver.step({ type: 'chunk', seq, bytes: CHUNK_BYTES, pages });
-        const wanted = model.land(seq, pages);
-        const written = actions.filter(({ type }) => type === 'writePage').map(({ page }) => page);
-        assert.deepEqual(written, wanted);
-        const ack = actions.find(({ type }) => type === 'ack') as unknown as Ack;
+        assert.deepEqual(land(receiver, seq, pages), model.land(seq, pages));
+        const ack = receiver.ack();
         assert.equal(ack.cumulative, model.cumulative());
         assert.equal(ack.creditBytes, model.cumulative() * CHUNK_BYTES + WINDOW_BYTES);
         assert.deepEqual(
@@ -96,41 +107,37 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
         acks.push(ack);
         delivered.push(seq);
       };
-      const acknowledge = (ack: Ack): void => {
-        for (const action of sender.step({ type: 'ack', ...ack })) {
-          assert.equal(action.type, 'release');
-          assert.ok(model.landed.has(action.seq ?? 0), 'released what never landed');
-          assert.ok(!released.has(action.seq ?? 0), 'released twice');
-          released.add(action.seq ?? 0);
+      const acknowledge = (ack: LinkAck): void => {
+        const seqs = sender.acked(ack.cumulative, ack.creditBytes, ack.landed);
+        assert.ok(seqs !== null);
+        for (const seq of seqs) {
+          assert.ok(model.landed.has(seq), 'released what never landed');
+          assert.ok(!released.has(seq), 'released twice');
+          released.add(seq);
         }
       };
       const streamDown = (stream: number): void => {
         wires[stream]?.splice(0);
         for (const [seq, by] of bound) if (by === stream) held.set(seq, by);
-        sender.step({ type: 'streamDown', stream });
+        sender.streamDown(stream);
       };
       const settled = (stream: number): void => {
         for (const [seq, by] of held) if (by === stream) held.delete(seq) && bound.delete(seq);
-        sender.step({ type: 'settled', stream });
-      };
-      const pullBound = (stream: number): void => {
-        const { seq, reinjected } = pull(stream);
-        if (seq === undefined || reinjected === true) return;
-        sender.step({ type: 'bind', seq });
-        bound.set(seq, stream);
+        sender.settled(stream);
       };
 
       for (const { kind, stream, pick } of steps) {
         const wire = wires[stream] ?? [];
         if (kind === 'pull') pull(stream);
-        else if (kind === 'pullBound') pullBound(stream);
+        else if (kind === 'pullBound') pull(stream, true);
         else if (kind === 'streamDown') streamDown(stream);
         else if (kind === 'settled') settled(stream);
         else if (kind === 'deliver' && wire.length > 0) deliver(wire.shift() ?? 0);
         else if (kind === 'duplicate' && delivered.length > 0) {
           deliver(delivered[pick % delivered.length] ?? 1);
-        } else if (kind === 'ack' && acks.length > 0) acknowledge(acks.at(-1) as Ack);
-        else if (kind === 'oldAck' && acks.length > 0) acknowledge(acks[pick % acks.length] as Ack);
+        } else if (kind === 'ack' && acks.length > 0) acknowledge(acks.at(-1) as LinkAck);
+        else if (kind === 'oldAck' && acks.length > 0)
+          acknowledge(acks[pick % acks.length] as LinkAck);
       }
       // Whatever happened, one good stream is enough: no state in which both sides wait.
       for (let s = 0; s < STREAMS; s++) streamDown(s);
@@ -140,7 +147,7 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
         assert.ok(round < 2000, 'both sides wait');
         if (staged < goal || released.size < staged) pull(0);
         for (const seq of (wires[0] ?? []).splice(0)) deliver(seq);
-        if (acks.length > 0) acknowledge(acks.at(-1) as Ack);
+        if (acks.length > 0) acknowledge(acks.at(-1) as LinkAck);
       }
       assert.ok(staged >= goal);
     }),
@@ -148,111 +155,88 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
   );
 });
 
-test('an acknowledgement of what was never staged is refused', () => {
-  const sender = new LinkSendCore(WINDOW_BYTES);
-  assert.deepEqual(
-    sender.step({ type: 'ack', cumulative: 1, creditBytes: 0, landed: [] }).map((a) => a.type),
-    ['refuse'],
-  );
-});
+const CREDIT = 10 * WINDOW_BYTES;
 
-const typesOf = (actions: readonly LinkAction[]): string[] => actions.map(({ type }) => type);
-const ackOf = (cumulative: number, landed: number[] = []): object => ({
-  type: 'ack',
-  cumulative,
-  creditBytes: 10 * WINDOW_BYTES,
-  landed,
+function credited(): LinkSendCore {
+  const sender = new LinkSendCore(WINDOW_BYTES);
+  sender.acked(0, CREDIT, []);
+  return sender;
+}
+
+test('an acknowledgement of what was never staged is refused', () => {
+  assert.equal(credited().acked(1, 0, []), null);
 });
 
 test('a chunk that is still being built is nobody to acknowledge, in order or beyond', () => {
-  const sender = new LinkSendCore(WINDOW_BYTES);
-  sender.step(ackOf(0));
-  assert.deepEqual(sender.step({ type: 'reserve', stream: 0, bytes: 200 }), [
-    { type: 'build', seq: 1 },
-  ]);
-  assert.deepEqual(typesOf(sender.step(ackOf(1))), ['refuse']);
-  assert.deepEqual(typesOf(sender.step(ackOf(0, [1]))), ['refuse']);
-  assert.deepEqual(sender.step({ type: 'streamDown', stream: 0 }), [
-    { type: 'reinject', count: 0 },
-  ]);
-  sender.step({ type: 'built', seq: 1, bytes: CHUNK_BYTES });
-  assert.deepEqual(sender.step(ackOf(1)), [{ type: 'release', seq: 1 }]);
+  const sender = credited();
+  assert.equal(sender.reserve(200, 0), 1);
+  assert.equal(sender.acked(1, CREDIT, []), null);
+  assert.equal(sender.acked(0, CREDIT, [1]), null);
+  assert.equal(sender.streamDown(0), 0);
+  sender.built(1, CHUNK_BYTES);
+  assert.deepEqual(sender.acked(1, CREDIT, []), [1]);
 });
 
 test('an acknowledgement that a slow stream held back says nothing of the chunk that has its slot now', () => {
   const SLOTS = 1024;
-  const sender = new LinkSendCore(WINDOW_BYTES);
+  const sender = credited();
   for (let seq = 1; seq <= SLOTS + 1; seq += 1) {
-    sender.step({ type: 'pull', stream: 0, bytes: 1 });
-    sender.step(ackOf(seq));
+    pullFrom(sender, 0);
+    sender.acked(seq, CREDIT, []);
   }
-  const building = SLOTS + 2;
-  assert.deepEqual(sender.step({ type: 'reserve', stream: 0, bytes: 1 }), [
-    { type: 'build', seq: building },
-  ]);
-  assert.deepEqual(sender.step(ackOf(0, [building - SLOTS])), []);
+  assert.equal(sender.reserve(1, 0), SLOTS + 2);
+  assert.deepEqual(sender.acked(0, CREDIT, [2]), []);
 });
 
 test('what a card writes goes another way only once its end over there is gone, or is acknowledged', () => {
-  const sender = new LinkSendCore(WINDOW_BYTES);
-  sender.step(ackOf(0));
-  const pull = (stream: number): LinkAction | undefined =>
-    sender.step({ type: 'pull', stream, bytes: CHUNK_BYTES })[0];
-  for (const seq of [1, 2]) {
-    assert.deepEqual(pull(0), { type: 'send', seq, reinjected: false });
-    sender.step({ type: 'bind', seq });
-  }
-  assert.deepEqual(sender.step({ type: 'streamDown', stream: 0 }), [
-    { type: 'reinject', count: 0 },
-  ]);
-  assert.deepEqual(pull(1), { type: 'send', seq: 3, reinjected: false });
-  assert.deepEqual(sender.step({ type: 'settled', stream: 1 }), [{ type: 'reinject', count: 0 }]);
-  assert.deepEqual(sender.step(ackOf(0, [2])), [{ type: 'release', seq: 2 }]);
-  assert.deepEqual(sender.step({ type: 'settled', stream: 0 }), [{ type: 'reinject', count: 1 }]);
-  assert.deepEqual(pull(1), { type: 'send', seq: 1, reinjected: true });
-  // As a copy: nothing holds it back any more.
-  assert.deepEqual(sender.step({ type: 'streamDown', stream: 1 }), [
-    { type: 'reinject', count: 2 },
-  ]);
+  const sender = credited();
+  for (const seq of [1, 2]) assert.equal(pullFrom(sender, 0, true)?.seq, seq);
+  assert.equal(sender.streamDown(0), 0);
+  assert.deepEqual(pullFrom(sender, 1), { seq: 3, reinjected: false });
+  assert.equal(sender.settled(1), 0);
+  assert.deepEqual(sender.acked(0, CREDIT, [2]), [2]);
+  assert.equal(sender.settled(0), 1);
+  assert.deepEqual(pullFrom(sender, 1), { seq: 1, reinjected: true });
+  assert.equal(sender.streamDown(1), 2, 'nothing holds a copy back');
 });
 
 test('what a built chunk did not need is room again', () => {
-  const sender = new LinkSendCore(WINDOW_BYTES);
-  sender.step(ackOf(0));
-  const reserve = { type: 'reserve', stream: 0, bytes: 400 };
-  sender.step(reserve);
-  assert.deepEqual(typesOf(sender.step(reserve)), ['idle']);
-  sender.step({ type: 'built', seq: 1, bytes: 50 });
-  assert.deepEqual(typesOf(sender.step(reserve)), ['build']);
+  const sender = credited();
+  sender.reserve(400, 0);
+  assert.ok(!sender.mayStage(400));
+  sender.built(1, 50);
+  assert.ok(sender.mayStage(400));
 });
 
 test('a limit holds new chunks back, but never the one after the cumulative', () => {
-  const sender = new LinkSendCore(WINDOW_BYTES);
-  sender.step(ackOf(0));
-  sender.step({ type: 'limit', bytes: CHUNK_BYTES / 2 });
-  const pull = { type: 'pull', stream: 0, bytes: CHUNK_BYTES };
-  assert.deepEqual(typesOf(sender.step(pull)), ['send']);
-  assert.deepEqual(typesOf(sender.step(pull)), ['idle']);
-  sender.step({ type: 'limit', bytes: WINDOW_BYTES });
-  assert.deepEqual(typesOf(sender.step(pull)), ['send']);
+  const sender = credited();
+  sender.limitOutstanding(CHUNK_BYTES / 2);
+  assert.equal(pullFrom(sender, 0)?.seq, 1);
+  assert.equal(pullFrom(sender, 0), null);
+  sender.limitOutstanding(WINDOW_BYTES);
+  assert.equal(pullFrom(sender, 0)?.seq, 2);
 });
 
-test('a chunk too far ahead or with a page outside of the region is refused', () => {
+test('a chunk too far ahead, or without a sequence, is refused', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
-  const types = (seq: number, pages: number[]): string[] =>
-    receiver.step({ type: 'chunk', seq, bytes: 1, pages }).map(({ type }) => type);
-  assert.deepEqual(types(5000, []), ['refuse']);
-  assert.deepEqual(types(1, [PAGES]), ['refuse']);
-  assert.deepEqual(types(0, []), ['refuse']);
+  for (const seq of [5000, 0]) assert.equal(receiver.offered(seq, 1), 'impossible');
 });
 
 test('a chunk that was overtaken never lands over newer content', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
-  const writtenPages = (seq: number, pages: number[]): (number | undefined)[] =>
-    receiver
-      .step({ type: 'chunk', seq, bytes: 1, pages })
-      .filter(({ type }) => type === 'writePage')
-      .map(({ page }) => page);
-  assert.deepEqual(writtenPages(2, [3, 4]), [3, 4]);
-  assert.deepEqual(writtenPages(1, [2, 3]), [2], 'page 3 has newer content');
+  assert.deepEqual(land(receiver, 2, [3, 4]), [3, 4]);
+  assert.deepEqual(land(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
+});
+
+test('a caller that breaks a contract fails an assertion', () => {
+  const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
+  assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);
+  assert.throws(() => land(receiver, 1, [PAGES]), /a page lies in its region/);
+  receiver.landed(1);
+  assert.throws(() => receiver.landed(1), /lands once/);
+  const sender = credited();
+  assert.throws(() => sender.built(1, 1), /built once/);
+  assert.throws(() => sender.built(sender.reserve(1, 0), 2), /fits its reservation/);
+  sender.built(1, 1);
+  assert.throws(() => sender.bind(1), /bound before it leaves/);
 });

@@ -6,9 +6,9 @@ import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { SimContentCache } from '../../sim/transport/bulk/content-cache.ts';
 import { PageReceiving } from '../../sim/transport/bulk/page-receiving.ts';
-import { PageSending } from '../../sim/transport/bulk/page-sending.ts';
 import { SimSealer } from '../../sim/transport/bulk/seal.ts';
 import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
+import { PageBatches } from '../../src/native.ts';
 import { ModeGovernor } from '../../src/protocols/link/mode-governor.ts';
 import { assertFound, planted } from './planted.ts';
 
@@ -103,7 +103,8 @@ test('a cache that trusts its disk is caught as a rotten page lands', () => {
 });
 
 test('a batch that counts as landed before its refused pages did is caught by the ledger', () => {
-  assertCaught('ledger', PageSending.prototype, 'hasLandedRefused', () => () => true);
+  const forget = () => assertCaught('ledger', PageBatches.prototype, 'refused', () => () => []);
+  planted(PageBatches.prototype, 'told', () => () => {}, forget);
 });
 
 test('a nonce that follows from the sequence is caught when it comes twice', () => {

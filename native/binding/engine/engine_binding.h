@@ -6,6 +6,6 @@ namespace dwcp {
 
 void RegisterEngine(Napi::Env env, Napi::Object exports);
 void RegisterCrypto(Napi::Env env, Napi::Object exports);
-void RegisterLinkCore(Napi::Env env, Napi::Object exports);
+void RegisterCore(Napi::Object exports);
 
 }  // namespace dwcp

@@ -11,8 +11,8 @@
 
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
-#include "binding/memory/digest_buffer.h"
 #include "binding/disk_binding.h"
+#include "binding/memory/digest_buffer.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "disk/link_contents.h"

@@ -3,10 +3,10 @@
 #include <cstring>
 #include <string>
 
-#include "binding/native_error.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/memory/tracker_wrap.h"
+#include "binding/native_error.h"
 #include "memory/file_holes.h"
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"

@@ -4,9 +4,9 @@
 #include <string>
 #include <system_error>
 
-#include "binding/native_error.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
+#include "binding/native_error.h"
 
 namespace dwcp {
 namespace {

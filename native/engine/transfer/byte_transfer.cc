@@ -78,6 +78,7 @@ void ByteSender::OnLocal(uint32_t events) {
 }
 
 bool ByteSender::Build(Buffer* buffer, Stream* stream) {
+  DWCP_CHECK(!ended_, "no byte follows the end of a stream");
   size_t got = 0;
   while (got < link_->chunk_bytes()) {
     const ssize_t count = recv(local_->fd(), buffer->payload + got, link_->chunk_bytes() - got, 0);
@@ -186,6 +187,9 @@ const char* ByteReceiver::Check(const FrameHeader& header, Buffer*) {
 }
 
 bool ByteReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing&) {
+  DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
+             "a chunk lands in the transfer that it names");
+  DWCP_CHECK(held_[header.seq % kOutstandingMax] == nullptr, "no waiting chunk is overwritten");
   if (failed_) return false;
   buffer->end = (header.flags & kEndOfBytes) != 0;
   held_[header.seq % kOutstandingMax] = buffer;

@@ -1,12 +1,12 @@
 // Pages that a card reads in the region of the source and writes into that of the destination: both
-// ends of a transfer, but for what they share with copies (page_transfer.cc).
+// ends of a transfer, but for what they share with copies (page_sender.cc, page_receiver.cc).
 #include <algorithm>
 #include <cstring>
 
 #include "engine/engine.h"
 #include "engine/link.h"
-#include "engine/transfer/map_writer.h"
 #include "engine/stream/stream.h"
+#include "engine/transfer/map_writer.h"
 #include "engine/transfer/transfer.h"
 
 namespace dwcp {
@@ -29,13 +29,9 @@ void PageSender::Pin() {
   }
 }
 
-// Refused pages go in copies, so that they do not change once more on the way. Nothing of an
-// earlier batch may be under way, since it might be the same page.
-std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream, const Batch* batch) const {
+std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream) {
   if (pins_.empty() || !stream->by_rdma() || !link_->MayWriteDirectly()) return nullptr;
-  if (batch == resend_.get() || staging_batch_ > 0) return nullptr;
-  const uint64_t unsettled = refusals_told_ - refusals_heard_;
-  if (named_pages_ - named_acked_ + unsettled > kNamedPagesMax) return nullptr;
+  if (!batches_.MayWriteDirectly()) return nullptr;
   const DirectGrant* grant = stream->GrantOf(name_);
   if (grant == nullptr || grant->bytes != region_->size_bytes()) return nullptr;
   const void* domain = stream->rdma()->domain();
@@ -48,21 +44,21 @@ std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream, const Bat
 // The pages are read twice, by us for their digests and by the card, and may differ: then the
 // receiver refuses them, and they come again as a copy.
 void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin) {
-  Batch* batch = NextBatch();
-  const Share share = TakeShare(batch, link_->chunk_bytes());
-  batch->building++;
+  DWCP_CHECK(&pin->region() == region_.get(), "a card reads the region of its transfer");
+  DWCP_CHECK(link_->keys() == nullptr, "no page of a sealed link goes past the cipher");
+  batches_.DirectBegins();
+  const Share share = TakeShare(link_->chunk_bytes());
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + link_->chunk_bytes(), stream->id());
   Keep(seq, buffer);
   link_->KickOne();
   const uint32_t pages_max = link_->chunk_bytes() / kPageBytes;
   EncodedPages built;
   uint64_t page = share.first;
-  direct_outstanding_++;
   {
     Engine::Outside outside(link_->engine());
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < pages_max && !map.full()) {
-      const uint64_t next = batch->pages.Next(page + 1);
+      const uint64_t next = share.After(page);
       if (next < share.end) PrefetchPage(region_->page(next));
       const bool zero = IsZeroPage(region_->page(page));
       map.Add(page, zero);
@@ -87,21 +83,21 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
     buffer->grant = *stream->GrantOf(name_);
     core_.Bind(seq);
     link_->counters().direct_chunks++;
-    named_pages_ += built.whole;
   } else {
-    direct_outstanding_--;
+    batches_.DirectEnded();
   }
   core_.Built(seq, buffer->credit_bytes());
   Count(built);
-  Built(batch, share, page);
+  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
 }
 
 // What was a zero page when it was looked at may go as one: it was written since, and comes again.
 void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
+  DWCP_CHECK(header.type == FrameType::kChunkDirect, "only a doorbell is turned into a copy");
   PageDigest* digests = stream->loop()->digests();
-  direct_outstanding_--;
+  batches_.DirectEnded();
   buffer->direct.reset();
   link_->counters().region_copied_bytes += header.raw_bytes;
   {
@@ -185,8 +181,9 @@ bool PageReceiver::Revoke() {
 // Whoever finds a newer version of a page found it overwritten: it must come once more, too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
+  DWCP_CHECK(takes_writes_, "cards write only where the caller allowed it");
   uint32_t admitted = 0;
-  std::lock_guard<std::mutex> lock(StripeOf(first));
+  std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   for (uint64_t page = first; page < end; page++) {
     PageDigest told;
     std::memcpy(&told, records + (page - first) * kDirectRecordBytes, sizeof told);

@@ -8,6 +8,7 @@
 #include <new>
 #include <vector>
 
+#include "core/check.h"
 #include "crypto/sealer.h"
 #include "engine/frame.h"
 #include "engine/transfer/region_pin.h"
@@ -56,6 +57,7 @@ struct Buffer {
   // The frame as it goes out from byte `offset` on. Returns how many parts.
   static constexpr int kPartsMax = 5;
   int Parts(size_t offset, iovec* parts) {
+    DWCP_CHECK(!pooled, "no stream sends a buffer of the pool");
     const bool sealed = sealer != nullptr;
     return PartsFrom<kPartsMax>(offset,
                                 {{{meta, kHeaderBytes},
@@ -68,6 +70,7 @@ struct Buffer {
   // Puts what lies after the header under the sealer's current key: the bytes are ciphertext from
   // then on, and the same ones whenever the chunk is sent again.
   void Seal(const std::shared_ptr<Sealer>& by) {
+    DWCP_CHECK(sealer == nullptr, "plain bytes are sealed once");
     sealer = by;
     Encrypt();
   }
@@ -100,6 +103,7 @@ struct Buffer {
   int writers = 0;                 // streams that are sending it right now
   int stream = -1;                 // that it was last given to
   uint32_t tuning = 0;             // of the link, when it was named
+  bool pooled = false;             // lies in the pool, for anybody to overwrite
   bool released = false;           // acknowledged: goes back to the pool with its last writer
   std::shared_ptr<Sealer> sealer;  // of a chunk to send: what sealed it
   uint8_t nonce[kNonceBytes];
@@ -128,12 +132,15 @@ class BufferPool {
     }
     Buffer* buffer = free_.back();
     free_.pop_back();
+    buffer->pooled = false;
     buffer->Reserve(chunk_bytes_);
     return buffer;
   }
   void Give(Buffer* buffer) {
+    DWCP_CHECK(!buffer->pooled, "a buffer is given back once");
+    DWCP_CHECK(buffer->writers == 0, "no stream still sends a buffer that is given back");
     buffer->meta_bytes = buffer->payload_bytes = buffer->raw_bytes = buffer->page_count = 0;
-    buffer->writers = 0;
+    buffer->pooled = true;
     buffer->named_pages = 0;
     buffer->released = buffer->end = false;
     buffer->sealer.reset();

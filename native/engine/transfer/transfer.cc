@@ -27,6 +27,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
   if (const uint64_t seq = core_.PullReinjection(stream->id())) {
     *reinjected = true;
     Buffer* again = staged_[seq % kOutstandingMax];
+    DWCP_CHECK(again != nullptr && !again->released, "a chunk is kept until it is acknowledged");
     again->writers++;
     again->stream = stream->id();
     if (again->direct != nullptr) Copy(again, stream);
@@ -56,6 +57,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
 }
 
 void Sender::Keep(uint64_t seq, Buffer* buffer) {
+  DWCP_CHECK(staged_[seq % kOutstandingMax] == nullptr, "a sequence names one chunk");
   staged_[seq % kOutstandingMax] = buffer;
   buffer->tuning = link_->tuning_progress().number();
   buffer->writers++;
@@ -90,6 +92,8 @@ void Sender::Drop() {
 void Sender::Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries,
                   uint32_t flags, const PageDigest* digests,
                   const std::shared_ptr<LinkKeys>& keys) const {
+  DWCP_CHECK(map_entries <= kMapEntriesMax && buffer->payload_bytes <= buffer->capacity,
+             "a chunk fits its buffer");
   FrameHeader header{};
   header.type = type;
   header.epoch = name_.epoch;

@@ -1,4 +1,4 @@
-// The two ends of a transfer. The rules are in link_core; here is what they move.
+// The two ends of a transfer. The rules are in core/; here is what they move.
 #pragma once
 #include <array>
 #include <deque>
@@ -10,10 +10,11 @@
 #include "codec/chooser.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
-#include "crypto/link_keys.h"
 #include "core/link_core.h"
-#include "engine/pollable.h"
+#include "core/page_batches.h"
 #include "core/refusal_log.h"
+#include "crypto/link_keys.h"
+#include "engine/pollable.h"
 #include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
 #include "memory/page_digests.h"
@@ -134,53 +135,31 @@ class PageSender final : public Sender {
   bool MayEncode() override;
   void EncodeAhead(PageEncoder* encoder) override;
   bool OnRefused(uint64_t first, const uint32_t* pages, size_t count) override;
-  uint64_t refusals_heard() const override { return refusals_heard_; }
+  uint64_t refusals_heard() const override { return batches_.refusals_heard(); }
 
  private:
-  // The pages of a batch from `first` up to `end`: what one thread builds a chunk of.
-  struct Share {
-    uint64_t first;
-    uint64_t end;
-  };
-  struct Batch {
-    explicit Batch(const PageSet& set) : pages(set), cursor(set.Next(0)) {}
-    bool handed_out() const { return cursor >= pages.page_count() && left.empty(); }
-
-    PageSet pages;
-    uint64_t cursor;          // the first page that nobody took yet
-    std::vector<Share> left;  // of shares that did not fit in their chunk
-    uint32_t building = 0;    // chunks that are being built
-    uint64_t last_seq = 0;    // every page is in a chunk up to this sequence, once `staged`
-    bool staged = false;
-    uint64_t share_pages = ~uint64_t{0};  // at most so many of them in a chunk
-  };
-  bool HasWork() override { return NextBatch() != nullptr; }
+  using Share = PageBatches::Share;
+  bool HasWork() override { return batches_.HasWork(); }
   bool EncodesAhead() const override;
-  void Heard(const AckState& ack) override;
+  void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
   bool Build(Buffer* buffer, Stream* stream) override;
   void BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin);
   void Copy(Buffer* buffer, Stream* stream) override;
   // Null unless the next chunk may be written by this stream's card.
-  std::shared_ptr<const RegionPin> DirectPin(Stream* stream, const Batch* batch) const;
-  // Whose pages go into the next chunk: refused ones first.
-  Batch* NextBatch();
-  Share TakeShare(Batch* batch, uint32_t chunk_bytes);
+  std::shared_ptr<const RegionPin> DirectPin(Stream* stream);
+  Share TakeShare(uint32_t chunk_bytes);
   // How large the next chunk may be before it is encoded.
   uint32_t NextChunkBytes();
   void Count(const EncodedPages& built);
-  // A chunk of this batch was built; of `share`, the pages from `page` on did not fit.
-  void Built(Batch* batch, const Share& share, uint64_t page);
   void Released(const Buffer& buffer) override;
   void Advanced() override;
-  void FinishStaging(uint64_t last_seq);
   // What the peer holds is about to be told, and pages are cheaper then.
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
   uint64_t content_since_us_ = 0;  // asked for the first time
   bool content_settled_ = false;
-  std::deque<Batch> batches_;
-  size_t staging_batch_ = 0;  // index of the batch being staged
+  PageBatches batches_;
   SendCounters counters_;
   bool all_zero_ = false;      // so was the last chunk
   uint8_t random_chunks_ = 0;  // one after the other, as far as that counts
@@ -191,15 +170,7 @@ class PageSender final : public Sender {
   std::shared_ptr<Baselines> baselines_;
   // Of a coarse region. Any chunk that is built without these notes makes them void.
   std::shared_ptr<SentPages> sent_;
-  uint64_t named_pages_ = 0;  // sent as a delta or by their hash, ever
-  uint64_t named_acked_ = 0;
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per domain
-  uint64_t direct_outstanding_ = 0;                     // chunks
-  uint64_t refusals_told_ = 0, refusals_heard_ = 0;
-  std::unique_ptr<PageSet> refused_;  // not yet in `resend_`
-  uint64_t refused_count_ = 0;
-  std::unique_ptr<Batch> resend_;
-  uint64_t resend_seq_ = 0;  // every refused page was sent whole up to here, once `resend_` is null
 };
 
 // What one host grants to the cards of its peer.
@@ -274,6 +245,7 @@ class PageReceiver final : public Receiver {
   static constexpr uint64_t kStripePages = 256;
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
+  std::mutex& StripeOfRun(uint64_t first, uint64_t end);
   // The pages of one entry within one stripe. Returns how many were admitted.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source,
                    const PageDigest* digests);

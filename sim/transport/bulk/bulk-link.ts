@@ -1,4 +1,8 @@
-/** Everything between one host and one peer, over any number of attached streams; see `native/engine/link.cc`. */
+/**
+ * Everything between one host and one peer, over any number of attached streams; see `native/engine/link.cc`.
+ * The file is long because the port `BulkLink` has twenty methods over one state.
+ */
+import { PacingBucket } from '../../../src/native.ts';
 import { NO_RDMA_COUNTERS, type RdmaWish } from '../../../src/ports/rdma.ts';
 import type {
   BulkKeys,
@@ -65,9 +69,8 @@ export interface Carrier {
 }
 
 const TRANSFERS_MAX = 64;
-const BURST_BYTES = 65_536;
-/** The interval at which unconfirmed refusals are repeated. */
-const REPEAT_US = 250_000;
+/** The engine's tick, by which unconfirmed refusals are repeated. */
+const TICK_US = 20_000;
 /** The chance that a delta's base page is corrupted at the receiver. */
 const ROT_PERMYRIAD = 300;
 
@@ -99,9 +102,7 @@ export class SimBulkLink implements BulkLink {
   /** A chunk that an eavesdropper kept for a replay. */
   #overheard: { readonly frame: Uint8Array; readonly seal: Seal } | null = null;
   #isPumping = false;
-  #bytesPerSec = 0;
-  #tokens = 0;
-  #tokensUs = 0;
+  readonly #bucket = new PacingBucket();
   #throttled: SimEvent | null = null;
   #idlePulls = 0;
   #tunedUs = 0;
@@ -156,9 +157,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
-    this.#bytesPerSec = bytesPerSec;
-    this.#tokens = 0;
-    this.#tokensUs = this.#host.world.nowUs;
+    this.#bucket.setRate(bytesPerSec, this.#host.world.nowUs);
     this.kick();
   }
 
@@ -365,27 +364,27 @@ export class SimBulkLink implements BulkLink {
     chunk: PageChunk | ByteChunk,
     frameBytes: number,
   ): void {
-    const refusedBefore = receiver.ack().refused;
     const taken = receiver.take(chunk, frameBytes);
     if (taken === null) return stream.fail('ERR_DWCP_PROTOCOL', 'sequence or credit exceeded');
     if (taken === 'landed') this.#landed();
     else this.#counts.chunksDuplicate += 1;
-    if (receiver.ack().refused > refusedBefore) this.#tellRefusals();
+    if (receiver.refusals.unheard()) this.#tellRefusals();
     stream.sendAck(receiver.name, receiver.ack());
   }
 
   /** Repeats refusals until the sender confirms them, because a dying stream loses its frames. */
   #tellRefusals(): void {
-    let isWaiting = false;
-    for (const receiver of this.#receivers) {
-      const untold = receiver.refusals();
-      if (untold === null) continue;
-      isWaiting = true;
-      this.#streams[0]?.sendRefused(receiver.name, untold.first, untold.pages);
+    const [stream] = this.#streams;
+    const waiting = this.#receivers.filter(({ refusals }) => refusals.unheard());
+    if (stream === undefined || waiting.length === 0) return;
+    for (const { name, refusals } of waiting) {
+      const untold = refusals.tell();
+      if (untold !== null) stream.sendRefused(name, untold.first, untold.pages);
     }
-    if (!isWaiting || this.#repeats !== null) return;
-    this.#repeats = this.#host.after(REPEAT_US, 'refusals', () => {
+    if (this.#repeats !== null) return;
+    this.#repeats = this.#host.after(TICK_US, 'refusals', () => {
       this.#repeats = null;
+      for (const { refusals } of this.#receivers) refusals.tick();
       if (!this.#isClosed) this.#tellRefusals();
     });
   }
@@ -400,7 +399,7 @@ export class SimBulkLink implements BulkLink {
 
   onHeard(stream: Carrier, name: ChunkName, refusals: number): void {
     const receiver = this.#receivers.find((each) => isSame(each.name, name));
-    if (receiver === undefined || receiver.heard(refusals)) return;
+    if (receiver === undefined || receiver.refusals.heard(refusals)) return;
     stream.fail('ERR_DWCP_PROTOCOL', 'heard of refusals that were never told');
   }
 
@@ -451,7 +450,7 @@ export class SimBulkLink implements BulkLink {
       this.#seal(staged, reinjected);
       const bytes = frame.length + (staged.seal === null ? 0 : SEAL_BYTES);
       this.#counts.wireBytesSent += bytes;
-      this.#tokens -= bytes;
+      this.#bucket.take(bytes);
       stream.sendChunk(frame, staged.seal);
       return true;
     }
@@ -479,22 +478,14 @@ export class SimBulkLink implements BulkLink {
     this.#around.seals?.sent(staged.seal as Seal, tag);
   }
 
-  /** A token bucket that may go into debt, as in `native/core/pacing.h`. */
   #isThrottled(): boolean {
-    if (this.#bytesPerSec === 0) return false;
-    const { world } = this.#host;
-    const perUs = this.#bytesPerSec / 1e6;
-    const gained = (world.nowUs - this.#tokensUs) * perUs;
-    this.#tokens = Math.min(perUs * 20_000 + BURST_BYTES, this.#tokens + gained);
-    this.#tokensUs = world.nowUs;
-    if (this.#tokens >= 0) return false;
-    if (this.#throttled === null) {
-      const waitUs = Math.ceil(-this.#tokens / perUs) + 1;
-      this.#throttled = this.#host.after(waitUs, 'pacing', () => {
-        this.#throttled = null;
-        this.kick();
-      });
-    }
+    const waitUs = this.#bucket.waitUs(this.#host.world.nowUs);
+    if (waitUs === 0) return false;
+    if (this.#throttled !== null) return true;
+    this.#throttled = this.#host.after(waitUs, 'pacing', () => {
+      this.#throttled = null;
+      this.kick();
+    });
     return true;
   }
 

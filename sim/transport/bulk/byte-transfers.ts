@@ -1,5 +1,5 @@
 /** A carried byte stream; see `native/engine/transfer/byte_transfer.cc`. */
-import { type LinkCore, LinkReceiveCore } from '../../../src/native.ts';
+import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
 import type {
   ByteCounters,
   ByteReceiveEvent,
@@ -10,7 +10,7 @@ import type {
 import { DwcpError } from '../../../src/util/errors.ts';
 import { type ByteChunk, type ChunkName, encodeBytes, type PageChunk } from './frame.ts';
 import type { LocalEnd } from './local-socket.ts';
-import { type Ack, NOTHING, type Receiving, Sending, type TransferHost } from './sending.ts';
+import { type Ack, type Receiving, Sending, type TransferHost } from './sending.ts';
 
 const RETURN_PIECE_BYTES = 64 * 1024;
 
@@ -89,7 +89,7 @@ export class ByteSending extends Sending implements ByteSender {
   }
 
   protected advanced(): void {
-    if (this.#endSeq === null || this.#isDrained || this.cumulative < this.#endSeq) return;
+    if (this.#endSeq === null || this.#isDrained || this.core.cumulative() < this.#endSeq) return;
     this.#isDrained = true;
     this.host.later(() => this.#listener?.({ type: 'drained' }));
   }
@@ -123,11 +123,13 @@ export class ByteSending extends Sending implements ByteSender {
 export class ByteReceiving implements Receiving, ByteReceiver {
   readonly name: ChunkName;
   readonly #host: TransferHost;
-  readonly #core: LinkCore;
+  /** Stays empty, because bytes are never refused. */
+  readonly refusals: RefusalLog = new RefusalLog();
+  readonly #core: LinkReceiveCore;
   readonly #local: LocalEnd;
-  readonly #held = new Map<number, { readonly chunk: ByteChunk; readonly frameBytes: number }>();
+  readonly #held = new Map<number, ByteChunk>();
   #listener: ((event: ByteReceiveEvent) => void) | null;
-  #ack: Ack;
+  #nextSeq = 1;
   #written = 0;
   #localBytes = 0;
   #returnEnded = false;
@@ -144,35 +146,27 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     this.#local = local;
     this.#listener = listener;
     this.#core = new LinkReceiveCore(host.windowBytes, 0);
-    this.#ack = { ...NOTHING, creditBytes: host.windowBytes };
     local.subscribe(() => this.#onLocal());
     host.later(() => this.#listener?.({ type: 'connected' }));
   }
 
   holds(seq: number): boolean {
-    return seq <= this.#ack.cumulative || this.#held.has(seq);
+    return this.#core.holds(seq);
   }
 
   /** Holds a chunk until its turn. The chunk is acknowledged once the local socket has taken it. */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
     if (chunk.type !== 'bytes') return null;
     if (this.#isOver) return 'duplicate';
-    const isKnown = this.holds(chunk.seq);
-    if (!isKnown) this.#held.set(chunk.seq, { chunk, frameBytes });
+    const offer = this.#core.offered(chunk.seq, frameBytes);
+    if (offer !== 'new') return offer === 'duplicate' ? offer : null;
+    this.#held.set(chunk.seq, chunk);
     this.#flush();
-    return isKnown ? 'duplicate' : 'landed';
+    return 'landed';
   }
 
   ack(): Ack {
-    return this.#ack;
-  }
-
-  refusals(): null {
-    return null;
-  }
-
-  heard(): boolean {
-    return false;
+    return Object.assign(this.#core.ack(), { refused: 0 });
   }
 
   counters(): ByteCounters {
@@ -195,10 +189,9 @@ export class ByteReceiving implements Receiving, ByteReceiver {
   #flush(): void {
     let changed = false;
     for (;;) {
-      const seq = this.#ack.cumulative + 1;
-      const held = this.#held.get(seq);
-      if (held === undefined || this.#isOver) break;
-      const { chunk, frameBytes } = held;
+      const seq = this.#nextSeq;
+      const chunk = this.#held.get(seq);
+      if (chunk === undefined || this.#isOver) break;
       if (this.#local.isBroken) {
         const message = 'the local side of a carried stream stopped reading';
         this.fail(new DwcpError('ERR_DWCP_NATIVE', message));
@@ -212,9 +205,8 @@ export class ByteReceiving implements Receiving, ByteReceiver {
       if (chunk.isEnd) this.#local.end();
       this.#held.delete(seq);
       this.#written = 0;
-      const actions = this.#core.step({ type: 'chunk', seq, bytes: frameBytes, pages: [] });
-      const ack = actions.find(({ type }) => type === 'ack') as unknown as Ack;
-      this.#ack = { ...ack, refused: 0 };
+      this.#core.landed(seq);
+      this.#nextSeq += 1;
       changed = true;
     }
     if (changed) this.#host.ackChanged(this.name);

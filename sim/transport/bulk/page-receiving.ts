@@ -1,5 +1,5 @@
-/** Lands or refuses the received pages of a region; see `native/engine/transfer/page_transfer.cc`. */
-import { type LinkCore, LinkReceiveCore } from '../../../src/native.ts';
+/** Lands or refuses the received pages of a region. */
+import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
 import { PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
 import type {
   PageReceiveCounters,
@@ -10,8 +10,7 @@ import { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
 import { fingerprintOf, wordsOf, ZERO_CONTENT } from './fingerprint.ts';
 import type { ByteChunk, ChunkName, PageChunk, PageRecord } from './frame.ts';
-import { Refusals } from './refusals.ts';
-import { type Ack, NOTHING, type Receiving, type TransferHost } from './sending.ts';
+import type { Ack, Receiving, TransferHost } from './sending.ts';
 
 type Delta = PageRecord & { readonly kind: 'delta' };
 
@@ -25,12 +24,11 @@ export class PageReceiving implements Receiving, PageReceiver {
   readonly name: ChunkName;
   readonly #host: TransferHost;
   readonly #region: SimRegion;
-  readonly #core: LinkCore;
+  readonly #core: LinkReceiveCore;
   readonly #digests: Uint8Array;
   readonly #news: SimPageSet;
-  readonly #refusals = new Refusals();
+  readonly refusals: RefusalLog = new RefusalLog();
   #listener: ((event: ReceiveEvent) => void) | null;
-  #ack: Ack;
   #isClosed = false;
   #landedPages = 0;
   #stalePages = 0;
@@ -48,48 +46,30 @@ export class PageReceiving implements Receiving, PageReceiver {
     this.#listener = listener;
     const { pageCount } = region.memory;
     this.#core = new LinkReceiveCore(host.windowBytes, pageCount);
-    this.#ack = { ...NOTHING, creditBytes: host.windowBytes };
     this.#digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES).fill(0xff);
     this.#news = new SimPageSet(pageCount);
   }
 
   holds(seq: number): boolean {
-    return seq <= this.#ack.cumulative || this.#ack.landed.includes(seq);
+    return this.#core.holds(seq);
   }
 
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
     if (chunk.type !== 'pages') return null;
     const { seq, pages } = chunk;
-    const isKnown = this.holds(seq);
-    const actions = this.#core.step({ type: 'chunk', seq, bytes: frameBytes, pages });
-    const ack = actions.find(({ type }) => type === 'ack');
-    if (ack === undefined) return null;
-    const admitted = new Set(
-      actions.filter(({ type }) => type === 'writePage').map(({ page }) => page as number),
-    );
-    const refusedBefore = this.#refusals.total;
+    const offer = this.#core.offered(seq, frameBytes);
+    if (offer !== 'new') return offer === 'duplicate' ? offer : null;
     for (const [index, page] of pages.entries()) {
-      if (admitted.has(page)) this.#takePage(seq, page, chunk.record(index));
+      if (this.#core.mayAdmit(page, seq)) this.#takePage(seq, page, chunk.record(index));
+      else this.#stalePages += 1;
     }
-    // An acknowledgement counts every refusal in the chunks that it covers.
-    this.#ack = { ...(ack as unknown as Ack), refused: this.#refusals.total };
-    if (isKnown) return 'duplicate';
-    this.#landedPages += admitted.size - (this.#refusals.total - refusedBefore);
-    this.#stalePages += pages.length - admitted.size;
+    this.#core.landed(seq);
     this.#landedBytes += pages.length * PAGE_BYTES;
     return 'landed';
   }
 
   ack(): Ack {
-    return this.#ack;
-  }
-
-  refusals(): { readonly first: number; readonly pages: readonly number[] } | null {
-    return this.#isClosed ? null : this.#refusals.untold();
-  }
-
-  heard(refusals: number): boolean {
-    return this.#refusals.heard(refusals);
+    return Object.assign(this.#core.ack(), { refused: this.refusals.total() });
   }
 
   digests(firstPage: number, pageCount: number): Uint8Array {
@@ -116,7 +96,7 @@ export class PageReceiving implements Receiving, PageReceiver {
       landedPages: this.#landedPages,
       stalePages: this.#stalePages,
       landedBytes: this.#landedBytes,
-      refusedPages: this.#refusals.total,
+      refusedPages: this.refusals.total(),
     };
   }
 
@@ -161,8 +141,12 @@ export class PageReceiving implements Receiving, PageReceiver {
 
   #takePage(seq: number, page: number, record: PageRecord): void {
     const landing = this.#landingOf(page, record);
-    if (landing !== null) return this.land(seq, page, landing);
-    this.#refusals.add(page);
+    if (landing !== null) {
+      this.#core.admitPage(page, seq);
+      this.#landedPages += 1;
+      return this.land(seq, page, landing);
+    }
+    this.refusals.add(page);
     for (const observer of this.#host.observers) observer.refused(this.name, seq, page);
   }
 

@@ -2,6 +2,7 @@
  * The simulator's model of AES-GCM: a seal records only the key and the nonce. A seal opens only
  * under the same key, and never on a damaged frame. See `native/crypto/`.
  */
+import { SeenNonces } from '../../../src/native.ts';
 import type { BulkKeys } from '../../../src/ports/transport.ts';
 
 export interface Seal {
@@ -25,9 +26,8 @@ const CHUNK_LANES = 2;
 const SMALL_LANE = CHUNK_LANES;
 /** The limit is small, so that keys rotate in short runs, but exceeds a link's window. */
 const BYTES_PER_KEY = 512 * 1024;
-const CHUNK_WINDOW = 64;
-/** Acknowledgements are many, and those of a slow stream come late. */
-const SMALL_WINDOW = 4_096;
+/** Far fewer than in the engine, so that chunks are sealed anew in short runs. */
+const STALE_NONCES = 32;
 const KEYS_KEPT = 3;
 
 export class SimLinkKeys {
@@ -76,7 +76,7 @@ export class SimSealer {
   /** A later key is in use, or the receiver is about to forget this nonce. */
   isStale({ generation, lane, counter }: Seal): boolean {
     const behind = (this.#counters[lane] as number) - counter;
-    return generation !== this.#generation || behind >= CHUNK_WINDOW / 2;
+    return generation !== this.#generation || behind >= STALE_NONCES;
   }
 
   get generation(): number {
@@ -99,7 +99,7 @@ export class SimOpener {
   readonly #secret: string;
   /** One more than the highest generation received. */
   #newest = 1;
-  readonly #windows = new Map<number, ReplayWindow>();
+  readonly #seen = new SeenNonces(SMALL_LANE + 1);
 
   constructor(secret: string) {
     this.#secret = secret;
@@ -108,47 +108,13 @@ export class SimOpener {
   opens({ secret, generation }: Seal): boolean {
     if (secret !== this.#secret) return false;
     if (generation > this.#newest || generation + KEYS_KEPT <= this.#newest) return false;
-    if (generation === this.#newest) {
-      this.#newest += 1;
-      for (const key of this.#windows.keys()) {
-        if (Math.floor(key / 8) + KEYS_KEPT <= this.#newest) this.#windows.delete(key);
-      }
-    }
+    if (generation === this.#newest) this.#newest += 1;
     return true;
   }
 
   /** Marks an opened frame's nonce as seen. Returns false for a repetition. */
   mark({ generation, lane, counter }: Seal): boolean {
-    const key = generation * 8 + lane;
-    let window = this.#windows.get(key);
-    if (window === undefined) {
-      window = new ReplayWindow(lane === SMALL_LANE ? SMALL_WINDOW : CHUNK_WINDOW);
-      this.#windows.set(key, window);
-    }
-    return window.mark(counter);
-  }
-}
-
-/** The counters seen on a lane. A counter older than the window counts as seen. */
-class ReplayWindow {
-  readonly #size: number;
-  readonly #seen: Set<number> = new Set();
-  #highest = 0;
-
-  constructor(size: number) {
-    this.#size = size;
-  }
-
-  mark(counter: number): boolean {
-    if (counter + this.#size <= this.#highest || this.#seen.has(counter)) return false;
-    this.#seen.add(counter);
-    this.#highest = Math.max(this.#highest, counter);
-    if (this.#seen.size > 2 * this.#size) {
-      for (const old of this.#seen) {
-        if (old + this.#size <= this.#highest) this.#seen.delete(old);
-      }
-    }
-    return true;
+    return this.#seen.mark(generation, lane, counter);
   }
 }
 

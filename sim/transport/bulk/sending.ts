@@ -1,8 +1,5 @@
-/**
- * Transfers of a simulated link: what `native/engine/{page,byte}_transfer.cc` do around the rules of
- * the link core. The rules themselves are the shipped C++ class.
- */
-import { type LinkAction, type LinkCore, LinkSendCore } from '../../../src/native.ts';
+/** Transfers of a simulated link. They keep the bytes; `native/core` decides, as in the engine. */
+import { type LinkAck, LinkSendCore, type RefusalLog } from '../../../src/native.ts';
 import type { CodecPolicy } from '../../../src/ports/transport.ts';
 import { assert } from '../../../src/util/assert.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
@@ -13,10 +10,7 @@ import type { Seal, SimSealer } from './seal.ts';
 /** As `kChunkFrameOverhead` of the native side. */
 const OVERHEAD_BYTES = 48 + 4096 * 8;
 
-export interface Ack {
-  readonly cumulative: number;
-  readonly creditBytes: number;
-  readonly landed: readonly number[];
+export interface Ack extends LinkAck {
   /** Pages so far whose base or content was missing. */
   readonly refused: number;
 }
@@ -81,14 +75,10 @@ export abstract class Sending {
   readonly name: ChunkName;
   wireBytes = 0;
   protected readonly host: TransferHost;
-  protected readonly core: LinkCore;
+  protected readonly core: LinkSendCore;
   protected failed = false;
-  protected cumulative = 0;
-  protected nextSeq = 1;
   /** Sent chunks that are not yet released, by sequence. */
   readonly #staged = new Map<number, Staged>();
-  /** The sequences of the chunks whose streams died. */
-  readonly #lost = new Set<number>();
 
   constructor(host: TransferHost, name: ChunkName) {
     this.host = host;
@@ -104,16 +94,14 @@ export abstract class Sending {
 
   pull(stream: number): Pulled | null {
     if (this.failed) return null;
-    if (this.#lost.size > 0) return this.#reinject(stream);
+    const lost = this.core.pullReinjection(stream);
+    if (lost !== 0) return this.#reinject(lost, stream);
     if (!this.hasWork()) return null;
     const bytes = OVERHEAD_BYTES + this.host.chunkBytes;
-    const [action] = this.core.step({ type: 'reserve', stream, bytes }) as [LinkAction];
-    if (action.type === 'idle') return null;
-    const seq = action.seq as number;
-    assert(seq === this.nextSeq, 'sequences come one by one');
-    this.nextSeq += 1;
+    if (!this.core.mayStage(bytes)) return null;
+    const seq = this.core.reserve(bytes, stream);
     const frame = this.build(seq);
-    this.core.step({ type: 'built', seq, bytes: frame.length });
+    this.core.built(seq, frame.length);
     const { tuning } = this.host;
     const staged: Staged = { seq, frame, stream, tuning, seal: null, sealer: null };
     this.#staged.set(seq, staged);
@@ -124,19 +112,15 @@ export abstract class Sending {
   /** False when the peer acknowledges what was never sent. */
   acked(ack: Ack): boolean {
     if (this.failed) return true;
-    const actions = this.core.step({ type: 'ack', ...ack });
-    if (actions.some(({ type }) => type === 'refuse')) return false;
+    const released = this.core.acked(ack.cumulative, ack.creditBytes, ack.landed);
+    if (released === null) return false;
     this.told(ack.refused);
-    for (const { seq } of actions) {
-      this.#lost.delete(seq as number);
-      const staged = this.#staged.get(seq as number);
+    for (const seq of released) {
+      const staged = this.#staged.get(seq);
       if (staged !== undefined) this.host.acked(staged.stream, staged.tuning);
-      this.#staged.delete(seq as number);
-      for (const observer of this.host.observers) observer.released(this.name, seq as number);
-      this.released(seq as number);
-    }
-    while (this.cumulative + 1 < this.nextSeq && !this.#staged.has(this.cumulative + 1)) {
-      this.cumulative += 1;
+      this.#staged.delete(seq);
+      for (const observer of this.host.observers) observer.released(this.name, seq);
+      this.released(seq);
     }
     this.advanced();
     return true;
@@ -148,17 +132,13 @@ export abstract class Sending {
   }
 
   streamDown(stream: number): void {
-    this.core.step({ type: 'streamDown', stream });
-    for (const [seq, staged] of this.#staged) {
-      if (staged.stream === stream) this.#lost.add(seq);
-    }
+    this.core.streamDown(stream);
   }
 
   fail(error: DwcpError): void {
     if (this.failed) return;
     this.failed = true;
     this.#staged.clear();
-    this.#lost.clear();
     this.host.later(() => this.tellFailed(error));
   }
 
@@ -170,11 +150,7 @@ export abstract class Sending {
   protected abstract advanced(): void;
   protected abstract tellFailed(error: DwcpError): void;
 
-  #reinject(stream: number): Pulled {
-    const [action] = this.core.step({ type: 'pull', stream, bytes: 0 }) as [LinkAction];
-    assert(action.reinjected === true, 'what lost its stream is sent again first');
-    const seq = action.seq as number;
-    this.#lost.delete(seq);
+  #reinject(seq: number, stream: number): Pulled {
     const staged = this.#staged.get(seq);
     assert(staged !== undefined, 'a lost chunk is kept');
     staged.stream = stream;
@@ -191,11 +167,6 @@ export interface Receiving {
   /** Null when the chunk breaks the rules: its stream is then closed. */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null;
   ack(): Ack;
-  /** The refusals that the sender has not confirmed, or null. */
-  refusals(): { readonly first: number; readonly pages: readonly number[] } | null;
-  /** Returns false if the sender confirms more refusals than were sent. */
-  heard(refusals: number): boolean;
+  readonly refusals: RefusalLog;
   fail(error: DwcpError): void;
 }
-
-export const NOTHING: Ack = { cumulative: 0, creditBytes: 0, landed: [], refused: 0 };

@@ -1,0 +1,208 @@
+// The classes of core/ for the simulator and for tests, in the order of src/native/core.ts.
+#include <utility>
+
+#include "binding/engine/core_wrap.h"
+#include "binding/engine/engine_binding.h"
+#include "core/held_paths.h"
+#include "core/link_core.h"
+#include "core/pacing.h"
+#include "core/page_batches.h"
+#include "core/refusal_log.h"
+#include "core/replay_window.h"
+
+namespace dwcp {
+namespace {
+
+using Numbers = std::vector<uint64_t>;
+
+std::optional<Numbers> Acked(SendCore& core, Arguments given) {
+  AckState ack;
+  ack.cumulative = given[0];
+  ack.credit_bytes = given[1];
+  ack.word_count = kOutstandingMax / 64;
+  for (const uint64_t seq : given.List<uint64_t>(2)) {
+    const uint64_t bit = seq - ack.cumulative - 1;
+    if (bit >= kOutstandingMax) return std::nullopt;
+    ack.words[bit / 64] |= uint64_t{1} << (bit % 64);
+  }
+  Numbers released;
+  if (!core.Acked(ack, [&](uint64_t seq) { released.push_back(seq); })) return std::nullopt;
+  return released;
+}
+
+const char* Offered(ReceiveCore& core, Arguments given) {
+  const Offer offer = core.Offered(given[0], given[1]);
+  if (offer == Offer::kNew) return "new";
+  return offer == Offer::kDuplicate ? "duplicate" : "impossible";
+}
+
+Napi::Value Ack(ReceiveCore& core, Arguments given) {
+  AckState ack;
+  core.Describe(&ack);
+  Numbers landed;
+  for (uint32_t bit = 0; bit < ack.word_count * 64; bit++) {
+    if ((ack.words[bit / 64] >> (bit % 64)) & 1) landed.push_back(ack.cumulative + 1 + bit);
+  }
+  Napi::Object out = Napi::Object::New(given.info.Env());
+  out.Set("cumulative", ack.cumulative);
+  out.Set("creditBytes", ack.credit_bytes);
+  out.Set("landed", ToValue(out.Env(), landed));
+  return out;
+}
+
+// JavaScript builds one chunk at a time, so the share can stay on this side.
+struct SerialBatches : PageBatches {
+  using PageBatches::PageBatches;
+  Share share;
+};
+
+void AddBatch(SerialBatches& batches, Arguments given) {
+  PageSet pages(batches.page_count());
+  for (const uint64_t page : given.List<uint64_t>(0)) {
+    DWCP_CHECK(page < pages.page_count(), "a page lies in its region");
+    pages.Add(page);
+  }
+  batches.Add(pages, PageBatches::kUnspread, given[1]);
+}
+
+Numbers TakeShare(SerialBatches& batches, Arguments given) {
+  const auto& share = batches.share = batches.Take(given[0]);
+  Numbers pages;
+  for (uint64_t page = share.first; page < share.end; page = share.After(page))
+    pages.push_back(page);
+  return pages;
+}
+
+void BuiltShare(SerialBatches& batches, Arguments given) {
+  const auto share = std::exchange(batches.share, {});
+  batches.Built(share, share.end, given[0], given[1]);
+}
+
+std::optional<Numbers> Refused(SerialBatches& batches, Arguments given) {
+  const auto pages = given.List<uint32_t>(1);
+  Numbers news;
+  const auto heard = [&](uint32_t page) { news.push_back(page); };
+  if (!batches.Refused(given[0], pages.data(), pages.size(), heard)) return std::nullopt;
+  return news;
+}
+
+Napi::Value Tell(RefusalLog& log, Arguments given) {
+  if (!log.untold()) return given.info.Env().Null();
+  uint64_t first = 0;
+  std::vector<uint32_t> pages(kRefusedBytesMax / sizeof(uint32_t));
+  pages.resize(log.Tell(&first, pages.data()));
+  Napi::Object out = Napi::Object::New(given.info.Env());
+  out.Set("first", first);
+  out.Set("pages", ToValue(out.Env(), pages));
+  return out;
+}
+
+void ExportLinkSendCore(Napi::Object exports) {
+  using W = CoreWrap<SendCore, 0>;
+  const std::vector methods{
+      W::Method("mayStage", [](auto& c, Arguments a) { return c.MayStage(a[0]); }),
+      W::Method("reserve", [](auto& c, Arguments a) { return c.Reserve(a[0], a.Int(1)); }),
+      W::Method("bind", [](auto& c, Arguments a) { c.Bind(a[0]); }),
+      W::Method("built", [](auto& c, Arguments a) { c.Built(a[0], a[1]); }),
+      W::Method("limitOutstanding", [](auto& c, Arguments a) { c.LimitOutstanding(a[0]); }),
+      W::Method("pullReinjection",
+                [](auto& c, Arguments a) { return c.PullReinjection(a.Int(0)); }),
+      W::Method("streamDown", [](auto& c, Arguments a) { return c.StreamDown(a.Int(0)); }),
+      W::Method("settled", [](auto& c, Arguments a) { return c.Settled(a.Int(0)); }),
+      W::Method("holdsBack", [](auto& c, Arguments a) { return c.HoldsBack(a.Int(0)); }),
+      W::Method("acked", Acked),
+      W::Method("cumulative", [](auto& c, Arguments) { return c.cumulative(); }),
+      W::Method("lastSeq", [](auto& c, Arguments) { return c.next() - 1; }),
+  };
+  W::Export(exports, "LinkSendCore", methods);
+}
+
+void ExportLinkReceiveCore(Napi::Object exports) {
+  using W = CoreWrap<ReceiveCore, 0, 1>;
+  const std::vector methods{
+      W::Method("offered", Offered),
+      W::Method("mayAdmit", [](auto& c, Arguments a) { return c.MayAdmit(a[0], a[1]); }),
+      W::Method("admitPage", [](auto& c, Arguments a) { return c.AdmitPage(a[0], a[1]); }),
+      W::Method("landed", [](auto& c, Arguments a) { c.Landed(a[0]); }),
+      W::Method("holds", [](auto& c, Arguments a) { return c.Holds(a[0]); }),
+      W::Method("ack", Ack),
+  };
+  W::Export(exports, "LinkReceiveCore", methods);
+}
+
+void ExportPageBatches(Napi::Object exports) {
+  using W = CoreWrap<SerialBatches, 0>;
+  const std::vector methods{
+      W::Method("add", AddBatch),
+      W::Method("hasWork", [](auto& c, Arguments) { return c.HasWork(); }),
+      W::Method("take", TakeShare),
+      W::Method("isResend", [](auto& c, Arguments) { return c.share.is_resend; }),
+      W::Method("built", BuiltShare),
+      W::Method("released", [](auto& c, Arguments a) { c.Released(a[0], a[1]); }),
+      W::Method("takeLanded", [](auto& c, Arguments a) { return c.TakeLanded(a[0]); }),
+      W::Method("pendingPages", [](auto& c, Arguments) { return c.pending_pages(); }),
+      W::Method("mayName", [](auto& c, Arguments) { return c.MayName(); }),
+      W::Method("told", [](auto& c, Arguments a) { c.Told(static_cast<uint16_t>(a[0])); }),
+      W::Method("refused", Refused),
+      W::Method("refusalsHeard", [](auto& c, Arguments) { return c.refusals_heard(); }),
+      W::Method("mayWriteDirectly", [](auto& c, Arguments) { return c.MayWriteDirectly(); }),
+      W::Method("directBegins", [](auto& c, Arguments) { c.DirectBegins(); }),
+      W::Method("directEnded", [](auto& c, Arguments) { c.DirectEnded(); }),
+  };
+  W::Export(exports, "PageBatches", methods);
+}
+
+void ExportRefusalLog(Napi::Object exports) {
+  using W = CoreWrap<RefusalLog>;
+  const std::vector methods{
+      W::Method("add", [](auto& c, Arguments a) { c.Add(static_cast<uint32_t>(a[0])); }),
+      W::Method("total", [](auto& c, Arguments) { return c.total(); }),
+      W::Method("unheard", [](auto& c, Arguments) { return c.unheard(); }),
+      W::Method("tell", Tell),
+      W::Method("heard", [](auto& c, Arguments a) { return c.Heard(a[0]); }),
+      W::Method("tick", [](auto& c, Arguments) { c.Tick(); }),
+  };
+  W::Export(exports, "RefusalLog", methods);
+}
+
+void ExportHeldPaths(Napi::Object exports) {
+  using W = CoreWrap<HeldPaths<int>>;
+  const std::vector methods{
+      W::Method("hold", [](auto& c, Arguments a) { c.Hold(a.Int(0), a.Int(0)); }),
+      W::Method("nextAsk", [](auto& c, Arguments a) { return c.NextAsk(a[0]); }),
+      W::Method("gone", [](auto& c, Arguments a) { return c.Gone(a.Int(0)); }),
+  };
+  W::Export(exports, "HeldPaths", methods);
+}
+
+void ExportSeenNonces(Napi::Object exports) {
+  using W = CoreWrap<SeenNonces, 0>;
+  const std::vector methods{
+      W::Method("mark", [](auto& c, Arguments a) { return c.Mark(a.Int(0), a.Int(1), a[2]); }),
+  };
+  W::Export(exports, "SeenNonces", methods);
+}
+
+void ExportPacingBucket(Napi::Object exports) {
+  using W = CoreWrap<PacingBucket>;
+  const std::vector methods{
+      W::Method("setRate", [](auto& c, Arguments a) { c.SetRate(a[0], a[1]); }),
+      W::Method("waitUs", [](auto& c, Arguments a) { return c.WaitUs(a[0]); }),
+      W::Method("take", [](auto& c, Arguments a) { c.Take(a[0]); }),
+  };
+  W::Export(exports, "PacingBucket", methods);
+}
+
+}  // namespace
+
+void RegisterCore(Napi::Object exports) {
+  ExportLinkSendCore(exports);
+  ExportLinkReceiveCore(exports);
+  ExportPageBatches(exports);
+  ExportRefusalLog(exports);
+  ExportHeldPaths(exports);
+  ExportSeenNonces(exports);
+  ExportPacingBucket(exports);
+}
+
+}  // namespace dwcp

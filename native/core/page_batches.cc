@@ -1,0 +1,123 @@
+#include "core/page_batches.h"
+
+#include <algorithm>
+
+#include "core/refusal_log.h"
+
+namespace dwcp {
+
+void PageBatches::Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq) {
+  DWCP_CHECK(pages.page_count() == page_count_, "a batch is of its sender's region");
+  DWCP_CHECK(!full(), "a batch has room");
+  const uint64_t size = pages.Size();
+  pending_pages_ += size;
+  batches_.emplace_back(pages, share_pages);
+  if (size == 0 && staged_ + 1 == batches_.size()) FinishStaging(last_seq);
+}
+
+// Empty batches behind the current batch are staged along.
+void PageBatches::FinishStaging(uint64_t last_seq) {
+  do {
+    batches_[staged_++].last_seq = last_seq;
+  } while (staged_ < batches_.size() && batches_[staged_].pages.Size() == 0);
+}
+
+PageBatches::Batch* PageBatches::Next() {
+  if (resend_ == nullptr && refused_ != nullptr) {
+    resend_ = std::make_unique<Batch>(*refused_, kUnspread);
+    refused_.reset();
+  }
+  if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
+  // A later batch may hold a page that a card still writes.
+  if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
+  if (staged_ == batches_.size() || batches_[staged_].handed_out()) return nullptr;
+  return &batches_[staged_];
+}
+
+PageBatches::Share PageBatches::Take(uint64_t pages_max) {
+  Batch* batch = Next();
+  DWCP_CHECK(batch != nullptr, "a share is taken only where pages wait");
+  batch->building++;
+  if (!batch->left.empty()) {
+    const Share share = batch->left.back();
+    batch->left.pop_back();
+    return share;
+  }
+  const uint64_t first = batch->cursor;
+  const uint64_t count = std::min(pages_max, batch->share_pages);
+  for (uint64_t i = 0; i < count && batch->cursor < page_count_; i++) {
+    batch->cursor = batch->pages.Next(batch->cursor + 1);
+  }
+  return {batch, first, batch->cursor, batch == resend_.get()};
+}
+
+void PageBatches::Built(const Share& share, uint64_t page, uint64_t named, uint64_t last_seq) {
+  Batch* batch = share.batch;
+  DWCP_CHECK(batch != nullptr && batch->building > 0, "a taken share is built once");
+  DWCP_CHECK(page >= share.first && page <= share.end, "a chunk ends within its share");
+  batch->building--;
+  named_pages_ += named;
+  if (page < share.end) batch->left.push_back({batch, page, share.end, share.is_resend});
+  if (!batch->handed_out() || batch->building > 0) return;
+  if (!share.is_resend) return FinishStaging(last_seq);
+  resend_seq_ = last_seq;
+  resend_.reset();
+}
+
+void PageBatches::Released(uint64_t pages, uint64_t named) {
+  DWCP_CHECK(pages <= pending_pages_ && named <= named_pages_ - named_acked_,
+             "a built chunk is released once");
+  pending_pages_ -= pages;
+  named_acked_ += named;
+}
+
+size_t PageBatches::TakeLanded(uint64_t cumulative) {
+  // Refused pages must have landed whole first.
+  if (refusals_heard_ < refusals_told_ || refused_ != nullptr) return 0;
+  if (resend_ != nullptr || resend_seq_ > cumulative) return 0;
+  size_t landed = 0;
+  for (; staged_ > 0 && batches_.front().last_seq <= cumulative; landed++) {
+    DWCP_CHECK(batches_.front().handed_out() && batches_.front().building == 0,
+               "a batch lands with all its pages");
+    batches_.pop_front();
+    staged_--;
+  }
+  return landed;
+}
+
+bool PageBatches::MayName() const {
+  return named_pages_ - named_acked_ + refusals_told_ <= kNamedPagesMax + refusals_heard_;
+}
+
+void PageBatches::Told(uint16_t refusals) {
+  const auto newer = static_cast<uint16_t>(refusals - static_cast<uint16_t>(refusals_told_));
+  if (newer < 0x8000) refusals_told_ += newer;
+}
+
+bool PageBatches::Refuse(uint32_t page) {
+  if (page >= page_count_ || refusals_heard_ == named_pages_) return false;
+  refusals_heard_++;
+  if (refused_ == nullptr) refused_ = std::make_unique<PageSet>(page_count_);
+  if (!refused_->Has(page)) pending_pages_++;
+  refused_->Add(page);
+  return true;
+}
+
+// A refused page goes as a copy, so that the page cannot change on its way once more.
+// An earlier batch that is still under way might hold the same page.
+bool PageBatches::MayWriteDirectly() {
+  const Batch* batch = Next();
+  return batch != nullptr && batch != resend_.get() && staged_ == 0 && MayName();
+}
+
+void PageBatches::DirectBegins() {
+  DWCP_CHECK(MayWriteDirectly(), "a card writes only pages that are on no other way");
+  direct_chunks_++;
+}
+
+void PageBatches::DirectEnded() {
+  DWCP_CHECK(direct_chunks_ > 0, "a direct chunk ends once");
+  direct_chunks_--;
+}
+
+}  // namespace dwcp

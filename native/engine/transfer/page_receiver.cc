@@ -1,0 +1,216 @@
+// Lands the pages of verified chunks in a region, or refuses those whose base is missing.
+#include <algorithm>
+#include <cstring>
+
+#include "engine/engine.h"
+#include "engine/link.h"
+#include "engine/transfer/transfer.h"
+
+namespace dwcp {
+namespace {
+
+// Records that stand for a page by something that the receiver may lack.
+bool MayLack(EntryKind kind) {
+  return kind == EntryKind::kKnown || kind == EntryKind::kDelta || kind == EntryKind::kCopy;
+}
+
+}  // namespace
+
+const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
+  const bool is_direct = header.type == FrameType::kChunkDirect;
+  if (is_direct && pins_.empty()) return "a doorbell for memory that nobody granted";
+  if (is_direct && !IsPlain(header, buffer->map())) return "a doorbell for what no card writes";
+  if (is_direct && core_.Holds(header.seq)) return "a second doorbell for the same pages";
+  if (!is_direct && header.type != FrameType::kChunkPages) {
+    return "a chunk of bytes for a transfer of pages";
+  }
+  const FrameError error = CheckMap(header, buffer->map(), region_->page_count());
+  if (error != FrameError::kNone) return FrameErrorText(error);
+  size_t named = 0;
+  for (uint32_t i = 0; i < header.map_entries; i++) {
+    const MapEntry entry = buffer->map()[i];
+    if (MayLack(entry.kind()) || (is_direct && !entry.zero())) named += entry.count();
+  }
+  return refusals_.HasRoom(named) ? nullptr : "names more pages than it hears refusals of";
+}
+
+std::mutex& PageReceiver::StripeOfRun(uint64_t first, uint64_t end) {
+  DWCP_CHECK(first < end && end <= region_->page_count(), "a run lies in its region");
+  DWCP_CHECK(first / kStripePages == (end - 1) / kStripePages, "one lock covers a run");
+  return StripeOf(first);
+}
+
+uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero,
+                               const uint8_t* source, const PageDigest* digests) {
+  static const PageDigest zero_digest = [] {
+    alignas(64) const uint8_t zeros[kPageBytes] = {};
+    return DigestPage(zeros);
+  }();
+  uint32_t admitted = 0;
+  std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
+  for (uint64_t page = first; page < end; page++) {
+    if (!core_.AdmitPage(page, seq)) continue;
+    admitted++;
+    if (zero) {
+      region_->Clear(page);
+      digests_.Set(page, zero_digest);
+      continue;
+    }
+    const uint8_t* bytes = source + (page - first) * kPageBytes;
+    digests_.Set(page, digests != nullptr ? digests[page - first] : DigestPage(bytes));
+    region_->Write(page, bytes);
+    if (link_->source() != nullptr) link_->source()->Landed(bytes, digests_[page]);
+  }
+  return admitted;
+}
+
+// The base is what landed here and still stands here; the result is built aside and checked, so
+// that nothing but the page that the sender has is ever written.
+PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta,
+                                             uint8_t* built) {
+  std::lock_guard<std::mutex> lock(StripeOf(page));
+  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
+  if (digests_[page] != delta.base) return Landed::kMissing;
+  region_->Read(page, built);
+  if (DigestPage(built) != delta.base) return Landed::kMissing;
+  ApplyDelta(built, delta.runs, delta.bytes);
+  if (DigestPage(built) != delta.result) return Landed::kMissing;
+  core_.AdmitPage(page, seq);
+  region_->Write(page, built);
+  digests_.Set(page, delta.result);
+  return Landed::kHere;
+}
+
+PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const uint8_t* record,
+                                             uint8_t* built) {
+  ContentHash hash;
+  std::memcpy(hash.data(), record, hash.size());
+  const bool has = link_->source() != nullptr && link_->source()->Read(hash, built);
+  std::lock_guard<std::mutex> lock(StripeOf(page));
+  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
+  if (!has) return Landed::kMissing;
+  core_.AdmitPage(page, seq);
+  region_->Write(page, built);
+  digests_.Set(page, DigestPage(built));
+  return Landed::kHere;
+}
+
+// The other page is read as it stands, whatever is on its way to it, and checked to be the one
+// that was meant.
+PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy,
+                                            uint8_t* built) {
+  bool has = copy.page < region_->page_count();
+  if (has) {
+    std::lock_guard<std::mutex> lock(StripeOf(copy.page));
+    has = digests_[copy.page] == copy.digest;
+    if (has) region_->Read(copy.page, built);
+  }
+  has = has && DigestPage(built) == copy.digest;
+  std::lock_guard<std::mutex> lock(StripeOf(page));
+  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
+  if (!has) return Landed::kMissing;
+  core_.AdmitPage(page, seq);
+  region_->Write(page, built);
+  digests_.Set(page, copy.digest);
+  return Landed::kHere;
+}
+
+bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) {
+  DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
+             "a chunk lands in the transfer that it names");
+  DWCP_CHECK(header.codec() == Codec::kNone || landing.records != nullptr,
+             "a chunk is decoded before it lands");
+  uint64_t named = 0;
+  uint64_t admitted = 0;
+  std::vector<uint32_t>& missing = landing.decoder->missing();
+  missing.clear();
+  {
+    Engine::Outside outside(link_->engine());
+    const bool is_plain = landing.records == nullptr;
+    const bool is_direct = header.type == FrameType::kChunkDirect;
+    const uint8_t* source = is_plain ? buffer->payload : landing.records;
+    const uint8_t* const source_end =
+        source + (is_direct ? header.encoded_bytes : header.raw_bytes);
+    const PageDigest* digests = is_plain ? landing.digests : nullptr;
+    for (uint32_t i = 0; i < header.map_entries; i++) {
+      const MapEntry entry = buffer->map()[i];
+      const uint64_t end = entry.first_page + uint64_t{entry.count()};
+      named += entry.count();
+      if (MayLack(entry.kind())) {
+        DWCP_CHECK(!is_plain, "records are checked before they land");
+        for (uint64_t page = entry.first_page; page < end; page++) {
+          uint8_t* built = landing.decoder->page();
+          Landed landed;
+          if (entry.kind() == EntryKind::kKnown) {
+            landed = LandKnown(header.seq, page, source, built);
+            source += kKnownBytes;
+          } else if (entry.kind() == EntryKind::kCopy) {
+            landed = LandCopy(header.seq, page, ReadCopy(source), built);
+            source += kCopyBytes;
+          } else {
+            const DeltaRecord delta = ReadDelta(source);
+            landed = LandDelta(header.seq, page, delta, built);
+            source += kDeltaHeaderBytes + delta.bytes;
+          }
+          if (landed == Landed::kHere) admitted++;
+          if (landed == Landed::kMissing) missing.push_back(static_cast<uint32_t>(page));
+        }
+        continue;
+      }
+      for (uint64_t first = entry.first_page; first < end;) {
+        const uint64_t next = std::min(end, (first / kStripePages + 1) * kStripePages);
+        if (is_direct && !entry.zero()) {
+          admitted += TakeWritten(header.seq, first, next, source, &missing);
+          source += (next - first) * kDirectRecordBytes;
+          first = next;
+          continue;
+        }
+        DWCP_CHECK(entry.zero() || source + (next - first) * kPageBytes <= source_end,
+                   "pages come from within their chunk");
+        admitted += LandRun(header.seq, first, next, entry.zero(), source, digests);
+        if (!entry.zero()) {
+          source += (next - first) * kPageBytes;
+          if (digests != nullptr) digests += next - first;
+        }
+        first = next;
+      }
+    }
+    DWCP_CHECK(source == source_end, "a chunk is acknowledged only with all its records taken");
+  }
+  if (const int error = region_->error()) {
+    // Never acknowledged: it may not be there.
+    Fail("ERR_DWCP_STORAGE", std::string("the target of a disk: ") + std::strerror(error));
+    return false;
+  }
+  counters_.landed_pages += admitted;
+  counters_.refused_pages += missing.size();
+  counters_.stale_pages += named - admitted - missing.size();
+  counters_.landed_bytes += header.raw_bytes;
+  if (header.type == FrameType::kChunkDirect) {
+    link_->counters().direct_landed_bytes += header.raw_bytes;
+    link_->counters().direct_refused_pages += missing.size();
+  } else {
+    link_->counters().region_copied_bytes += header.raw_bytes;
+  }
+  for (uint32_t i = 0; i < header.map_entries; i++) {
+    const MapEntry entry = buffer->map()[i];
+    news_.AddRange(entry.first_page, entry.count());
+  }
+  // Before the chunk counts as landed: its acknowledgement then carries their number.
+  for (const uint32_t page : missing) refusals_.Add(page);
+  core_.Landed(header.seq);
+  return false;
+}
+
+void PageReceiver::TakeLanded(PageSet* pages) {
+  pages->Union(news_);
+  news_.Clear();
+}
+
+void PageReceiver::Fail(const std::string& code, const std::string& message) {
+  if (failed_) return;
+  failed_ = true;
+  link_->engine()->Emit(Event{"receiveFailed", handle_, code, message, 0, {}, {}});
+}
+
+}  // namespace dwcp

@@ -1,0 +1,268 @@
+// Pages of a region: the map says which, zero pages are never bytes, each page is read once.
+#include <algorithm>
+#include <optional>
+
+#include "codec/thread_time.h"
+#include "engine/engine.h"
+#include "engine/link.h"
+#include "engine/stream/stream.h"
+#include "engine/transfer/map_writer.h"
+#include "engine/transfer/transfer.h"
+
+namespace dwcp {
+namespace {
+
+// Looking at zero pages costs time but no payload: a chunk of them ends here all the same, so that
+// no stream waits long for the thread.
+constexpr uint32_t kZeroPagesPerChunkMax = 8192;
+constexpr uint32_t kEncodedPagesPerChunkMax = 1024;
+// A batch that nothing else is under way with is spread over all streams, down to chunks of this
+// many pages: each stream has but its share of the way, so one large chunk would be late. The first
+// chunks after a change of the link have as many.
+constexpr uint64_t kSpreadPagesMin = 8;
+// After so many chunks that did not compress, the next is not expected to either. Fewer are found
+// in any memory, and what follows them would be encoded in small groups.
+constexpr uint8_t kRandomChunks = 4;
+
+}  // namespace
+
+PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
+                       std::shared_ptr<Region> region)
+    : Sender(link, handle, name, window_bytes),
+      region_(std::move(region)),
+      batches_(region_->page_count()) {}
+
+bool PageSender::Send(const PageSet& pages) {
+  if (batches_.full()) return false;
+  if (failed_) return true;
+  const uint64_t streams = std::max<uint64_t>(1, link_->streams().size());
+  const uint64_t share_pages =
+      batches_.empty() && EncodesAhead()
+          ? std::max(kSpreadPagesMin, (pages.Size() + streams - 1) / streams)
+          : PageBatches::kUnspread;
+  batches_.Add(pages, share_pages, core_.next() - 1);
+  Advanced();
+  link_->Kick();
+  return true;
+}
+
+void PageSender::UsePolicy(const CodecPolicy& policy) {
+  own_chooser_ = std::make_unique<CodecChooser>(link_->encoders());
+  own_chooser_->SetPolicy(policy);
+  if (EncodesAhead()) link_->engine()->StartEncoders();
+}
+
+CodecChooser& PageSender::chooser() const {
+  return own_chooser_ != nullptr ? *own_chooser_ : link_->chooser();
+}
+
+bool PageSender::EncodesAhead() const { return chooser().policy().kind != CodecPolicy::Kind::kRaw; }
+
+uint32_t PageSender::NextChunkBytes() {
+  const uint32_t most = link_->chunk_bytes();
+  if (link_->tuning_progress().TakeTrial()) {
+    return std::min(most, static_cast<uint32_t>(kSpreadPagesMin * kPageBytes));
+  }
+  // Only what compresses gains from a large group.
+  const bool gains = EncodesAhead() && random_chunks_ < kRandomChunks;
+  return gains ? most : link_->stream_share().ChunkBytes(most);
+}
+
+// As many pages as a chunk holds, or as many as may be looked at where all are zero.
+PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
+  const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
+  return batches_.Take(
+      std::max(raw_pages_max, all_zero_ ? kZeroPagesPerChunkMax : pages_per_chunk_));
+}
+
+bool PageSender::Build(Buffer* buffer, Stream* stream) {
+  // Whatever goes unencoded is no base that a later delta could know of. They are large: what they
+  // held is given back outside.
+  std::shared_ptr<Baselines> baselines = std::move(baselines_);
+  pages_per_chunk_ = 0;
+  if (auto pin = DirectPin(stream)) {
+    sent_.reset();
+    BuildDirect(buffer, stream, std::move(pin));
+    return true;
+  }
+  const uint32_t chunk_bytes = NextChunkBytes();
+  const Share share = TakeShare(chunk_bytes);
+  if (share.is_resend) {
+    sent_.reset();
+  } else if (sent_ == nullptr && region_->coarse()) {
+    sent_ = std::make_shared<SentPages>(page_count());
+  }
+  const std::shared_ptr<SentPages> sent = sent_;
+  uint32_t unchanged = 0;
+  const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
+  Keep(seq, buffer);
+  // More than one chunk may be admissible: another thread may build the next meanwhile.
+  link_->KickOne();
+  const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
+  PageDigest* digests = stream->loop()->digests();
+  DWCP_CHECK(chunk_bytes <= buffer->capacity, "staging holds the pages of a chunk");
+  EncodedPages built;
+  uint64_t page = share.first;
+  {
+    Engine::Outside outside(link_->engine());
+    baselines.reset();
+    std::optional<SentPages::Notes> notes;
+    if (sent != nullptr) notes.emplace(sent.get());
+    MapWriter map(buffer->map());
+    while (page < share.end && built.whole < raw_pages_max && !map.full()) {
+      const uint64_t next = share.After(page);
+      if (next < share.end) PrefetchPage(region_->page(next));
+      if (IsZeroPage(region_->page(page))) {
+        if (notes) notes->Forget(page);
+        map.Add(page, true);
+        built.zero++;
+      } else {
+        uint8_t* copy = buffer->payload + built.whole * kPageBytes;
+        digests[built.whole] = CopyPageWithDigest(copy, region_->page(page));
+        // The first page goes in any case, because a chunk is never empty.
+        const bool goes = !notes || notes->Changed(page, copy) || page == share.first;
+        if (goes) map.Add(page, false);
+        (goes ? built.whole : unchanged)++;
+      }
+      page = next;
+    }
+    buffer->payload_bytes = buffer->raw_bytes = built.whole * kPageBytes;
+    buffer->page_count = built.pages() + unchanged;
+    Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, digests, link_->keys());
+  }
+  core_.Built(seq, buffer->frame_bytes());
+  link_->counters().region_copied_bytes += buffer->raw_bytes;
+  counters_.duplicate_pages += unchanged;
+  Count(built);
+  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+  return true;
+}
+
+void PageSender::Count(const EncodedPages& built) {
+  all_zero_ = built.zero == built.pages();
+  random_chunks_ = built.random ? std::min<uint8_t>(random_chunks_ + 1, kRandomChunks) : 0;
+  counters_.zero_pages += built.zero;
+  counters_.duplicate_pages += built.known + built.copied;
+  counters_.delta_pages += built.delta;
+  (built.codec == Codec::kNone ? counters_.raw_pages : counters_.compressed_pages) += built.whole;
+  counters_.raw_bytes += uint64_t{built.pages() - built.zero} * kPageBytes;
+}
+
+bool PageSender::AwaitsContent() {
+  if (content_settled_) return false;
+  const uint64_t now_us = Engine::NowUs();
+  if (content_since_us_ == 0) content_since_us_ = now_us;
+  if (link_->content().Awaits(name_, content_since_us_, now_us)) return true;
+  content_settled_ = true;
+  // What it cost is part of what this transfer costs.
+  wire_bytes_ += link_->content().HeardBytes(name_);
+  return false;
+}
+
+bool PageSender::MayEncode() {
+  if (failed_ || retired_ || !EncodesAhead() || !HasWork() || AwaitsContent()) return false;
+  return batches_.MayName() && ready_.size() + encoding_ < link_->ahead_max() && HasRoom();
+}
+
+void PageSender::EncodeAhead(PageEncoder* encoder) {
+  sent_.reset();
+  CodecChooser& chooser = this->chooser();
+  // It may be tuned while this chunk is built.
+  const uint32_t chunk_bytes = NextChunkBytes();
+  const uint64_t baseline_bytes = chooser.policy().baseline_bytes;
+  if (baseline_bytes == 0) baselines_.reset();
+  if (baseline_bytes > 0 && baselines_ == nullptr) {
+    baselines_ = std::make_shared<Baselines>(region_, baseline_bytes);
+    region_->SetKeeper(baselines_);
+  }
+  const std::shared_ptr<Baselines> baselines = baselines_;
+  const std::shared_ptr<ContentFilter> filter = own_chooser_ == nullptr ? link_->filter() : nullptr;
+  const CodecTrial trial = chooser.Next();
+  // A link may get new keys meanwhile: the chunk is then sealed anew when a stream pulls it.
+  const std::shared_ptr<LinkKeys> keys = link_->keys();
+  Buffer* buffer = link_->pool().Take();
+  const Share share = TakeShare(chunk_bytes);
+  const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
+  Keep(seq, buffer);
+  const EncodeContext context{baselines.get(), filter.get(), seq, core_.cumulative(),
+                              share.is_resend};
+  EncodedPages built;
+  uint64_t page = share.first;
+  uint64_t cpu_us, took_us;
+  {
+    Engine::Detached detached(link_->engine(), this);
+    const uint64_t start_cpu_us = ThreadUs(), start_us = Engine::NowUs();
+    encoder->Begin(buffer->map(), chunk_bytes, context);
+    while (page < share.end && !encoder->full()) {
+      const uint64_t next = share.After(page);
+      if (next < share.end) PrefetchPage(region_->page(next));
+      encoder->Add(page, region_->page(page));
+      page = next;
+    }
+    built = encoder->Finish(trial, buffer->payload);
+    buffer->payload_bytes = built.encoded_bytes;
+    buffer->raw_bytes = built.raw_bytes;
+    buffer->page_count = built.pages();
+    buffer->named_pages = built.named();
+    Seal(buffer, seq, FrameType::kChunkPages, built.map_entries,
+         static_cast<uint32_t>(built.codec) << kCodecShift, nullptr, keys);
+    cpu_us = ThreadUs() - start_cpu_us;
+    took_us = Engine::NowUs() - start_us;
+  }
+  buffer->writers--;
+  if (failed_) {
+    if (buffer->released) link_->pool().Give(buffer);
+    return;
+  }
+  link_->counters().region_copied_bytes += built.raw_bytes;
+  // Small chunks say little, and random ones nothing, of a codec.
+  if (!built.random && built.raw_bytes >= chunk_bytes / 2) {
+    chooser.Encoded(trial, built.Cost(cpu_us), built.RivalCost(cpu_us), took_us);
+  }
+  const uint32_t pages = built.pages();
+  pages_per_chunk_ = page < share.end ? pages : std::min(pages * 2, kEncodedPagesPerChunkMax);
+  core_.Ready(seq, buffer->frame_bytes());
+  ready_.push_back(seq);
+  Count(built);
+  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+  link_->KickOne();
+}
+
+bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) {
+  if (failed_) return true;
+  const bool possible = batches_.Refused(first, pages, count, [this](uint32_t page) {
+    if (baselines_ != nullptr) baselines_->Forget(page);
+    if (link_->filter() != nullptr) link_->filter()->Refused();
+  });
+  link_->Kick();
+  return possible;
+}
+
+void PageSender::Released(const Buffer& buffer) {
+  counters_.acked_bytes += uint64_t{buffer.page_count} * kPageBytes;
+  batches_.Released(buffer.page_count, buffer.named_pages);
+  if (buffer.direct != nullptr) batches_.DirectEnded();
+}
+
+void PageSender::Advanced() {
+  for (size_t landed = batches_.TakeLanded(core_.cumulative()); landed > 0; landed--) {
+    link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
+  }
+}
+
+void PageSender::Fail(const std::string& code, const std::string& message) {
+  if (failed_) return;
+  failed_ = true;
+  Drop();
+  link_->engine()->Emit(Event{"sendFailed", handle_, code, message, 0, {}, {}});
+}
+
+SendCounters PageSender::counters() const {
+  SendCounters counters = counters_;
+  counters.wire_bytes = wire_bytes_;
+  counters.pending_pages = batches_.pending_pages();
+  counters.baseline_bytes = baselines_ == nullptr ? 0 : baselines_->bytes();
+  return counters;
+}
+
+}  // namespace dwcp

@@ -1,0 +1,112 @@
+/**
+ * The pure rules of the data plane, as the simulator and tests drive them. The engine drives the same classes, whose
+ * headers state the contracts. A call that breaks a contract throws a `TypeError`.
+ */
+import { addon } from './addon.ts';
+
+export interface LinkAck {
+  readonly cumulative: number;
+  readonly creditBytes: number;
+  /** The sequences beyond `cumulative` that have landed. */
+  readonly landed: readonly number[];
+}
+
+/** `native/core/link_core.h` */
+export interface LinkSendCore {
+  mayStage(bytes: number): boolean;
+  reserve(bytes: number, stream: number): number;
+  bind(seq: number): void;
+  built(seq: number, bytes: number): void;
+  limitOutstanding(bytes: number): void;
+  /** The sequence of a chunk that lost its stream, or 0. */
+  pullReinjection(stream: number): number;
+  streamDown(stream: number): number;
+  settled(stream: number): number;
+  holdsBack(stream: number): boolean;
+  /** The released sequences; null when the peer acknowledges what was never sent. */
+  acked(cumulative: number, creditBytes: number, landed: readonly number[]): number[] | null;
+  cumulative(): number;
+  lastSeq(): number;
+}
+
+/** `native/core/link_core.h` */
+export interface LinkReceiveCore {
+  offered(seq: number, bytes: number): 'new' | 'duplicate' | 'impossible';
+  mayAdmit(page: number, seq: number): boolean;
+  admitPage(page: number, seq: number): boolean;
+  landed(seq: number): void;
+  holds(seq: number): boolean;
+  ack(): LinkAck;
+}
+
+/** `native/core/page_batches.h` */
+export interface PageBatches {
+  add(pages: readonly number[], lastSeq: number): void;
+  hasWork(): boolean;
+  /** The pages of the next chunk. `built` follows before the next `take`. */
+  take(pagesMax: number): number[];
+  /** Whether the pages just taken were refused before. */
+  isResend(): boolean;
+  built(named: number, lastSeq: number): void;
+  released(pages: number, named: number): void;
+  takeLanded(cumulative: number): number;
+  pendingPages(): number;
+  mayName(): boolean;
+  told(refusals: number): void;
+  /** The pages that are news; null when the peer refuses what was never named. */
+  refused(first: number, pages: readonly number[]): number[] | null;
+  refusalsHeard(): number;
+  mayWriteDirectly(): boolean;
+  directBegins(): void;
+  directEnded(): void;
+}
+
+/** `native/core/refusal_log.h` */
+export interface RefusalLog {
+  add(page: number): void;
+  total(): number;
+  unheard(): boolean;
+  tell(): { readonly first: number; readonly pages: readonly number[] } | null;
+  heard(refusals: number): boolean;
+  tick(): void;
+}
+
+/** `native/core/held_paths.h` */
+export interface HeldPaths {
+  /** The stream's number serves as its token. */
+  hold(stream: number): void;
+  nextAsk(nowUs: number): number | null;
+  gone(stream: number): number | null;
+}
+
+/** `native/core/replay_window.h` */
+export interface SeenNonces {
+  mark(generation: number, lane: number, counter: number): boolean;
+}
+
+/** `native/core/pacing.h` */
+export interface PacingBucket {
+  setRate(bytesPerSec: number, nowUs: number): void;
+  waitUs(nowUs: number): number;
+  take(bytes: number): void;
+}
+
+type Class<Given extends unknown[], T> = { new (...given: Given): T; readonly prototype: T };
+
+export interface CoreAddon {
+  readonly LinkSendCore: Class<[windowBytes: number], LinkSendCore>;
+  readonly LinkReceiveCore: Class<[windowBytes: number, pageCount: number], LinkReceiveCore>;
+  readonly PageBatches: Class<[pageCount: number], PageBatches>;
+  readonly RefusalLog: Class<[], RefusalLog>;
+  readonly HeldPaths: Class<[], HeldPaths>;
+  readonly SeenNonces: Class<[lanes: number], SeenNonces>;
+  readonly PacingBucket: Class<[], PacingBucket>;
+}
+
+export const LinkSendCore: CoreAddon['LinkSendCore'] = addon.LinkSendCore;
+export const LinkReceiveCore: CoreAddon['LinkReceiveCore'] = addon.LinkReceiveCore;
+export const PageBatches: CoreAddon['PageBatches'] = addon.PageBatches;
+export const RefusalLog: CoreAddon['RefusalLog'] = addon.RefusalLog;
+export const HeldPaths: CoreAddon['HeldPaths'] = addon.HeldPaths;
+export const SeenNonces: CoreAddon['SeenNonces'] = addon.SeenNonces;
+export const PacingBucket: CoreAddon['PacingBucket'] = addon.PacingBucket;

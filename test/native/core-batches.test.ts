@@ -1,0 +1,54 @@
+/** The rules of batches and refusals, without an engine around them. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { PageBatches, RefusalLog } from '../../src/native.ts';
+
+/** Pages 1 and 2 are in chunk 1, and the receiver may refuse both. */
+function sent(isDirect = false): PageBatches {
+  const batches = new PageBatches(8);
+  batches.add([1, 2], 0);
+  if (isDirect) batches.directBegins();
+  assert.deepEqual(batches.take(4), [1, 2]);
+  batches.built(2, 1);
+  return batches;
+}
+
+test('a batch lands only after its refused pages went again, as copies', () => {
+  const batches = sent();
+  batches.released(2, 2);
+  batches.told(1);
+  assert.equal(batches.takeLanded(1), 0, 'the acknowledgement overtook the refusal');
+  assert.deepEqual([batches.refused(1, [2]), batches.refused(1, [2])], [[2], []]);
+  assert.ok(!batches.mayWriteDirectly());
+  assert.deepEqual([batches.take(4), batches.isResend()], [[2], true]);
+  batches.built(0, 2);
+  assert.deepEqual([batches.takeLanded(1), batches.takeLanded(2)], [0, 1]);
+});
+
+test('a peer that refuses a page outside the region, or more than was named, is refused', () => {
+  assert.equal(sent().refused(1, [8]), null);
+  assert.equal(sent().refused(1, [1, 2, 3]), null);
+  assert.deepEqual(sent().refused(2 ** 40, [1]), []);
+});
+
+test('a later batch waits for the card, and no card writes beside an earlier batch', () => {
+  const batches = sent(true);
+  batches.add([2], 1);
+  assert.ok(!batches.hasWork());
+  assert.throws(() => batches.take(1), /only where pages wait/);
+  batches.directEnded();
+  assert.ok(batches.hasWork());
+  assert.throws(() => batches.directBegins(), /on no other way/);
+  assert.equal(batches.takeLanded(1), 1);
+  assert.ok(batches.mayWriteDirectly());
+});
+
+test('refusals are repeated, and an answer that crosses the repetition counts', () => {
+  const log = new RefusalLog();
+  log.add(5);
+  for (let turn = 0; turn < 2; turn += 1) {
+    assert.deepEqual([log.tell(), log.tell()], [{ first: 1, pages: [5] }, null]);
+    for (let tick = 0; tick < 25; tick += 1) log.tick();
+  }
+  assert.deepEqual([log.heard(2), log.heard(1), log.tell()], [false, true, null]);
+});
