@@ -28,11 +28,10 @@ export interface WrittenMemory {
    * before a page was protected, of which no later scan tells. Absent where only the guest itself writes.
    */
   readonly settle?: (done: Completion<void>) => void;
-  /**
-   * Lists the pages that nobody touched, which are then neither read nor sent. Absent unless the destination's memory
-   * is all zeros.
-   */
+  /** Lists the pages that nobody touched. Reading those pages would make them take memory. */
   readonly holes?: () => PageSet;
+  /** The destination's memory is all zeros, so holes are not sent. */
+  readonly isPeerEmpty?: boolean;
 }
 
 export type PageRoundsOptions = Pick<
@@ -57,6 +56,7 @@ export class PageRounds {
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
   #skippedPages = 0;
+  #firstHoles: PageSet | null = null;
   /** Of the guest that stands still for its comparison. */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
@@ -92,7 +92,12 @@ export class PageRounds {
     const compare = (): void => {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();
-        const pages = { region: this.#memory.region, firstPage, key: this.holdKey };
+        const pages = {
+          region: this.#memory.region,
+          firstPage,
+          key: this.holdKey,
+          holes: this.#firstHoles,
+        };
         return this.#host.removeEqualPages(pages, hashes, this.#dirty);
       });
       this.#host.later(() => done(compared));
@@ -192,8 +197,9 @@ export class PageRounds {
 
   /** Holes are listed behind the protection, so a write that fills a hole is in the next scan. */
   #skipHoles(): void {
-    const holes = this.#memory.holes?.();
-    if (holes === undefined) return;
+    const holes = this.#memory.holes?.() ?? null;
+    this.#firstHoles = holes;
+    if (holes === null || !this.#memory.isPeerEmpty) return;
     this.#dirty.exclude(holes);
     this.#skippedPages = holes.size();
   }

@@ -50,13 +50,20 @@ export interface MemoryAddon {
     holes: PageSet | null,
   ): Uint8Array;
   digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array;
-  hashPages(region: Region, firstPage: number, pageCount: number, key: Uint8Array): Uint8Array;
+  hashPages(
+    region: Region,
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array,
+    holes: PageSet | null,
+  ): Uint8Array;
   removeEqualPages(
     region: Region,
     firstPage: number,
     hashes: Uint8Array,
     key: Uint8Array,
     set: PageSet,
+    holes: PageSet | null,
   ): number;
   fillRegion(region: Region, seed: number, zeroEvery: number): void;
   probeWriteTracking(backend: string): void;
@@ -196,12 +203,14 @@ export interface PageHashOptions {
   readonly firstPage: number;
   /** `PAGE_HASH_KEY_BYTES`, drawn for this exchange. */
   readonly key: Uint8Array;
+  /** Pages that count as zeros without being read. */
+  readonly holes?: PageSet | null;
 }
 
 /** `PAGE_HASH_BYTES` per page, by which two hosts know whether their pages are equal. */
 export function hashPages(options: PageHashOptions, pageCount: number): Uint8Array {
-  const { region, firstPage, key } = options;
-  return coded(() => addon.hashPages(region, firstPage, pageCount, key));
+  const { region, firstPage, key, holes = null } = options;
+  return coded(() => addon.hashPages(region, firstPage, pageCount, key, holes));
 }
 
 /** Takes the pages out of `set` that have these hashes; how many they are. */
@@ -210,8 +219,8 @@ export function removeEqualPages(
   hashes: Uint8Array,
   set: PageSet,
 ): number {
-  const { region, firstPage, key } = options;
-  return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set));
+  const { region, firstPage, key, holes = null } = options;
+  return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set, holes));
 }
 
 /** For tests: every page random and unlike the others, each `zeroEvery`-th zero (0: none). */

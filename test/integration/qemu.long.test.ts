@@ -341,7 +341,10 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
     { restarts: 1, verified: true, comparedPages: PAGES },
   );
   const [arrived] = await b.guests();
-  if (road === 'direct') assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
+  if (road === 'direct') {
+    assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
+    assert.ok(filledBytes(arrived?.pid ?? 0) < 48 * 2 ** 20, 'its holes are holes still');
+  }
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
   assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');

@@ -122,24 +122,36 @@ PageHasher HasherOf(const Napi::Value& value) {
   return PageHasher(key.Data());
 }
 
-// hashPages(region, firstPage, pageCount, key)
+// Reading a hole through a mapping would fill the hole, so a page of zeros stands in.
+const uint8_t* PageOrZeros(const Region& region, uint64_t page, const PageSet* holes) {
+  static constexpr uint8_t kZeros[kPageBytes] = {};
+  const bool is_hole = holes != nullptr && page < holes->page_count() && holes->Has(page);
+  return is_hole ? kZeros : region.page(page);
+}
+
+const PageSet* HolesOf(const Napi::Value& value) {
+  return value.IsNull() ? nullptr : &PageSetWrap::From(value).set();
+}
+
+// hashPages(region, firstPage, pageCount, key, holes)
 Napi::Value HashPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     const auto region = RegionWrap::From(info[0]).region();
     const PageRange range(info, *region);
     PageHasher hasher = HasherOf(info[3]);
+    const PageSet* holes = HolesOf(info[4]);
     const auto first = static_cast<uint64_t>(range.first);
     const auto count = static_cast<size_t>(range.count);
     Napi::Uint8Array hashes = Napi::Uint8Array::New(info.Env(), count * kPageHashBytes);
     for (size_t i = 0; i < count; i++) {
-      hasher.Hash(region->page(first + i), hashes.Data() + i * kPageHashBytes);
+      hasher.Hash(PageOrZeros(*region, first + i, holes), hashes.Data() + i * kPageHashBytes);
     }
     return hashes;
   });
 }
 
-// removeEqualPages(region, firstPage, hashes, key, set): takes those pages out of the set that have
-// these hashes, and says how many.
+// removeEqualPages(region, firstPage, hashes, key, set, holes): takes those pages out of the set
+// that have these hashes, and says how many.
 Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     const auto region = RegionWrap::From(info[0]).region();
@@ -153,10 +165,11 @@ Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
     }
     PageHasher hasher = HasherOf(info[3]);
     const auto first = static_cast<uint64_t>(first_page);
+    const PageSet* holes = HolesOf(info[5]);
     uint32_t equal = 0;
     for (uint64_t page = set.Next(first); page < first + count; page = set.Next(page + 1)) {
       uint8_t own[kPageHashBytes];
-      hasher.Hash(region->page(page), own);
+      hasher.Hash(PageOrZeros(*region, page, holes), own);
       if (std::memcmp(own, hashes.Data() + (page - first) * kPageHashBytes, kPageHashBytes) != 0) {
         continue;
       }

@@ -1,6 +1,7 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
 import { digestPages, hashPages, type NativeRegion } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { PageSet } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -16,6 +17,8 @@ export function goesDirect({ description, mayPostcopy = false }: IncomingOptions
 export class ArrivingMemory {
   /** Nobody had touched the RAM, so the source may leave out what its guest never touched. */
   readonly wasEmpty: boolean;
+  /** The pages that were untouched before anything landed. */
+  readonly #holes: PageSet;
   readonly #region: NativeRegion;
   readonly #receiver: PageReceiver;
   /** Digests of what an earlier attempt left in the RAM; null where the source asked for none of that. */
@@ -25,6 +28,7 @@ export class ArrivingMemory {
   constructor(ram: readonly RamFile[], options: IncomingOptions) {
     const { link, transferId, epoch, onFailure } = options;
     const holes = holesOf(ram);
+    this.#holes = holes;
     this.wasEmpty = holes.size() === holes.pageCount;
     const region = mapRam(ram);
     this.#region = region;
@@ -43,10 +47,10 @@ export class ArrivingMemory {
 
   /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
   held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
-    const region = this.#region;
+    const [region, holes] = [this.#region, this.#holes];
     this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
-    this.#before.set(digestsIn(this.digests(firstPage, pageCount)), firstPage);
-    return hashPages({ region, firstPage, key }, pageCount);
+    this.#before.set(digestsIn(digestPages(region, firstPage, pageCount, holes)), firstPage);
+    return hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
   /** Ends the peer's writes. Throws unless all that landed is in the RAM. */

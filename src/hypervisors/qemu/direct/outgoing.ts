@@ -80,7 +80,7 @@ class DirectOutgoing implements OutgoingMigration {
     const { pid, name } = guest.reference;
     const memory = trackRam(pid, ram);
     this.#region = memory.region;
-    const sparse = options.endpoint['isEmpty'] === true ? { holes: () => holesOf(ram) } : {};
+    const sparse = { holes: () => holesOf(ram), isPeerEmpty: options.endpoint['isEmpty'] === true };
     const settle = (done: Completion<void>): void => this.#settle(done);
     const onFailure = (error: DwcpError): void => this.#stopped(error);
     this.#rounds = new PageRounds(
