@@ -105,10 +105,15 @@ export class QemuIncoming implements IncomingGuest {
       ...(this.#arriving === null ? {} : { memory: 'direct', isEmpty: this.#arriving.wasEmpty }),
       ...(byPages ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
     };
-    this.#feeder = byPages
-      ? new QemuFeeder({ incoming: options, qemuPath, onEvent, onLost })
-      : null;
-    this.#receiver = this.#feeder === null ? this.#receive(qemuPath) : null;
+    try {
+      this.#feeder = byPages
+        ? new QemuFeeder({ incoming: options, qemuPath, onEvent, onLost })
+        : null;
+      this.#receiver = this.#feeder === null ? this.#receive(qemuPath) : null;
+    } catch (error) {
+      this.#close();
+      throw error;
+    }
   }
 
   /** Of the process that waits now. */
@@ -357,10 +362,9 @@ export class QemuIncoming implements IncomingGuest {
         this.#listen(guest);
         return this.#options.onReplaced?.(guest.reference, death.message);
       } catch (cause) {
-        if (!(cause instanceof DwcpError)) throw cause;
+        error = guestError(cause);
         // No further twin brings a closed link back.
-        if (cause.code === 'ERR_DWCP_CLOSED') return this.#failed(cause);
-        error = cause;
+        if (error.code === 'ERR_DWCP_CLOSED') return this.#failed(error);
       }
     }
   }
