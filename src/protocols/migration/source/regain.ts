@@ -108,7 +108,9 @@ export function askHeld(state: SourceState): void {
 /** Repeats the requests that were unanswered when the link broke. */
 export function askHeldAgain(state: SourceState): void {
   if (isGoingOn(state)) return;
-  if (!state.isOpen) return askToRegain(state);
+  if (!state.isOpen) return beginAgain(state);
+  // The destination gives up after a cut unless the source says that it goes on.
+  state.send({ type: 'reattach' });
   state.heldAskedPages = state.heldPages;
   askHeld(state);
 }
