@@ -12,7 +12,7 @@ constexpr uint64_t kSlotsMax = 1 << 24;
 constexpr uint64_t kProbes = 8;
 // A link of 100 Mbit/s carries a page in this time. Storage that is far away takes much longer.
 constexpr int64_t kReadUs = 330;
-constexpr int64_t kOverdueUsMax = 3000000;
+constexpr int64_t kOverdueUsMax = 1000000;
 constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
@@ -59,8 +59,9 @@ bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
   if (page >= image_->page_count() || overdue_us_ > kOverdueUsMax) return false;
   const auto start = std::chrono::steady_clock::now();
   const int error = image_->Read(page, out);
-  overdue_us_ +=
-      (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1) - kReadUs;
+  const int64_t took_us = (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1);
+  // Quick reads earn no credit: the engine, and so the agent, waits for a chunk that lands.
+  overdue_us_ = std::max<int64_t>(0, overdue_us_ + took_us - kReadUs);
   return error == 0 && NameOf(page, out) == name;
 }
 

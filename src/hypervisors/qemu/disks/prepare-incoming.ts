@@ -47,6 +47,9 @@ export async function prepareWithDisks(
     }
     const launch = withImages(description.launch, opened.map(placedImage));
     const memory = await prepareTwin({ ...options, description: { ...description, launch } });
+    // The empty offer tells the source that its shared disks were proven.
+    if (opened.length === 0)
+      return Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } });
     undo.push(() => promised((gone) => memory.discard(gone)));
     const receivers = opened.map((image, index) => {
       const receiver = new DiskReceiver(image, index, options);
