@@ -1,11 +1,11 @@
-/** The `-blockdev` nodes that the devices of a VM use now; those that a snapshot or a removal left behind are gone. */
+/** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, Settings } from './command-line.ts';
 import { idOf, type MediumDefinition, type VmDefinition } from './definition.ts';
 import { isDevice } from './disks/images/files.ts';
 
-/** By the name under which a device asks for the node: `media` has what the node must be. */
+/** `media` maps each node name that a device uses to the medium that the node must hold. */
 export function withNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
@@ -22,7 +22,7 @@ export function withNodes(
   return [...made, ...withOnly(options, kept)];
 }
 
-/** Without the nodes that no other option leads to, such as the backing files of a disk that came flat. */
+/** Drops the nodes that no other option reaches, such as the backing files of a flattened disk. */
 export function withoutUnusedNodes(options: readonly CommandOption[]): readonly CommandOption[] {
   const typed = typedNodes(options);
   const used = options
@@ -52,7 +52,7 @@ function withOnly(
   });
 }
 
-/** The node, and all that its description names. */
+/** The node and every node that its settings name, transitively. */
 function reachable(node: string, typed: ReadonlyMap<string, Settings>): ReadonlySet<string> {
   const found = new Set<string>([node]);
   for (const each of found) {
@@ -75,7 +75,7 @@ function blockdev(node: string, medium: MediumDefinition): object {
   return { driver: format, ...own, file: { driver, filename: file, cache: { direct: isDirect } } };
 }
 
-/** The media of devices that name a node, by the device's own path. */
+/** The media of devices that name a node, keyed by device id (by path for a device without an id). */
 export function nodeMedia(vm: VmDefinition): ReadonlyMap<string, MediumDefinition | null> {
   const ofNodes = vm.drives.filter(({ name }) => name.startsWith('/'));
   return new Map(ofNodes.map(({ name, medium }) => [idOf(name), medium]));

@@ -4,14 +4,14 @@ import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import type { BulkLink, ByteSendEvent, PageClasses, TransferName } from '../../ports/transport.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
-/** Bytes on their way count as sent to QEMU; more of them would make it misjudge the downtime. */
+/** QEMU counts bytes in flight as sent, so a larger window would make QEMU misjudge the downtime. */
 export const WINDOW_BYTES: number = 8 * 2 ** 20;
 
-/** What the guest asks for in post-copy waits behind what is on its way. */
+/** The window is smaller in post-copy, because a page that the guest requests queues behind the bytes in flight. */
 export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
 
 export interface Carried {
-  /** By the way they took; null when nobody looked into the stream. */
+  /** Page counts by encoding. Null when the stream passes through unparsed. */
   readonly pages: (PageClasses & { readonly rawBytes: number }) | null;
   readonly wireBytes: number;
   readonly ackedBytes: number;
@@ -21,17 +21,17 @@ export interface Carried {
 
 export interface Carrier {
   counters(): Carried;
-  /** What the waiting QEMU's side says back. */
+  /** Passes the twin's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
-  /** Pages go by rounds; `sentPages` is how many QEMU wrote in this one. */
+  /** `sentPages` is the number of pages that QEMU wrote in the round. */
   roundEnded(sentPages: number): void;
-  /** While it does not read, QEMU stands still in its writing; its guest does not. */
+  /** QEMU's stream stalls while the carrier does not read. The guest keeps running. */
   setReading(reading: boolean): void;
-  /** Calls back once all that was read from QEMU is at the other host; never when that fails. */
+  /** Calls back once every byte read from QEMU has reached the destination. A failed transfer never calls back. */
   whenCarried(done: () => void): void;
-  /** How long the waiting QEMU would need for what it has not got yet. */
+  /** The estimated time that the twin needs to load its outstanding pages. */
   loadMs(): number;
-  /** Calls back once every round is counted in that, or the other side is silent for long. */
+  /** Calls back once `loadMs` covers every round, or when the destination's report times out. */
   whenLoadIsKnown(done: () => void): void;
   close(): void;
 }
@@ -40,15 +40,15 @@ export interface CarrierOptions extends TransferName {
   readonly link: BulkLink;
   /** Where QEMU will connect. */
   readonly listenPath: string;
-  /** Of those that go as pages. */
+  /** The encoding profile for pages that travel apart from the stream. */
   readonly profile: TransferProfile;
   readonly windowBytes?: number;
-  /** QEMU wrote its stream to the end; not told where it passes unread. */
+  /** Called when QEMU has written its whole stream. A pass-through carrier cannot tell, and never calls. */
   readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
 }
 
-/** The stream as it is. */
+/** A carrier that forwards the stream unparsed. */
 export function passThrough(carried: CarrierOptions): Carrier {
   const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = carried;
   const onEvent = (event: ByteSendEvent): void => {
@@ -63,7 +63,7 @@ export function passThrough(carried: CarrierOptions): Carrier {
     writeReturn: (bytes) => sender.writeReturn(bytes),
     roundEnded: () => {},
     setReading: () => {},
-    // QEMU itself counts what waits, and its window holds it back.
+    // This carrier has no backlog to wait for: the window holds QEMU back.
     whenCarried: (done) => setImmediate(done),
     loadMs: () => 0,
     whenLoadIsKnown: (done) => setImmediate(done),

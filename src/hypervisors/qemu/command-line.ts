@@ -6,7 +6,7 @@ export interface CommandOption {
   readonly value: string | null;
 }
 
-/** Options that no value follows; every other one has one. */
+/** Options that take no value. Every other option takes exactly one value. */
 const FLAGS: ReadonlySet<string> = new Set([
   ...['h', 'help', 'version', 'S', 's', 'daemonize', 'no-shutdown', 'no-reboot', 'snapshot'],
   ...['enable-kvm', 'nodefaults', 'no-user-config', 'nographic', 'usb', 'preconfig'],
@@ -50,13 +50,13 @@ export class Settings {
     this.#isJson = isJson;
   }
 
-  /** `implied` is the key of a first value that has none. */
+  /** `implied` is the key for a leading bare value, such as `driver` in `-device e1000`. */
   static read(text: string, implied: string): Settings {
     if (text.startsWith('{')) {
       try {
         return new Settings(Object.entries(JSON.parse(text) as object), true);
       } catch {
-        // QEMU would have refused it as well; what follows finds nothing in there.
+        // QEMU refuses malformed JSON too, so parsing the text as pairs does no harm.
       }
     }
     const pairs = splitAtCommas(text).map((part, index): Pair => {
@@ -95,7 +95,7 @@ export class Settings {
     return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
   }
 
-  /** Every text in there, however deep. */
+  /** Every string value, at any depth. */
   texts(): readonly string[] {
     return this.#pairs.flatMap(([, value]) => textsIn(value));
   }

@@ -1,6 +1,6 @@
 /**
- * A VM as it runs now, in QEMU's own words. Its command line tells only how it began: disks are plugged, discs
- * ejected and snapshots taken while it runs. A twin on another host is made from this, and asked the same.
+ * A VM's current configuration, as QEMU reports it. The command line is not enough: disks are plugged, discs ejected
+ * and snapshots taken at run time. The twin is built from this definition and then checked against it.
  */
 import { z } from 'zod';
 
@@ -9,14 +9,14 @@ export interface VmDefinition {
   readonly machine: string;
   readonly cpuModel: string;
   readonly cpuCount: number;
-  /** Without what was plugged in as modules. */
+  /** Base memory, excluding memory modules. */
   readonly memoryBytes: number;
   readonly devices: readonly DeviceDefinition[];
   readonly drives: readonly DriveDefinition[];
 }
 
 export interface DeviceDefinition {
-  /** In QEMU's object tree; its end is the id that the device was given, if it was. */
+  /** The path in QEMU's object tree. The last segment is the device's id, if the device has an id. */
   readonly path: string;
   readonly type: string;
 }
@@ -24,7 +24,7 @@ export interface DeviceDefinition {
 export interface DriveDefinition {
   /** As QEMU calls the drive, or else the path of the device that uses it. */
   readonly name: string;
-  /** Null when there is none. */
+  /** The path of the device that uses the drive. Null for an unattached drive. */
   readonly device: string | null;
   readonly isRemovable: boolean;
   /** Null when nothing is inserted. */
@@ -36,17 +36,17 @@ export interface MediumDefinition {
   readonly file: string;
   readonly format: string;
   readonly isReadOnly: boolean;
-  /** As the guest sees it. */
+  /** The virtual size, which the guest sees. */
   readonly sizeBytes: number;
-  /** What lies behind the file, nearest first. */
+  /** The backing chain, nearest first. */
   readonly backingFiles: readonly string[];
-  /** Of the block node on top; QEMU makes up those that begin with `#`. */
+  /** The name of the top block node. Names that QEMU generates begin with `#`. */
   readonly nodeName: string;
-  /** Past the host's page cache (`cache.direct`). */
+  /** I/O bypasses the host's page cache (`cache.direct`). */
   readonly isDirect: boolean;
 }
 
-/** What the twin lacks, has too much, or has otherwise; null when it is the same VM. */
+/** The first difference between the source's VM and the twin, as a phrase for an error. Null when they match. */
 export function differenceBetween(wanted: VmDefinition, found: VmDefinition): string | null {
   const [theirs, ours] = [factsOf(wanted), factsOf(found)];
   for (const [name, value] of theirs) {
@@ -60,7 +60,7 @@ export function differenceBetween(wanted: VmDefinition, found: VmDefinition): st
   return null;
 }
 
-/** Each by the name under which an operator knows the thing. */
+/** The keys appear in error messages, so they use the operator's terms. */
 function factsOf(vm: VmDefinition): ReadonlyMap<string, string> {
   return new Map([
     ['the machine type', vm.machine],
@@ -68,7 +68,7 @@ function factsOf(vm: VmDefinition): ReadonlyMap<string, string> {
     ['the number of CPUs', String(vm.cpuCount)],
     ['the memory', `${vm.memoryBytes} bytes`],
     ...vm.devices.map(({ path, type }) => [`device ${idOf(path)}`, type] as const),
-    // QEMU has drives by default that no device uses, and other versions have others.
+    // Unattached drives are ignored, because QEMU's default drives vary by version.
     ...vm.drives
       .filter(({ device }) => device !== null)
       .map(({ name, medium }) => [`drive ${idOf(name)}`, textOf(medium)] as const),
@@ -83,7 +83,7 @@ function textOf(medium: MediumDefinition | null): string {
   return `${file}${behind}, ${format}, ${sizeBytes} bytes, ${access}`;
 }
 
-/** `/machine/peripheral/disk1/virtio-backend` is `disk1` to whoever plugged it in. */
+/** The device id in a path: `disk1` for `/machine/peripheral/disk1/virtio-backend`. Other paths stay unchanged. */
 export function idOf(path: string): string {
   return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
 }
@@ -114,7 +114,7 @@ const schema: z.ZodType<VmDefinition> = z.object({
   ),
 });
 
-/** What a peer sent as one; null when it is none. */
+/** Validates a definition from a peer. Null when the value is malformed. */
 export function asDefinition(value: unknown): VmDefinition | null {
   const checked = schema.safeParse(value);
   return checked.success ? checked.data : null;

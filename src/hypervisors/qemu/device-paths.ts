@@ -1,9 +1,9 @@
-/** Where the devices of a command line are in QEMU's object tree: under their ids, or numbered by their turn. */
+/** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
 import { type CommandOption, Settings } from './command-line.ts';
 import type { VmDefinition } from './definition.ts';
 import { driveSettings } from './drive-names.ts';
 
-/** A device that the VM has otherwise under that number is left out: then nothing can be said of it. */
+/** A device without an id is omitted when the VM has another type at that number, because its path is unknown. */
 export function devicePaths(
   options: readonly CommandOption[],
   vm: VmDefinition,
@@ -22,7 +22,7 @@ export function devicePaths(
     if (id !== null) paths.set(option, `/machine/peripheral/${id}`);
     else (value.startsWith('{') ? fromJson : nameless).push([option, settings.get('driver') ?? '']);
   }
-  // QEMU makes those written as JSON last, behind the disks that it attaches by itself.
+  // QEMU creates JSON devices last, after the implicit devices of `if=virtio` drives.
   const turns = [...nameless, ...Array.from({ length: disks }, () => null), ...fromJson];
   turns.forEach((turn, index) => {
     const path = `/machine/peripheral-anon/device[${index}]`;

@@ -1,7 +1,7 @@
-/** What QEMU calls a drive that its command line gives no id: by its kind and where it is attached. */
+/** QEMU's default names for drives without an id, derived from interface, bus and unit. */
 import { type CommandOption, Settings } from './command-line.ts';
 
-/** Options that are a drive by themselves, with what they stand for. */
+/** Shorthand drive options and their `-drive` equivalents. */
 const SHORT_FORMS: ReadonlyMap<string, Readonly<Record<string, string>>> = new Map([
   ['hda', { index: '0', media: 'disk' }],
   ['hdb', { index: '1', media: 'disk' }],
@@ -17,7 +17,7 @@ const SHORT_FORMS: ReadonlyMap<string, Readonly<Record<string, string>>> = new M
 
 const SCSI_UNITS = 7;
 
-/** As if it had been written in full, a `-drive`; null for every other option. */
+/** The settings of a `-drive` or of a shorthand such as `-hda`. Null for every other option. */
 export function driveSettings({ name, value }: CommandOption): Settings | null {
   if (name === 'drive') return Settings.read(value ?? '', 'file');
   const short = SHORT_FORMS.get(name);
@@ -62,7 +62,7 @@ function nameOf(kind: string, bus: number, unit: number, isDisc: boolean): strin
   return `${kind}${bus}-${isDisc ? 'cd' : 'hd'}${unit}`;
 }
 
-/** The other way: where a drive of this name is attached. One that was named by somebody is attached by its device. */
+/** The inverse of `nameOf`. A custom name yields `if=none`, because a device attaches such a drive. */
 export function placeOf(name: string): Readonly<Record<string, string>> {
   const [, kind, bus, media, unit] = /^(ide|scsi)(\d+)-(cd|hd)(\d+)$/.exec(name) ?? [];
   if (kind !== undefined && bus !== undefined && unit !== undefined) {

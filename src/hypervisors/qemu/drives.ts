@@ -1,10 +1,10 @@
-/** The drives on a command line with what is in them now: a snapshot's overlay, another disc, or none. */
+/** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
 import { type CommandOption, Settings } from './command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from './definition.ts';
 import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 import { placed } from './inventory.ts';
 
-/** Say what is in a drive; all others say how the drive is attached and treated, which stays. */
+/** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
 const OF_MEDIUM =
   /^(?:file|filename|format|driver|readonly|read-only|snapshot)$|^(?:file|backing)\./;
 
@@ -21,7 +21,7 @@ export function withDrives(
     const name = names.next(settings);
     const drive = drives.get(name);
     drives.delete(name);
-    // It was unplugged, and its drive went with it.
+    // The drive was unplugged with its device.
     if (drive === undefined) return [];
     if (holds(settings, drive.medium, folder)) return [option];
     return [
@@ -31,7 +31,7 @@ export function withDrives(
       ),
     ];
   });
-  // Those without a name of their own belong to a device. Empty ones are there by default.
+  // Drives named by a path belong to a device. Empty drives are QEMU's defaults.
   const added = [...drives.values()].filter(({ name, medium }) => {
     return !name.startsWith('/') && medium !== null;
   });

@@ -24,7 +24,7 @@ import { WINDOW_BYTES } from './carrier.ts';
 import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from './landed-digests.ts';
 import { PAGE_BYTES } from './memory.ts';
 
-/** Of the first round, which may take minutes. */
+/** The interval between feeds during the first round, which may take minutes. */
 const LOOK_EVERY_MS = 250;
 
 export interface FeederOptions {
@@ -32,7 +32,7 @@ export interface FeederOptions {
   /** Where QEMU waits. */
   readonly qemuPath: string;
   readonly onEvent: (event: ByteReceiveEvent) => void;
-  /** QEMU let go of its stream, and a fresh one may take its place. */
+  /** Called when QEMU drops its stream. A fresh QEMU may then take over through `replace`. */
   readonly onLost: () => void;
 }
 
@@ -43,15 +43,15 @@ export class QemuFeeder {
   readonly #target: NativeQemuTarget;
   readonly #pages: PageReceiver;
   readonly #control: ByteReceiver;
-  /** Landed since the last look at them. */
+  /** The pages that landed since the last look. */
   readonly #news: NativePageSet;
   #feeding: Feeding | null = null;
-  /** What the source sends: its stream as it is, or pages apart from the rest; null until its head is read. */
+  /** The form of the source's stream: unparsed, or with pages sent apart. Null until the header is read. */
   #form: 'whole' | 'pages' | null = null;
-  /** QEMU may answer before the head's news is here: at most its first words. */
+  /** Return-path bytes that QEMU sent before `#form` was known. */
   #unsaid: Uint8Array[] = [];
   #hasRamEnded = false;
-  /** What is told of the one before is no news. */
+  /** True while a replacement is pending. A `lost` event then concerns the old QEMU. */
   #awaitsFresh = false;
   #rounds = 0;
   #looks: NodeJS.Timeout | null = null;
@@ -90,26 +90,26 @@ export class QemuFeeder {
     this.#releaseRoom = holdRoom(sizeBytes);
   }
 
-  /** Of the return path: goes to the source in the form that it expects. */
+  /** Sends return-path bytes to the source, framed when pages travel apart. */
   say(bytes: Uint8Array): void {
     if (this.#form === null) this.#unsaid.push(bytes);
     else this.#options.incoming.onReturn(this.#form === 'whole' ? bytes : encodeReturn(bytes));
   }
 
-  /** Everything that QEMU got can be had again: its devices did not go yet. */
+  /** True while a fresh QEMU could be fed again. Device state is not staged, so this ends with the RAM section. */
   get isRepeatable(): boolean {
     return !this.#isClosed && this.#form !== 'whole' && !this.#hasRamEnded;
   }
 
-  /** A fresh QEMU waits there: it is fed from the beginning. Throws when it does not wait. */
+  /** Feeds a fresh QEMU from the beginning. Throws when no QEMU listens at `qemuPath`. */
   replace(qemuPath: string): void {
     giveQemu(this.#target, qemuPath);
     this.#awaitsFresh = true;
   }
 
   /**
-   * Of the guest's RAM as it landed, which is QEMU's first block: its digests, by page. A page that QEMU was not given
-   * as it landed has one that nothing has. Holds when this is closed.
+   * A snapshot of the digests of the landed RAM, which is QEMU's first block. A page that QEMU was not fed in its
+   * landed form gets `NEVER`. Null when the RAM was not staged. The snapshot outlives `close`.
    */
   landedDigests(pageCount: number): LandedDigests | null {
     if (this.#feeding === null || (this.#target.counters()?.pages ?? 0) < pageCount) return null;
@@ -144,7 +144,7 @@ export class QemuFeeder {
     this.#whileLinked(() => this.#take(event));
   }
 
-  /** What landed is noted by the link, and goes with it. */
+  /** The link owns the record of landed pages, so `work` may throw once the link has closed. */
   #whileLinked(work: () => void): void {
     if (this.#isClosed) return;
     try {
@@ -178,7 +178,7 @@ export class QemuFeeder {
       case 'replaced':
         this.#awaitsFresh = false;
         this.#feeding?.replaced();
-        // As after any round or look: what stood still. The rest comes when its round has ended.
+        // The fresh QEMU gets the stable pages now. The other pages follow when their round ends.
         if (this.#rounds === 0) this.#look();
         else this.#roundEnded();
         return this.#report();

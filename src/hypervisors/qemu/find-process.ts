@@ -8,8 +8,8 @@ export function commandLine(pid: number): readonly string[] {
 }
 
 /**
- * Where a process finds files that it was given without a full path. One that went to the background has left that
- * folder, and its shell had noted the way there.
+ * The folder against which a process resolved relative paths. A daemonized QEMU has left that folder, so `PWD` from its
+ * environment is used.
  */
 export function folderOf(pid: number): string {
   const folder = linkOf(`/proc/${pid}/cwd`);
@@ -39,12 +39,12 @@ export function socketOwner(path: string): number | null {
   return null;
 }
 
-/** The file of a socket is there before anybody may connect to it. */
+/** Checks the kernel's table, because a socket's file exists before the socket accepts connections. */
 export function isListening(path: string): boolean {
   return listeningSockets().some(({ name }) => name === path);
 }
 
-/** What the open descriptors of a process lead to; empty when the process is gone. */
+/** The link targets of a process's descriptors. Empty when the process is gone. */
 export function descriptorLinks(pid: number): readonly string[] {
   const folder = `/proc/${pid}/fd`;
   try {
@@ -56,7 +56,7 @@ export function descriptorLinks(pid: number): readonly string[] {
 
 interface ListeningSocket {
   readonly name: string;
-  /** As `/proc/PID/fd` shows it. */
+  /** The socket's link target in `/proc/PID/fd`. */
   readonly link: string;
 }
 

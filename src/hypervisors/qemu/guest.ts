@@ -1,4 +1,4 @@
-/** A QEMU process that an agent manages over QMP and that outlives it. */
+/** A QEMU process that an agent manages over QMP. The process outlives the agent. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
   Guest,
@@ -46,7 +46,7 @@ import {
 import { giveBack, noteStanding } from './standing.ts';
 import { twinArguments } from './twin.ts';
 
-/** Without its socket a QEMU ends within this, or it lives and somebody else closed the socket. */
+/** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
 const END_WITHIN_MS = 30_000;
 const ASK_AGAIN_MS = 1_000;
 
@@ -56,9 +56,9 @@ export interface QemuGuestParts {
   readonly runDirectory: string;
   /** Null when nobody is connected yet. */
   readonly qmp: Qmp | null;
-  /** As the host is configured; default false. */
+  /** The host's `migrations.directUnderKvm`. Default false. */
   readonly directUnderKvm?: boolean;
-  /** Of this host; reads the qcow2 images that the guest leaves behind. */
+  /** This host's QEMU binary, needed to read the qcow2 images that the guest leaves behind. */
   readonly qemu?: QemuBinary;
 }
 
@@ -134,7 +134,7 @@ export class QemuGuest implements Guest {
       if (isOff) this.memory = { road: 'stream', reason: 'the flag direct-memory is off' };
       // QEMU slows a guest down only while its own stream carries the memory.
       const memory = mayThrottle || isOff ? 'stream' : road;
-      // Memory modules count where they move as all other RAM does.
+      // Memory modules count only on the direct road, where they move like all other RAM.
       const memoryBytes = memory === 'direct' ? ramBytes : this.description.memoryBytes;
       return { ...this.description, memoryBytes, launch: { ...launch, memory } };
     }, done);
@@ -156,7 +156,7 @@ export class QemuGuest implements Guest {
     this.#onEvent = listener;
   }
 
-  /** The one connection that QEMU allows; a frozen process does not answer a new one. */
+  /** The shared QMP connection. QEMU allows only one client, and a frozen QEMU answers no new connection. */
   qmp(): Promise<Qmp> {
     if (this.#qmp !== null) return this.#qmp;
     // A new connection would keep the VM's next manager out.
@@ -181,7 +181,7 @@ export class QemuGuest implements Guest {
     }, done);
   }
 
-  /** What runs inside is not ours to know. */
+  /** Always null: dwcp cannot see the workload inside a VM. */
   workload(done: Completion<WorkloadReport | null>): void {
     setImmediate(() => done(succeeded(null)));
   }
@@ -207,14 +207,14 @@ export class QemuGuest implements Guest {
     }, done);
   }
 
-  /** Where nobody else may run the guest, it runs again here or is gone. */
+  /** Resumes a guest that a move stopped. Call only when no other host may run the guest. */
   giveBack(): Promise<void> {
     return this.insist((qmp) => giveBack(qmp, this.runDirectory));
   }
 
   /**
-   * For what has to be, and may be done twice. A QEMU that lost its destination, or whose disks are slow, may answer
-   * nobody for minutes, which is no refusal.
+   * Retries the idempotent `work` until QEMU refuses, exits or is detached. A timeout is not a refusal: a QEMU with a
+   * lost destination or slow disks may be silent for minutes.
    */
   async insist<T>(work: (qmp: Qmp) => Promise<T>): Promise<T> {
     for (;;) {
@@ -245,7 +245,7 @@ export class QemuGuest implements Guest {
     }, done);
   }
 
-  /** It is here, and from now on whatever it does is its own affair. */
+  /** Records that the guest lives here. dwcp will not undo a later pause or shutdown. */
   settle(): void {
     noteStanding(this.runDirectory, 'own');
     const { name, pid } = this.reference;
@@ -266,7 +266,7 @@ export class QemuGuest implements Guest {
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move it again, as it is now.' });
   }
 
-  /** By their full paths. */
+  /** The absolute paths of the disks declared shared. */
   sharedDisks(): ReadonlySet<string> {
     const folder = folderOf(this.reference.pid);
     return new Set(this.#recordNow().sharedDisks.map((disk) => placed(disk, folder)));
@@ -314,8 +314,8 @@ export class QemuGuest implements Guest {
   }
 
   /**
-   * The socket closes while the process is still ending: looking once would miss most deaths. Somebody
-   * may ask for a new connection meanwhile, which tells nothing about the process.
+   * Polls for the exit, because the socket closes before the process ends. A new connection attempt meanwhile does not
+   * prove that the process lives.
    */
   #disconnected(): void {
     this.#qmp = null;
@@ -343,7 +343,7 @@ export class QemuGuest implements Guest {
     return error;
   }
 
-  /** What was declared of it may have been declared anew. */
+  /** The record is reread, because the shared disks may have been declared again. */
   #recordNow(): QemuRecord {
     return readRecord(this.runDirectory) ?? this.#record;
   }

@@ -1,7 +1,7 @@
 /**
- * The destination's end of moving a QEMU guest: an empty twin that loads the carried stream, and whose
- * last word on the return path, "loaded", is kept from the source. A twin that dies while its pages come, which
- * are staged outside of it, is started anew and fed again; the source hears only that there is more to load.
+ * The destination's end of a QEMU move: an empty twin that loads the stream. The twin's final "loaded" on the return
+ * path is withheld from the source. Pages are kept outside the twin, so a twin that dies is restarted and fed again.
+ * The source then sees only more pages to load.
  */
 import type {
   Guest,
@@ -40,16 +40,16 @@ export interface WaitingQemu {
   readonly qmp: Qmp;
   /** Where the QEMU waits for its migration. */
   readonly qemuPath: string;
-  /** Where pages land past its stream; null where all comes within that. */
+  /** The RAM files for the direct road. Null when all memory comes in QEMU's stream. */
   readonly ram: readonly RamFile[] | null;
 }
 
 export interface IncomingParts {
   readonly waiting: WaitingQemu;
-  /** Another one in its place; what is left of the one before ends first. */
+  /** Kills the current twin and starts a replacement. */
   readonly waitAgain: () => Promise<WaitingQemu>;
   readonly byPages: boolean;
-  /** Of each of them; closed in the end. */
+  /** The RAM that the twin and all its replacements inherit. `QemuIncoming` closes the RAM. */
   readonly ram: OwnRam;
   readonly options: IncomingOptions;
 }
@@ -62,15 +62,15 @@ export class QemuIncoming implements IncomingGuest {
   readonly #waitAgain: () => Promise<WaitingQemu>;
   readonly #options: IncomingOptions;
   readonly #feeder: QemuFeeder | null;
-  /** Its RAM, where pages come past QEMU's stream. */
+  /** The twin's RAM on the direct road, else null. */
   readonly #arriving: ArrivingMemory | null;
   readonly #ram: OwnRam;
   readonly #keptDisks: KeptDisks;
-  /** Null where a feeder has it. */
+  /** Null when the feeder receives the stream. */
   #receiver: ByteReceiver | null;
   readonly #returnPath = new ReturnPath();
   #memory: RamDigests | null = null;
-  /** Of what landed, once the guest runs and its memory is its own. */
+  /** The digests of landed pages, kept because a running guest changes its memory. */
   #landed: LandedDigests | null = null;
   #isResumed = false;
   #saidLoaded = false;
@@ -116,7 +116,7 @@ export class QemuIncoming implements IncomingGuest {
     }
   }
 
-  /** Of the process that waits now. */
+  /** The connection to the current twin. A replacement has a new connection. */
   get qmp(): Qmp {
     return this.#qmp;
   }
@@ -130,21 +130,21 @@ export class QemuIncoming implements IncomingGuest {
     guest.onExit(() => this.#died());
   }
 
-  /** The stream as it is, straight into QEMU. */
+  /** Pipes the unparsed stream into QEMU. */
   #receive(connectPath: string): ByteReceiver {
     const { link, transferId, epoch, mayPostcopy = false } = this.#options;
     const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     const receiver: ByteReceiver = link.receiveBytes(
       { transferId, epoch, connectPath, windowBytes },
       (event) => {
-        // What is told of the one before is no news.
+        // Events from the receiver of a replaced twin are stale.
         if (this.#receiver === receiver) this.#carried(event);
       },
     );
     return receiver;
   }
 
-  /** QEMU says so twice: to its source, which we hold back, and to us. */
+  /** Waits for both of QEMU's signals: the withheld "loaded" on the return path, and the QMP event. */
   loaded(done: Completion<void>): void {
     this.#waiting = done;
     try {
@@ -182,7 +182,7 @@ export class QemuIncoming implements IncomingGuest {
   resume(done: Completion<Guest>): void {
     complete(async () => {
       if (this.#saidLoaded && this.#isCompleted) {
-        // It says that it runs before it answers: on a busy host long before.
+        // The RESUME event precedes the answer to `cont`, by a long time on a busy host.
         const continued = this.#guest.insist((qmp) => qmp.ask('cont'));
         await Promise.race([continued, this.#whenRunning()]);
         this.#running = null;
@@ -206,12 +206,12 @@ export class QemuIncoming implements IncomingGuest {
   }
 
   /**
-   * Post-copy: a QEMU that still waits for its devices takes `cont` as leave to run once they came. What it
-   * says at the end goes to its source, too: from here on nobody gives the guest back.
+   * Starts the guest for post-copy. QEMU remembers an early `cont` and runs once the device state has arrived. The
+   * return path is no longer withheld, because the guest cannot go back to the source.
    */
   async #runEarly(): Promise<void> {
     const isRunning = this.#whenRunning();
-    // Whether it fails before or behind the command, somebody waits for it.
+    // A rejection before the `await` below must not count as unhandled.
     isRunning.catch(() => {});
     this.#isEarly = true;
     await this.#qmp.ask('cont');
@@ -264,7 +264,7 @@ export class QemuIncoming implements IncomingGuest {
     }
     this.#close();
     complete(async () => {
-      // It would start one that nobody knows of any more.
+      // A replacement still in progress would otherwise leave an orphan QEMU.
       await this.#replacing;
       await promised<void>((killed) => this.#guest.kill(killed));
     }, done);
@@ -274,7 +274,7 @@ export class QemuIncoming implements IncomingGuest {
     if (this.#isOver) return;
     const isLink = event.type === 'failed' && event.error.code === 'ERR_DWCP_PEER_UNREACHABLE';
     const isEnd = event.type === 'closed' || (event.type === 'failed' && !isLink);
-    // Before its end is seen, its stream ends.
+    // A dying twin's stream ends before its exit is noticed.
     if (isEnd && this.#arriving !== null && this.#isRepeatable) return this.#died();
     if (event.type === 'failed') return this.#failed(event.error);
     if (event.type === 'closed' && !this.#saidLoaded) {
@@ -318,7 +318,7 @@ export class QemuIncoming implements IncomingGuest {
     const done = this.#waiting;
     if (done === null || !this.#saidLoaded || !this.#isCompleted) return;
     this.#waiting = null;
-    // A guest that runs is looked after by whoever has it; what is left of this is only its stream.
+    // The running guest has been handed over, so only the stream is left to close.
     if (this.#isEarly && this.#running === null) this.#close();
     setImmediate(() => done(succeeded(undefined)));
   }
@@ -332,7 +332,7 @@ export class QemuIncoming implements IncomingGuest {
     });
   }
 
-  /** Everything that QEMU got can be had again: its devices did not go yet. */
+  /** True while a fresh twin could take over. Device state is sent only once, so none may have been consumed. */
   get #isRepeatable(): boolean {
     if (this.#feeder !== null) return this.#feeder.isRepeatable;
     const hasBegun = (this.#receiver?.counters().localBytes ?? 0) > 0;
@@ -340,7 +340,7 @@ export class QemuIncoming implements IncomingGuest {
   }
 
   async #replace(death: DwcpError): Promise<void> {
-    // Its connection may have gone first, and its end is no news any more.
+    // The old twin's exit may be reported late, and must not count as a second death.
     this.#guest.onEvent(() => {});
     this.#guest.onExit(() => {});
     this.#guest.detach();
@@ -391,7 +391,7 @@ export class QemuIncoming implements IncomingGuest {
     );
   }
 
-  /** From here on the guest belongs to whoever got it. */
+  /** Releases the move's resources. The QEMU process is left to the caller. */
   #close(): void {
     if (this.#isOver) return;
     this.#isOver = true;

@@ -1,4 +1,4 @@
-/** Asking a running QEMU what it is made of. */
+/** Queries for the current configuration of a running QEMU. */
 import { resolve } from 'node:path';
 import type { DeviceDefinition, DriveDefinition, VmDefinition } from './definition.ts';
 import type { Qmp } from './qmp.ts';
@@ -28,10 +28,10 @@ interface QomProperty {
   readonly type: string;
 }
 
-/** Where devices live that somebody asked for, with a name and without. */
+/** The containers of user-created devices, with and without an id. */
 const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
 
-/** `folder` is QEMU's own: files without a full path lie there. */
+/** `folder` is QEMU's working directory, against which relative paths resolve. */
 export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefinition> {
   const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),
@@ -88,7 +88,7 @@ function driveOf(block: BlockInfo, folder: string): DriveDefinition {
   };
 }
 
-/** Some devices are told by their id alone. */
+/** QEMU reports some devices by id instead of by path. */
 function pathOf(device: string | null): string | null {
   return device === null || device.startsWith('/') ? device : `/machine/peripheral/${device}`;
 }
@@ -97,7 +97,7 @@ function behind({ 'backing-image': next }: BlockImage): readonly string[] {
   return next === undefined ? [] : [next.filename, ...behind(next)];
 }
 
-/** An address of another kind has a colon before its first slash. */
+/** Resolves `file` against `folder`. An address such as `nbd://...` stays unchanged. */
 export function placed(file: string, folder: string): string {
   return /^[^/]*:/.test(file) ? file : resolve(folder, file);
 }

@@ -1,9 +1,9 @@
-/** What a destination noted of the pages that landed, for the comparison once the guest runs. */
+/** The destination's digests of landed pages, for the comparison after the guest resumes. */
 import { pageKernels } from '../../native.ts';
 import { PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import { PAGE_BYTES } from './memory.ts';
 
-/** `PAGE_DIGEST_BYTES` for each of so many pages. */
+/** Returns `PAGE_DIGEST_BYTES` per page. */
 export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;
 
 /** Stands for a page that never landed, and equals the digest of no page. */

@@ -1,6 +1,6 @@
 /**
- * A QEMU command line as it may travel: without what belongs to one process on one host, and without
- * what would let a source run programs or read files of its choice on the destination.
+ * The portable form of a QEMU command line. Options tied to one process or host are removed. So are options that would
+ * let a source run programs or read files of its choice on the destination.
  */
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
@@ -11,7 +11,7 @@ export const RUN_DIRECTORY = '@RUN@';
 const ARGUMENTS_MAX = 512;
 const ARGUMENT_BYTES_MAX = 4096;
 
-/** Options of one process. A twin gets those that it needs from whoever starts it. */
+/** Options tied to one process. The destination's agent adds those that the twin needs. */
 const OWN_OPTIONS: ReadonlySet<string> = new Set([
   ...['S', 'daemonize', 's', 'no-shutdown'],
   ...['qmp', 'qmp-pretty', 'mon', 'monitor', 'incoming', 'pidfile', 'loadvm', 'gdb', 'L'],
@@ -19,7 +19,7 @@ const OWN_OPTIONS: ReadonlySet<string> = new Set([
   ...['readconfig', 'add-fd', 'semihosting-config'],
 ]);
 
-/** What a guest that powers off leaves behind is the VM's affair; earlier releases take it in these words alone. */
+/** The shutdown behaviour must move with the VM. Earlier releases accept that setting only as `-action`. */
 const KEPT: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],
 ]);
@@ -28,7 +28,7 @@ const KEPT: ReadonlyMap<string, CommandOption> = new Map([
 const RUNS_PROGRAMS =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!no(?:,|$))|(?:^|,)helper=/;
 
-/** From the command line of a running QEMU, what its twin on another host needs. */
+/** The arguments of a running QEMU that its twin on another host needs. */
 export function portableArguments(words: readonly string[], runDirectory: string | null): string[] {
   const options = readCommandLine(words);
   const monitors = new Set(options.flatMap(monitorOf));
@@ -43,7 +43,7 @@ export function portableArguments(words: readonly string[], runDirectory: string
   return written.map((word) => word.replaceAll(runDirectory, RUN_DIRECTORY));
 }
 
-/** The character device that a monitor, which stays behind, was reached by. */
+/** The chardev id of a `-mon` option. The chardev is dropped together with the monitor. */
 function monitorOf({ name, value }: CommandOption): readonly string[] {
   if (name !== 'mon') return [];
   const chardev = Settings.read(value ?? '', 'chardev').get('chardev');
@@ -54,7 +54,7 @@ function idOf(chardev: string): string {
   return Settings.read(chardev, 'backend').get('id') ?? '';
 }
 
-/** Throws `ERR_DWCP_PROTOCOL` on what is no list of words. */
+/** Throws `ERR_DWCP_PROTOCOL` unless `words` is a list of strings within the size limits. */
 export function checkWords(words: unknown): readonly string[] {
   if (!Array.isArray(words) || words.length > ARGUMENTS_MAX) {
     throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} words`);
@@ -67,7 +67,7 @@ export function checkWords(words: unknown): readonly string[] {
   });
 }
 
-/** Throws `ERR_DWCP_PROTOCOL` on what no honest source sends. */
+/** Throws `ERR_DWCP_PROTOCOL` for a per-process option or a value that would start a program. */
 export function checkPeerArguments(words: readonly string[]): readonly string[] {
   for (const word of words) {
     if (!OWN_OPTIONS.has(optionName(word)) && !RUNS_PROGRAMS.test(word)) continue;

@@ -16,17 +16,18 @@ export interface RunningQemu {
   readonly qmpPath: string;
 }
 
-/** The one on the PATH. */
+/** The QEMU on the PATH. */
 export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
 
 const START_WITHIN_MS = 10_000;
-/** After it closed its socket. */
+/** The time that QEMU gets to exit after closing its socket. */
 const END_WITHIN_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
 
 /**
- * Rejects with QEMU's own words. `@RUN@` in `args` stands for `runDirectory`; `folder` is where files without a full
- * path lie, which this host may not have. Descriptors that it inherits follow behind standard errors.
+ * Resolves once QEMU listens for QMP. `@RUN@` in `args` stands for `runDirectory`. `folder` becomes the working
+ * directory if this host has that folder. The `inherited` descriptors are numbered from 3. Rejects with
+ * `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the tail of QEMU's log.
  */
 export async function launchQemu(
   qemu: QemuBinary,
@@ -80,7 +81,7 @@ export async function launchQemu(
   return { process: { pid, startTicks }, qmpPath };
 }
 
-/** Its socket is there before its devices are, and closes when one of them cannot be made. Null while QEMU lives. */
+/** The error of a QEMU that opened its socket and then failed to create a device. Null while QEMU lives. */
 export async function endedBy(
   process: ProcessIdentity,
   runDirectory: string,
@@ -97,18 +98,18 @@ export async function endedBy(
   });
 }
 
-/** For the end of a message. */
+/** The tail of QEMU's log as a suffix for an error message. Empty when the log is empty. */
 export function asSaid(runDirectory: string): string {
   const said = lastWords(runDirectory);
   return said === '' ? '' : `: ${said}`;
 }
 
-/** Tells a QEMU of this folder from all others, also before it made its socket. */
+/** The `-qmp` value. The value is unique per folder, so it identifies the process before the socket exists. */
 export function qmpArgument(runDirectory: string): string {
   return `unix:${join(runDirectory, 'qmp')},server=on,wait=off`;
 }
 
-/** What QEMU said last; empty when it said nothing. */
+/** The tail of QEMU's log. Empty when the log is empty or missing. */
 export function lastWords(runDirectory: string): string {
   try {
     return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_BYTES_SHOWN);

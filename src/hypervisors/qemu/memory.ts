@@ -3,21 +3,21 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const PAGE_BYTES = 4096;
-/** In which the kernel counts what a file takes. */
+/** The unit of `st_blocks`. */
 const BLOCK_BYTES = 512;
 
-/** Mapped by QEMU shared and writable, and whole. */
+/** A file that QEMU maps whole, shared and writable. */
 export interface MappedFile {
-  /** By a descriptor of QEMU's: the file itself may have no name any more. */
+  /** A path under `/proc/PID/fd`, because the file may be unlinked. */
   readonly path: string;
-  /** Where QEMU has it mapped. */
+  /** The start of the mapping in QEMU's address space. */
   readonly address: bigint;
   readonly sizeBytes: number;
   readonly device: string;
   readonly inode: number;
 }
 
-/** Of its RAM, what takes memory of this host; 0 where that is private to QEMU, or gone. */
+/** The bytes allocated in a QEMU's shared RAM files. 0 when the RAM is private or the process is gone. */
 export function filledBytes(pid: number, root: string = '/'): number {
   try {
     const filled = sharedFiles(pid, root).map(({ path }) => statSync(path).blocks * BLOCK_BYTES);
@@ -39,7 +39,7 @@ export function sharedFiles(pid: number, root: string = '/'): readonly MappedFil
   });
 }
 
-/** Mapped shared and writable, whole and in one piece; the kernel may tell of it in several lines. */
+/** The shared writable mappings from offset 0. Adjacent lines are merged, because the kernel may split a mapping. */
 function mappings(path: string): readonly Mapping[] {
   const found: Mapping[] = [];
   for (const line of readFileSync(path, 'utf8').split('\n')) {
@@ -71,7 +71,7 @@ function isFile(path: string, { device, inode }: Mapping): boolean {
   }
 }
 
-/** Of a Linux `dev_t`, as `/proc/PID/maps` writes it. */
+/** Formats a Linux `dev_t` as in `/proc/PID/maps`. */
 export function deviceName(dev: number): string {
   const [major, minor] = [(dev >> 8) & 0xfff, (dev & 0xff) | ((dev >> 12) & 0xfff00)];
   return [major, minor].map((part) => part.toString(16).padStart(2, '0')).join(':');

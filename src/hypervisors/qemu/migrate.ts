@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../../util/errors.ts';
 import type { Qmp } from './qmp.ts';
 
-/** What `query-migrate` tells; absent before the first migration. */
+/** The result of `query-migrate`. All fields are absent before the first migration. */
 export interface MigrationInfo {
   readonly status?: string;
   readonly 'error-desc'?: string;
@@ -11,7 +11,7 @@ export interface MigrationInfo {
     readonly normal: number;
     readonly duplicate: number;
     readonly remaining: number;
-    /** Without what is left out. */
+    /** Bytes of RAM, excluding the blocks that `x-ignore-shared` skips. */
     readonly total: number;
     readonly 'dirty-pages-rate': number;
     readonly 'dirty-sync-count': number;
@@ -34,11 +34,11 @@ interface SourceWishes {
 interface Wishes extends SourceWishes {
   /** RAM in shared files is left out of the stream: both ends have it, and the source stops before its devices go. */
   readonly isDirect?: boolean;
-  /** The stream then has a form that only QEMU reads, from its beginning. */
+  /** Post-copy changes the stream's format from the first byte, and only QEMU can parse that format. */
   readonly mayPostcopy?: boolean;
 }
 
-/** All that our stream relies on, said in full: an earlier migration may have set anything. */
+/** Sets every capability that dwcp relies on, because an earlier migration may have left any value. */
 export async function prepareMigration(
   qmp: Qmp,
   side: 'source' | 'destination',
@@ -62,21 +62,21 @@ export async function prepareMigration(
     xbzrle: false,
     'auto-converge': mayThrottle,
   };
-  // From 8.1 on: a source that waits for this acknowledgement, which nobody gives, never stops its guest
-  // by itself. Once we stopped it, it waits no more.
+  // QEMU 8.1 and later never stop the guest while this acknowledgement is missing, and dwcp never sends it. QEMU ends
+  // the wait once dwcp stops the guest.
   if (await knows(qmp, 'switchover-ack')) wanted['switchover-ack'] = byPages || hasDisks;
   await qmp.ask('migrate-set-capabilities', {
     capabilities: Object.entries(wanted).map(([capability, state]) => ({ capability, state })),
   });
 }
 
-/** From this machine type on QEMU waits only for devices that ask for it, unless it is told to do as before. */
+/** From this machine version on, QEMU awaits the switchover ack only if a device asks or `AS_BEFORE` is set. */
 const NEW_SWITCHOVER = [11, 1] as const;
 const AS_BEFORE = 'migration.switchover-ack-legacy=on';
 
 /**
- * Whether QEMU leaves it to us when its guest stops. Pages may then wait beside its stream, where it does not see
- * them; one that judges by itself stops its guest while most of them have yet to go.
+ * True when QEMU lets dwcp decide when the guest stops. Only then may pages queue outside the stream. QEMU cannot see
+ * that queue, and by itself would stop the guest too early.
  */
 export async function awaitsSwitchover(
   qmp: Pick<Qmp, 'ask'>,
@@ -91,8 +91,8 @@ export async function awaitsSwitchover(
 }
 
 /**
- * QEMU slows a guest down by itself once it dirtied more than a share of what a pass sent. As long as nobody
- * asked for it, that is never and next to nothing; QEMU lets it run freely again when the migration ends.
+ * Tunes QEMU's auto-converge to throttle by `percent`. For 0 the trigger is set to its maximum and the throttle to its
+ * minimum of 1%. QEMU lifts the throttle when the migration ends.
  */
 export async function throttleMigration(qmp: Qmp, percent: number): Promise<void> {
   await qmp.ask('migrate-set-parameters', {
@@ -154,8 +154,8 @@ export async function endMigration(qmp: Qmp): Promise<void> {
 }
 
 /**
- * A guest that arrived and does not run yet has not taken its disks, which only running does before QEMU 10. Without
- * them no disc can be changed.
+ * Activates the disks of a guest that arrived paused, so that discs can be changed. QEMU before 10 lacks the command
+ * and activates disks only on resume.
  */
 export async function takeDisks(qmp: Qmp): Promise<void> {
   await qmp.ask('blockdev-set-active', { active: true }).catch(() => {});

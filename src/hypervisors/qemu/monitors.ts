@@ -1,6 +1,6 @@
 /**
- * The monitors by which operators and their programs reach a VM. They go with it: those on unix sockets answer at the
- * same path on its new host once it is there. Standard input, pseudo-terminals and TCP ports stay behind.
+ * The monitors through which operators reach a VM. A monitor on a unix socket answers at the same path on the new host.
+ * Monitors on standard input, pseudo-terminals and TCP ports stay behind.
  */
 import { existsSync, mkdirSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -10,7 +10,7 @@ import { placed } from './inventory.ts';
 import { RUN_DIRECTORY } from './launch-arguments.ts';
 
 export interface Monitor {
-  /** Of its socket. Within `@RUN@` the path is another one on each host. */
+  /** The socket path. A path under `@RUN@` differs on each host. */
   readonly path: string;
   /** For programs (QMP), not for people. */
   readonly isControl: boolean;
@@ -21,7 +21,7 @@ export const monitorsSchema: z.ZodType<readonly Monitor[]> = z
   .array(z.object({ path: z.string().max(4096), isControl: z.boolean() }))
   .max(MONITORS_MAX);
 
-/** Of a command line; `own` is the socket that belongs to the agent. */
+/** The unix-socket monitors of a command line, except the agent's socket `own`. */
 export function readMonitors(
   options: readonly CommandOption[],
   folder: string,
@@ -52,7 +52,7 @@ function socketOf(
     return sockets.get(Settings.read(value, 'chardev').get('chardev') ?? '') ?? null;
   }
   const isMonitor = name === 'qmp' || name === 'qmp-pretty' || name === 'monitor';
-  // Another word for a character device that was described before.
+  // `chardev:ID` refers to a `-chardev` option.
   if (isMonitor && value.startsWith('chardev:')) return sockets.get(value.slice(8)) ?? null;
   const path = /^unix:(.+)$/.exec(Settings.read(value, 'path').get('path') ?? '')?.[1];
   return isMonitor && path !== undefined ? path : null;
@@ -63,13 +63,13 @@ function isControl({ name, value }: CommandOption): boolean {
   return Settings.read(value ?? '', 'chardev').get('mode') === 'control';
 }
 
-/** What a peer sent; it names sockets, and nothing that runs. */
+/** Validates a peer's list of monitors. A malformed list yields no monitors. */
 export function asMonitors(value: unknown): readonly Monitor[] {
   const checked = monitorsSchema.safeParse(value ?? []);
   return checked.success ? checked.data : [];
 }
 
-/** A twin has them in its own folder while its VM still runs at the source, which may be this host. */
+/** The twin's monitors listen in its run directory, because a source on this host may still use the original paths. */
 export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
   return monitors.flatMap((monitor, index) => {
     const socket = {
@@ -83,7 +83,7 @@ export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
   });
 }
 
-/** The VM is here: its monitors answer where they did before. A file that is no socket stays as it is. */
+/** Links the original paths to the arrived VM's monitors. A file that is not a socket is never replaced. */
 export function placeMonitors(monitors: readonly Monitor[], runDirectory: string): void {
   for (const [index, monitor] of monitors.entries()) {
     const { path } = monitor;
@@ -95,7 +95,7 @@ export function placeMonitors(monitors: readonly Monitor[], runDirectory: string
       symlinkSync(target, `${path}.new`);
       renameSync(`${path}.new`, path);
     } catch {
-      // The VM runs, and its monitor answers in its folder.
+      // The link is optional: the monitor still answers in the run directory.
     }
   }
 }
@@ -105,6 +105,6 @@ function twinPath({ path }: Monitor, index: number): string {
 }
 
 function isFree(path: string): boolean {
-  // A link that leads nowhere is what a VM left behind that was here before.
+  // A dangling link counts as free, because a VM that moved away leaves such links.
   return statSync(path, { throwIfNoEntry: false })?.isSocket() ?? true;
 }

@@ -1,4 +1,4 @@
-/** The host's ends of a VM's cards: what QEMU has open now, and on which bridge it is. */
+/** The host-side backends of a VM's network cards, and their bridges. */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
@@ -11,7 +11,7 @@ export interface Network {
   readonly id: string;
   /** In QEMU's words, such as `tap` and `user`. */
   readonly type: string;
-  /** What QEMU says of it. */
+  /** The settings that `info network` prints. */
   readonly settings: Settings;
 }
 
@@ -19,7 +19,7 @@ export interface Network {
 export interface TapLink {
   readonly id: string;
   readonly isUp: boolean;
-  /** Null when it is on none. */
+  /** Null when the interface is on no bridge. */
   readonly bridge: string | null;
 }
 
@@ -29,7 +29,7 @@ const schema: z.ZodType<readonly TapLink[]> = z
   .max(TAPS_MAX);
 const IFF_UP = 1;
 
-/** QEMU has no other way to tell it than as text for people. */
+/** Parses the human monitor's text, because QMP has no query for network backends. */
 export async function readNetworks(qmp: Qmp): Promise<readonly Network[]> {
   const command = { 'command-line': 'info network' };
   const text = await qmp.ask<string>('human-monitor-command', command);
@@ -53,13 +53,13 @@ export function tapLinks(networks: readonly Network[], pid: number): readonly Ta
     if (network.type !== 'tap') return [];
     const { id, settings } = network;
     const name = interfaceOf(network, pid);
-    // What the helper made has no name that QEMU tells, and says its bridge.
+    // QEMU reports the bridge of a helper's tap, but not the interface name.
     if (name === null) return [{ id, isUp: true, bridge: settings.get('br') }];
     return [{ id, ...linkOf(name) }];
   });
 }
 
-/** One that QEMU got as an open file is known to the kernel alone. */
+/** The interface name of a tap, or null. Only the kernel knows the name of a tap passed as a descriptor. */
 export function interfaceOf({ settings }: Network, pid: number): string | null {
   const name = settings.get('ifname');
   const fd = settings.get('fd');
@@ -82,7 +82,7 @@ export function asTapLinks(value: unknown): readonly TapLink[] | null {
   return checked.success ? checked.data : null;
 }
 
-/** Of a card that was plugged in while the VM ran; `networks` are all that there are. */
+/** The `-netdev` of a hot-plugged card. Throws `ERR_DWCP_UNSUPPORTED` unless the type is `tap` or `user`. */
 export function networkOption(
   id: string,
   networks: readonly Network[],

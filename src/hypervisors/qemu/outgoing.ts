@@ -38,17 +38,17 @@ import { Halt, noteStanding } from './standing.ts';
 
 const SAMPLE_INTERVAL_MS = 100;
 /**
- * QEMU switches by itself as soon as what is left fits its limit, so given the whole budget it spends
- * it. Under this one it goes on with its passes until the session, which knows the rates, says stop.
+ * QEMU switches over as soon as the remainder fits its limit, and would spend the whole downtime budget. This low limit
+ * keeps QEMU copying until the session, which knows the rates, stops the guest.
  */
 const OWN_SWITCH_LIMIT_MS = 5;
-/** QEMU's largest: once we stopped the guest, nothing holds the last pass back. */
+/** QEMU's maximum, so that nothing delays the last pass of a stopped guest. */
 const UNLIMITED_DOWNTIME_MS = 2_000_000;
-/** Of the budget, what the waiting QEMU may still have to load when the guest stops. */
+/** The share of the downtime budget that the twin may spend on loading its backlog. */
 const LOAD_SHARE = 0.5;
-/** While that is too much, QEMU rests so long before each further pass. */
+/** The pause before each extra pass while the twin's backlog exceeds that share. */
 const FEED_PAUSE_MS = 50;
-/** A waiting QEMU that gets no closer in so many passes makes this a round like any other. */
+/** The round ends anyway after this many passes that do not shrink the twin's backlog. */
 const FEED_PASSES_MAX = 10;
 const PROGRESS_SHARE = 0.95;
 
@@ -72,7 +72,7 @@ export function openQemuOutgoing(
     if (endpoint['memory'] === 'direct') return openDirectOutgoing({ guest, qmp, options });
     const pays = goesByPages({ endpoint, memoryBytes, policy: link.codecPolicy(), comparesAfter });
     const { mayThrottle = false, mayPostcopy = false } = options;
-    // The shadow will hold what the guest's memory holds; until there is one, the room is kept for it.
+    // The shadow grows as large as the guest's memory. Room is reserved until the carrier creates the shadow.
     const hasRoom = roomBytes() > memoryBytes;
     const machine = guest.description.machine['machine'] ?? '';
     const isOurs = await awaitsSwitchover(qmp, machine, commandLine(guest.reference.pid));
@@ -101,7 +101,7 @@ interface Round {
   readonly startedUs: number;
   /** QEMU's count of passes that ends this round. */
   readonly endsAtPass: number;
-  /** Passes that it went on for the waiting QEMU's sake without bringing it closer. */
+  /** Consecutive extra passes that did not shrink the twin's backlog. */
   readonly vainPasses: number;
   readonly leastLoadMs: number;
 }
@@ -141,7 +141,7 @@ class QemuOutgoing implements OutgoingMigration {
   #pagesWithBytes = 0;
   #isMeasuring = false;
   #isSampling = false;
-  /** Waits for the last page. */
+  /** The completion of post-copy, called when the last page has left. */
   #leaving: Completion<void> | null = null;
   #hasStopped = false;
   #isClosed = false;
@@ -219,7 +219,7 @@ class QemuOutgoing implements OutgoingMigration {
     };
   }
 
-  /** What is left follows by itself; the destination's `loaded` says when all of it arrived. */
+  /** QEMU sends the remainder by itself. The destination's `loaded` confirms the arrival. */
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#onRoundsOver?.();
     const startedUs = nowUs();
@@ -242,7 +242,7 @@ class QemuOutgoing implements OutgoingMigration {
     }, done);
   }
 
-  /** QEMU was told to stop before it would have stopped by itself, so it never starts by itself either. */
+  /** The explicit stop precedes QEMU's own stop, so QEMU never restarts the guest by itself. */
   stopForPostcopy(done: Completion<void>): void {
     complete(async () => {
       await this.#halt.stop();
@@ -252,7 +252,7 @@ class QemuOutgoing implements OutgoingMigration {
     }, done);
   }
 
-  /** From its start on QEMU itself refuses to run the guest here. */
+  /** Once post-copy starts, QEMU itself refuses to run the guest here. */
   postcopy(done: Completion<void>): void {
     this.#leaving = done;
     complete(
@@ -324,7 +324,7 @@ class QemuOutgoing implements OutgoingMigration {
     if (status === 'failed' || status === 'cancelled') this.#endedEarly(String(status));
   }
 
-  /** By itself QEMU stops its guest to end the migration; a pause is its operator's, and passes go on. */
+  /** A stop by QEMU's migration ends the round. An operator's pause does not, and the passes continue. */
   #lookWhetherItStopped(): void {
     complete(
       () => this.#halt.changed(),
@@ -341,8 +341,8 @@ class QemuOutgoing implements OutgoingMigration {
     if (round === null || !(this.#hasStopped || this.#pass >= round.endsAtPass)) return;
     if (this.#isMeasuring) return;
     this.#isMeasuring = true;
-    // QEMU's passes end in our backlog. What the link carries is known when that is at the other host;
-    // on a slow one rounds would otherwise go by in which nothing got less.
+    // A QEMU pass ends in the carrier's backlog, so the round is measured only once that backlog has arrived. A slow
+    // link would otherwise count rounds that made no progress.
     this.#carrier.setReading(false);
     this.#carrier.whenCarried(() => this.#measure(round));
   }
@@ -357,7 +357,7 @@ class QemuOutgoing implements OutgoingMigration {
           this.#carrier.setReading(true);
           return this.#endRound(round, outcome);
         }
-        // What is known of it may be old: the guest runs on while the other side counts again.
+        // The load estimate may be stale, so the guest keeps running until the destination reports again.
         this.#carrier.whenLoadIsKnown(() => {
           if (this.#isClosed || this.#round !== round) return;
           if (this.#isLoadTooMuch() && this.#goesOn(round)) return;
@@ -374,7 +374,7 @@ class QemuOutgoing implements OutgoingMigration {
     this.#roundPages = this.#pages;
     if (!outcome.ok) return round.done(outcome);
     const { sentPages, elapsedUs } = outcome.value;
-    // What the other side has to load costs the guest as much as what the wire has to carry.
+    // The twin's backlog adds to the downtime just as unsent bytes do.
     const bytesPerMs = (sentPages * PAGE_BYTES * 1000) / elapsedUs;
     const loadBytes = Math.ceil(this.#carrier.loadMs() * bytesPerMs);
     const remainingBytes = outcome.value.remainingBytes + loadBytes;
@@ -385,7 +385,7 @@ class QemuOutgoing implements OutgoingMigration {
     return this.#carrier.loadMs() > this.#maxDowntimeMs * LOAD_SHARE;
   }
 
-  /** QEMU goes another pass, a little later: meanwhile its twin is fed, and pages come to stand still. */
+  /** Extends the round by a delayed pass, so that the twin can catch up. False once extra passes stop helping. */
   #goesOn(round: Round): boolean {
     const loadMs = this.#carrier.loadMs();
     const vainPasses = loadMs < round.leastLoadMs * PROGRESS_SHARE ? 0 : round.vainPasses + 1;
@@ -415,7 +415,7 @@ class QemuOutgoing implements OutgoingMigration {
     };
   }
 
-  /** One at a time: a QEMU that is silent for a while would have no room left for what ends the migration. */
+  /** Only one query is pending at a time: a silent QEMU would otherwise fill the QMP queue and block a cancel. */
   #sample(): void {
     if (this.#isSampling) return;
     this.#isSampling = true;
@@ -423,7 +423,7 @@ class QemuOutgoing implements OutgoingMigration {
       this.#isSampling = false;
       if (outcome.ok && !this.#isClosed) this.#info = outcome.value as MigrationInfo;
     });
-    // Of one that stands still already it says no word when it stops to end.
+    // QEMU sends no STOP event for a guest that is already paused, so the state is polled.
     if (this.#halt.isHeld && !this.#hasStopped) this.#lookWhetherItStopped();
   }
 

@@ -20,15 +20,15 @@ import { holdRoom } from '../room.ts';
 import { type Carried, type Carrier, type CarrierOptions, WINDOW_BYTES } from './carrier.ts';
 import { PAGE_BYTES } from './memory.ts';
 
-/** May wait here: what a round brings is sent before the next, so that none of it is there when the guest stops. */
+/** The backlog's limit. The backlog drains after each round, so that no old pages add to the downtime. */
 const BACKLOG_BYTES = 8 * 2 ** 20;
-/** What is on its way is in them until it is acknowledged: enough of them for a long way. */
+/** A batch stays open until acknowledged, so a long round trip needs many batches. */
 const BATCHES_MAX = 16;
-/** Fewer wait for company while as many are under way: pages that are encoded together take fewer bytes. */
+/** A smaller batch waits while this many pages are in flight, because pages encode better together. */
 const BATCH_PAGES_MIN = 256;
-/** The devices follow when no more pages than these may be on their way; each is named to the other side. */
+/** Device state follows once at most this many pages are unsettled, because each is listed for the destination. */
 const UNSETTLED_PAGES_MAX = 4_096;
-/** A report that does not come is not waited for any longer: what is known bounds it. */
+/** The longest wait for a load report. After that the last estimate is used. */
 const SILENT_MS = 2_000;
 
 export class PageCarrier implements Carrier {
@@ -43,9 +43,9 @@ export class PageCarrier implements Carrier {
   readonly #load = new Load();
   readonly #returned = new ReturnFrames();
   #isWhole = false;
-  /** How many pages each of those has that are under way, the oldest first. */
+  /** The page count of each batch in flight, oldest first. */
   readonly #batches: number[] = [];
-  /** Taken since all had landed. */
+  /** Pages taken since the last moment with no batch in flight. */
   #unsettledPages = 0;
   #ramEnded = false;
   #stillZeroPages = 0;
@@ -190,7 +190,7 @@ export class PageCarrier implements Carrier {
     if (this.#isClosed) return;
     let waiting = this.#source.counters()?.dirtyPages ?? 0;
     const underWay = this.#batches.reduce((sum, pages) => sum + pages, 0);
-    // A way that is nearly empty waits for nothing: at a round's end every wait is a round trip.
+    // A nearly idle link takes small batches too, because each wait at a round's end costs a round trip.
     const isWorth = waiting >= BATCH_PAGES_MIN || underWay < BATCH_PAGES_MIN;
     if (waiting > 0 && (isWorth || this.#ramEnded) && this.#batches.length < BATCHES_MAX) {
       this.#dirty.clear();

@@ -1,4 +1,4 @@
-/** Devices that were plugged in while the VM ran, as words of a command line: QEMU tells what each of them is. */
+/** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
 import { DwcpError } from '../../util/errors.ts';
 import type { CommandOption } from './command-line.ts';
 import { type DeviceDefinition, idOf } from './definition.ts';
@@ -15,22 +15,22 @@ export interface PluggedDevice {
   readonly device: DeviceDefinition;
   readonly bus: string | null;
   readonly settings: Readonly<Record<string, unknown>>;
-  /** Ids of those in `settings`. */
+  /** The ids of the objects that `settings` links to. */
   readonly objects: readonly string[];
 }
 
-/** Worked out from the size of a disk, from memory, or from what the guest does. Nobody may set them. */
+/** Properties that QEMU derives from the disk, the memory or the guest, and that must not be set. */
 const DERIVED: ReadonlySet<string> = new Set([
   ...['cyls', 'heads', 'secs', 'size'],
   ...['attached', 'guest-stats'],
 ]);
-/** All that one processor of a VM has for itself. */
+/** The only properties that differ between the processors of a VM. */
 const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
-/** Devices that are more memory for the guest; others with memory of their own share it with somebody. */
+/** Devices that add guest RAM. Other devices with a memory backend share that memory outside the VM. */
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
 /** Objects that need nothing but a name; the others hold secrets or files. */
 const PLAIN_OBJECTS: ReadonlySet<string> = new Set(['iothread', 'rng-builtin', 'rng-random']);
-/** Fewer than may wait for QEMU. */
+/** Concurrent queries, kept below the limit of pending QMP commands. */
 const AT_ONCE = 32;
 const OBJECTS = '/objects/';
 
@@ -49,7 +49,7 @@ export async function readPlugged(qmp: Qmp, device: DeviceDefinition): Promise<P
   const objects: string[] = [];
   for (let at = 0; at < properties.length; at += AT_ONCE) {
     const some = properties.slice(at, at + AT_ONCE);
-    // Some cannot be read, and are not set then.
+    // An unreadable property is left unset.
     const values = await Promise.all(some.map(({ name }) => get(name).catch(() => null)));
     some.forEach((property, index) => {
       const value = settingOf(property, values[index]);
@@ -62,12 +62,12 @@ export async function readPlugged(qmp: Qmp, device: DeviceDefinition): Promise<P
   return { device, bus: bus === '' ? null : bus, settings, objects };
 }
 
-/** As `-device` takes it; undefined where nothing need be said. */
+/** A property's value in `-device` syntax. Undefined when the property should be omitted. */
 function settingOf(property: DeviceProperty, value: unknown): unknown {
   const { name, type } = property;
   if (value === null || value === property['default-value'] || DERIVED.has(name)) return undefined;
   if (type.startsWith('child<') || type === 'busnr') return undefined;
-  // Without one a card has the ROM of its kind.
+  // An empty `romfile` is kept, because omitting the property would load the default ROM.
   if (value === '' && name !== 'romfile') return undefined;
   if (Array.isArray(value) && value.length === 0) return undefined;
   if (name === 'addr' && type !== 'uint64') return slotOf(Number(value));
@@ -90,7 +90,7 @@ export function deviceOption({ device, bus, settings }: PluggedDevice): CommandO
   return { name: 'device', value: JSON.stringify(value) };
 }
 
-/** A bus may belong to a device that was plugged in as well, and then that one goes first. */
+/** Sorts parents first, because a hot-plugged device may provide the bus of another device. */
 export function inOrder(plugged: readonly PluggedDevice[]): readonly PluggedDevice[] {
   const depth = ({ bus }: PluggedDevice): number => {
     const under = plugged.find(({ device }) => bus?.startsWith(`${device.path}/`) === true);
@@ -103,7 +103,7 @@ function isProcessor({ type }: DeviceDefinition): boolean {
   return type.endsWith('-cpu');
 }
 
-/** What plugged devices lean on and was made for them. */
+/** The `-object` options that hot-plugged devices need. `typed` has the ids already on the command line. */
 export async function objectOptions(
   qmp: Qmp,
   plugged: readonly PluggedDevice[],
@@ -130,7 +130,7 @@ export async function objectOptions(
   return options;
 }
 
-/** What is not a device of a bus is no mere word; only processors and memory are known to be the same elsewhere. */
+/** Throws `ERR_DWCP_UNSUPPORTED` for a device without a bus, except processors and memory modules. */
 export function refuseModule({ device, bus }: PluggedDevice): void {
   if (bus !== null || isProcessor(device) || MODULES.has(device.type)) return;
   const what = `${idOf(device.path)} (${device.type}) was plugged in while the VM ran, and cannot be moved yet`;

@@ -2,7 +2,7 @@
 import { type CommandOption, Settings } from './command-line.ts';
 import type { Qmp } from './qmp.ts';
 
-/** Where on its host the memory lies (`host-nodes`, `policy`) is not for another one. */
+/** `host-nodes` and `policy` are omitted, because NUMA placement is specific to a host. */
 const SETTINGS = [
   ...['size', 'share', 'merge', 'dump', 'prealloc', 'reserve'],
   ...['mem-path', 'align', 'discard-data', 'hugetlb', 'hugetlbsize', 'seal'],
@@ -12,14 +12,14 @@ const SETTINGS = [
 
 export async function backendOption(qmp: Qmp, id: string, type: string): Promise<CommandOption> {
   const path = `/objects/${id}`;
-  // Each kind has some of them.
+  // Each backend type has only some of these properties.
   const asked = SETTINGS.map((property) =>
     qmp.ask('qom-get', { path, property }).catch(() => null),
   );
   const values = await Promise.all(asked);
   const known = SETTINGS.map((name, index) => [name, wordFor(values[index])] as const);
   const settings = Object.fromEntries(known.filter(([, value]) => value !== null));
-  // QEMU takes the size of pages only where there are such.
+  // QEMU accepts `hugetlbsize` only with `hugetlb=on`.
   if (settings['hugetlb'] !== 'on') delete settings['hugetlbsize'];
   const value = Settings.of({ 'qom-type': type, id, ...settings }, false);
   return { name: 'object', value: String(value) };

@@ -1,4 +1,4 @@
-/** What must be so before a running QEMU may be moved. */
+/** The checks that a running QEMU must pass before a move. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { DwcpError } from '../../util/errors.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from './definition.ts';
@@ -25,7 +25,7 @@ export function checkDisks(
   }
 }
 
-/** A file that was renamed or removed while QEMU had it open: by its name another host finds another one, or none. */
+/** Refuses an open file that was renamed or removed: the destination would find a different file, or none. */
 function checkFiles(
   drive: string,
   { file, backingFiles }: MediumDefinition,
@@ -40,7 +40,7 @@ function checkFiles(
   }
 }
 
-/** Null when they are not ours to look at. */
+/** The identities of a process's open files. Null when the process cannot be inspected. */
 function openFiles(pid: number): ReadonlySet<string> | null {
   const folder = `/proc/${pid}/fd`;
   try {
@@ -61,8 +61,8 @@ function identityOf(path: string): string | null {
 }
 
 /**
- * QEMU opens its disks once more, by their names, when it hands them over. One that went to the background after it
- * had opened `disk.raw` looks for that in another folder then.
+ * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the hand-over, and a daemonized
+ * QEMU has changed its working directory.
  */
 export async function checkNames(qmp: Qmp, pid: number): Promise<void> {
   for (const { inserted } of await qmp.ask<
@@ -77,7 +77,7 @@ export async function checkNames(qmp: Qmp, pid: number): Promise<void> {
   }
 }
 
-/** One that still copies when QEMU hands its disks over ends the whole process. */
+/** A block job that still runs at the hand-over crashes QEMU. */
 export async function checkJobs(qmp: Qmp): Promise<void> {
   const [job] =
     await qmp.ask<readonly { readonly device: string; readonly type: string }[]>(

@@ -13,7 +13,7 @@ export interface QmpEvent {
 
 export interface QmpListener {
   readonly onEvent: (event: QmpEvent) => void;
-  /** Once, when the socket closed after it was opened. */
+  /** Called once, when an established connection is lost. */
   readonly onClose: (error: DwcpError) => void;
 }
 
@@ -63,7 +63,7 @@ export class Qmp {
     this.socket.on('close', () => this.fail(lost(options.path, undefined)));
   }
 
-  /** Hands the connection on: QEMU takes one at a time, and a second may meet the end of the first. */
+  /** Hands the connection to a new listener. A reconnect could race with the close, as QEMU takes one client. */
   subscribe(listener: QmpListener): void {
     this.listener = listener;
   }
@@ -93,7 +93,7 @@ export class Qmp {
     return promised<unknown>((done) => this.execute(command, options, done)) as Promise<T>;
   }
 
-  /** QEMU lives on. Idempotent; `onClose` is not called for it. */
+  /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
   close(): void {
     this.end(new DwcpError('ERR_DWCP_CLOSED', `${this.path} was closed by us`));
   }

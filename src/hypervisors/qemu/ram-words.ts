@@ -1,4 +1,4 @@
-/** How much RAM a QEMU has and of what pages, by its command line. */
+/** The size and page size of a QEMU's RAM, read from its command line. */
 import { statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
@@ -9,15 +9,15 @@ export interface RamPart {
   readonly hugePageBytes: number;
 }
 
-/** Files that a process inherits are known by these names to itself alone. */
+/** The path prefix of inherited files. Such a path is valid only inside the inheriting process. */
 export const DESCRIPTORS = '/proc/self/fd/';
 /** The type that `statfs` gives for files of huge pages. */
 export const HUGETLBFS = 0x958458f6;
 const MIB = 2 ** 20;
-/** What a machine has when nothing is said. */
+/** QEMU's RAM size without `-m`. */
 const DEFAULT_BYTES = 128 * MIB;
 
-/** `pid` is that of the QEMU, where it runs already. */
+/** `pid` is the running QEMU's, or null before the start. */
 export function ramParts(words: readonly string[], pid: number | null): readonly RamPart[] {
   const options = readCommandLine(words);
   const { machine, modules } = memdevs(options);
@@ -54,7 +54,7 @@ export function withHugePagesSaid(words: readonly string[], pid: number): readon
   return writeCommandLine(said);
 }
 
-/** Of `-m`. */
+/** The size given by `-m`. */
 function machineBytes(options: readonly CommandOption[]): number {
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
   return sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB) ?? DEFAULT_BYTES;
@@ -80,7 +80,7 @@ export function memdevs(options: readonly CommandOption[]): {
   return { machine, modules };
 }
 
-/** Of a backend; null when it does not say how large it is. */
+/** The size and page size of a backend. Null without a valid `size`. */
 export function partOf(settings: Settings, pid: number | null = null): RamPart | null {
   const sizeBytes = sizeOf(settings.get('size') ?? '', 1);
   if (sizeBytes === null) return null;
@@ -90,7 +90,7 @@ export function partOf(settings: Settings, pid: number | null = null): RamPart |
   return { sizeBytes, hugePageBytes: sizeOf(settings.get('hugetlbsize') ?? '2M', 1) ?? 0 };
 }
 
-/** Where this host has huge pages by the name that another one had them by, they are used. */
+/** The huge page size, in bytes, of this host's file system at `path`. 0 outside hugetlbfs. */
 function hugePagesAt(path: string | null, pid: number | null): number {
   if (path === null || (pid === null && path.startsWith(DESCRIPTORS))) return 0;
   const own = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
@@ -99,7 +99,7 @@ function hugePagesAt(path: string | null, pid: number | null): number {
       const { type, bsize } = statfsSync(place);
       return type === HUGETLBFS ? bsize : 0;
     } catch {
-      // Its folder tells, where the file is not there.
+      // The file may not exist yet, so its folder is tried next.
     }
   }
   return 0;
@@ -110,7 +110,7 @@ export function isBackend({ name, value }: CommandOption): boolean {
   return type?.startsWith('memory-backend-') === true;
 }
 
-/** As QEMU reads sizes: a number without a unit counts `unit`. */
+/** Parses a QEMU size into bytes. A bare number counts in `unit`. Null unless a positive multiple of 4 KiB. */
 export function sizeOf(text: string, unit: number): number | null {
   const [, number, letter = ''] = /^(\d+(?:\.\d+)?)([KMGT]?)$/i.exec(text) ?? [];
   const factor = letter === '' ? unit : 1024 ** ('KMGT'.indexOf(letter.toUpperCase()) + 1);

@@ -1,4 +1,4 @@
-/** A folder per QEMU under the data directory: its QMP socket, its log, and what a restarted agent must know. */
+/** A folder per QEMU under the data directory, with the QMP socket, the log and the record for a restarted agent. */
 import { randomBytes } from 'node:crypto';
 import {
   existsSync,
@@ -22,7 +22,7 @@ export interface QemuRecord {
   readonly machine: Readonly<Record<string, string>>;
   readonly args: readonly string[];
   readonly sharedDisks: readonly string[];
-  /** By which operators reach it. Earlier releases noted none. */
+  /** The operators' monitors. Absent in records of earlier releases. */
   readonly monitors?: readonly Monitor[] | undefined;
 }
 
@@ -94,14 +94,14 @@ export function readRecord(runDirectory: string, name: string = RECORD): QemuRec
   }
 }
 
-/** Of VMs that were reached at the same socket before this one, and have ended since. */
+/** Removes the folders of dead VMs that used the same QMP socket. */
 export function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
   for (const path of runDirectories(dataDir)) {
     if (path !== except && readRecord(path)?.qmpPath === qmpPath) removeRunDirectory(path);
   }
 }
 
-/** Its QEMU is somebody else's from now on. The folder stays as long as that QEMU, whose socket is in there. */
+/** Marks the QEMU as no longer managed. The folder holds QEMU's socket, and so stays while QEMU lives. */
 export function releaseRunDirectory(runDirectory: string): void {
   renameSync(join(runDirectory, RECORD), join(runDirectory, RELEASED));
 }
@@ -110,13 +110,13 @@ export function isReleased(runDirectory: string): boolean {
   return existsSync(join(runDirectory, RELEASED));
 }
 
-/** Of a guest that was let go and is taken over again: it knows more than its command line. */
+/** The record of a released guest. A new adoption needs the original arguments, which the process no longer shows. */
 export function findReleased(dataDir: string, qmpPath: string): QemuRecord | null {
   const all = runDirectories(dataDir).map((path) => readRecord(path, RELEASED));
   return all.find((record) => record?.qmpPath === qmpPath) ?? null;
 }
 
-/** Whose folder this is one of. */
+/** The data directory that contains `runDirectory`. */
 export function dataDirectoryOf(runDirectory: string): string {
   return longPath(dirname(dirname(runDirectory)));
 }

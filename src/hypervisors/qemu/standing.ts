@@ -1,6 +1,6 @@
 /**
- * A VM that does not run may stand still by its operator's will, by its own (it was shut off, or crashed), or because
- * a move stopped it. Only the last one is ever woken; who it was is noted beside the guest, for the next agent.
+ * The reason why a VM is stopped: its operator, its own shutdown or crash, or a move. dwcp resumes only a VM that a
+ * move stopped. The reason is stored in the run directory for a restarted agent.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,19 +8,19 @@ import { endMigration } from './migrate.ts';
 import type { Qmp } from './qmp.ts';
 
 export type Standing =
-  /** Whatever it does is its own affair. */
+  /** No move controls the VM's run state. */
   | 'own'
-  /** It ran when its move began, and QEMU stops it by itself at the end. */
+  /** The VM was running during its move, and QEMU may stop the VM at the end. */
   | 'moving'
-  /** We stopped it, or it arrives here and has not run yet. */
+  /** dwcp stopped the VM, or the VM is arriving and has not run yet. */
   | 'stopped';
 
 const NOTE = 'standing';
 /** QEMU's words for a VM that its migration stopped. */
 const BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'postmigrate']);
-/** And for one that somebody stopped, which may have been us; the second, if it was reset since. */
+/** QEMU's states after a `stop` command from any client. `prelaunch` means that a reset followed. */
 const BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
-/** A sleeping one goes on sleeping when it is let run. */
+/** A suspended VM counts as live, because `cont` leaves the VM asleep. */
 const LIVE: ReadonlySet<string> = new Set(['running', 'suspended']);
 
 export function noteStanding(runDirectory: string, standing: Standing): void {
@@ -39,7 +39,7 @@ function readStanding(runDirectory: string): Standing {
   }
 }
 
-/** The guest is this host's: its migration is ended, and it runs again if that is what stopped it. */
+/** Ends QEMU's migration, and resumes the guest if the move stopped it. This host must own the guest. */
 export async function giveBack(qmp: Qmp, runDirectory: string): Promise<void> {
   await endMigration(qmp);
   const standing = readStanding(runDirectory);
@@ -50,11 +50,11 @@ export async function giveBack(qmp: Qmp, runDirectory: string): Promise<void> {
   if (isOurs) await qmp.ask('cont');
 }
 
-/** Of a VM on its way: whether it runs, and if not, by whose doing. */
+/** Tracks whether a moving VM is stopped, and whether the move is the cause. */
 export class Halt {
   readonly #qmp: Qmp;
   readonly #runDirectory: string;
-  /** It stands still without us, and arrives so. */
+  /** The VM was stopped outside the move, and must arrive stopped. */
   #isHeld = false;
   #isStopping = false;
 
@@ -73,7 +73,7 @@ export class Halt {
     return this.#isHeld;
   }
 
-  /** Behind QEMU's word that it stopped or runs again: true when its migration stopped it, to end. */
+  /** Rereads the state after a STOP or RESUME event. True when QEMU's migration stopped the VM. */
   async changed(): Promise<boolean> {
     if (this.#isStopping) return false;
     const status = await queryStatus(this.#qmp);
@@ -82,7 +82,7 @@ export class Halt {
     return false;
   }
 
-  /** For the move, for good. One that shuts itself off in that moment arrives so. */
+  /** Stops the VM for the switchover. A VM that shuts down at that moment counts as held. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     if (this.#isHeld || BY_MIGRATION.has(await queryStatus(this.#qmp))) return;

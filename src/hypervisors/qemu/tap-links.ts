@@ -1,6 +1,6 @@
 /**
- * Connects the cards of an arriving VM as they were at its source. No script of the source runs here: what such a
- * script achieves is an interface that is up and on a bridge, and that is done by its name.
+ * Connects an arriving VM's taps as they were at the source. The source's scripts never run here. Their effect is
+ * reproduced instead: the interface is brought up and joins the bridge of the same name.
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -12,12 +12,12 @@ import type { Qmp } from './qmp.ts';
 
 const run = promisify(execFile);
 
-/** Belong to a process or a program at the source. */
+/** Settings that name a descriptor or a program at the source. */
 const OF_SOURCE: ReadonlySet<string> = new Set([
   ...['fd', 'fds', 'vhostfd', 'vhostfds', 'script', 'downscript', 'helper', 'br'],
 ]);
 
-/** Taps that QEMU makes by itself and lets be. */
+/** Rewrites tap and bridge backends to taps that QEMU creates and leaves unconfigured. */
 export function plainTaps(options: readonly CommandOption[]): readonly CommandOption[] {
   return options.map((option) => {
     if (!['netdev', 'nic', 'net'].includes(option.name)) return option;

@@ -1,4 +1,4 @@
-/** From what a source says of its VM, all that this host's QEMU is started with; a peer's word is checked first. */
+/** The launch settings of a twin, validated because they come from a peer. */
 import { DwcpError } from '../../util/errors.ts';
 import { readCommandLine, writeCommandLine } from './command-line.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from './definition.ts';
@@ -21,7 +21,7 @@ export interface TwinTerms {
 export function readTwinTerms(launch: Readonly<Record<string, unknown>>): TwinTerms {
   const words = checkWords(launch['args']);
   const taps = asTapLinks(launch['taps']);
-  // What a script did is said by `taps`. Who does not say that is not allowed a script.
+  // `taps` replaces the source's scripts. Without `taps` the scripts stay, and `checkPeerArguments` refuses them.
   const args = taps === null ? words : writeCommandLine(plainTaps(readCommandLine(words)));
   const { folder, sharedDisks } = launch;
   return {
@@ -38,7 +38,7 @@ function isText(value: unknown): value is string {
   return typeof value === 'string';
 }
 
-/** Before the first byte: what came to be here is what runs there. */
+/** Throws `ERR_DWCP_INCOMPATIBLE` when the twin differs from the source's VM. */
 export function checkDefinition(name: string, wanted: VmDefinition, found: VmDefinition): void {
   const difference = differenceBetween(wanted, found);
   if (difference === null) return;

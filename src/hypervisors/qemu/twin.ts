@@ -1,6 +1,6 @@
 /**
- * The command line of a VM's twin: the words with which the VM began, with all that changed while it ran. What
- * cannot be said in words is refused here, by name, before anything moves.
+ * The twin's command line: the VM's original arguments plus every change made at run time. A change that no argument
+ * can express is refused by name before anything moves.
  */
 import { withNodes } from './block-nodes.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
@@ -22,9 +22,9 @@ import type { Qmp } from './qmp.ts';
 export interface TwinParts {
   readonly qmp: Qmp;
   readonly vm: VmDefinition;
-  /** With which the VM was started. */
+  /** The arguments that started the VM. */
   readonly words: readonly string[];
-  /** Where its files without a full path lie. */
+  /** The folder against which relative paths resolve. */
   readonly folder: string;
   readonly networks: readonly Network[];
   readonly pid: number;
@@ -54,7 +54,7 @@ function idsOf(
   return new Set(values.flatMap((value) => Settings.read(value, implied).get('id') ?? []));
 }
 
-/** Another one may have been plugged in under the same name. */
+/** Drops unplugged devices, even when a hot-plugged device has reused the id. */
 function withoutUnplugged(
   options: readonly CommandOption[],
   vm: VmDefinition,
@@ -69,7 +69,7 @@ function withoutUnplugged(
   });
 }
 
-/** Those that are gone go, and plugged cards bring theirs. */
+/** Drops removed network backends and adds the backends of hot-plugged cards. */
 function withNetworks(
   options: readonly CommandOption[],
   added: readonly PluggedDevice[],
@@ -87,7 +87,7 @@ function withNetworks(
   return [...kept, ...wanted.map((id) => networkOption(id, networks, pid))];
 }
 
-/** Devices that use a block node are pointed at the one that they use now. */
+/** Points each device at its current block node, which a snapshot may have changed. */
 function withNodesOfDevices(
   options: readonly CommandOption[],
   vm: VmDefinition,
@@ -123,7 +123,7 @@ function isMadeUp({ nodeName }: MediumDefinition): boolean {
   return nodeName.startsWith('#');
 }
 
-/** Another QEMU means another machine by `q35`. */
+/** Pins the versioned machine type, because an alias such as `q35` differs between QEMU releases. */
 function withVersion(options: readonly CommandOption[], machine: string): readonly CommandOption[] {
   const types = options.flatMap(({ name, value }) => {
     const isMachine = name === 'machine' || name === 'M';

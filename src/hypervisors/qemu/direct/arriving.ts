@@ -9,19 +9,19 @@ import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-di
 import { PAGE_BYTES } from '../memory.ts';
 import { holesOf, mapRam, type RamFile } from './ram-files.ts';
 
-/** The source found that it can, and both ends may: post-copy needs QEMU's own stream. */
+/** True when the source chose the direct road and post-copy is off. Post-copy needs QEMU's own stream. */
 export function goesDirect({ description, mayPostcopy = false }: IncomingOptions): boolean {
   return description.launch['memory'] === 'direct' && !mayPostcopy;
 }
 
 export class ArrivingMemory {
-  /** Nobody had touched the RAM, so the source may leave out what its guest never touched. */
+  /** The RAM was untouched, so the source may skip the pages that its guest never touched. */
   readonly wasEmpty: boolean;
   /** The pages that were untouched before anything landed. */
   readonly #holes: PageSet;
   readonly #region: NativeRegion;
   readonly #receiver: PageReceiver;
-  /** Digests of what an earlier attempt left in the RAM; null where the source asked for none of that. */
+  /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
   #before: BigUint64Array | null = null;
   #isClosed = false;
 
@@ -53,7 +53,7 @@ export class ArrivingMemory {
     return hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
-  /** Ends the peer's writes. Throws unless all that landed is in the RAM. */
+  /** Ends the peer's writes. Throws when a RAM file lost pages, or when an RDMA device can still write. */
   revoke(): void {
     if (this.#region.isLost) {
       const what = 'a RAM file of the incoming QEMU was truncated, or its file system is full';
@@ -65,12 +65,12 @@ export class ArrivingMemory {
     });
   }
 
-  /** Of the memory itself, while QEMU waits. */
+  /** Digests of the RAM itself, valid only until the guest runs. */
   digests(firstPage: number, pageCount: number): Uint8Array {
     return digestPages(this.#region, firstPage, pageCount);
   }
 
-  /** Of what landed, once the guest writes there. Holds when this is closed. */
+  /** A snapshot of the digests of landed pages, for use once the guest runs. The snapshot outlives `close`. */
   landedDigests(): LandedDigests {
     const digests = digestsIn(this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES));
     return (firstPage, pageCount) => {

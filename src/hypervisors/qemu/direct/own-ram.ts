@@ -1,7 +1,6 @@
 /**
- * RAM for the QEMUs that we start: a file without a name, which nobody else can open and which goes with its last
- * user. QEMU inherits it, and is told of it as of any file, since several releases move only such memory past their
- * stream.
+ * RAM for the QEMUs that dwcp starts: an anonymous file, freed when its last user exits. QEMU inherits the descriptor
+ * as a file backend, because several releases leave only file-backed RAM out of their stream.
  */
 import { closeSync, openSync } from 'node:fs';
 import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
@@ -14,12 +13,12 @@ import {
 } from '../command-line.ts';
 import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-words.ts';
 
-/** The first one that QEMU inherits lies behind standard input, output and errors. */
+/** The first inherited descriptor follows stdin, stdout and stderr. */
 const INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
 export interface OwnRamUse {
-  /** A file that the guest's first host had by name is not for a twin. */
+  /** A twin's named RAM files are replaced too, because their paths belong to the guest's first host. */
   readonly isTwin?: boolean;
   /** KVM's guests get such RAM as well. */
   readonly directUnderKvm?: boolean;
@@ -28,7 +27,7 @@ export interface OwnRamUse {
 }
 
 export class OwnRam {
-  /** For this one QEMU; what travels to other hosts and releases are the arguments of before. */
+  /** The arguments for this process only. Other hosts receive the original arguments. */
   readonly args: readonly string[];
   /** The RAM is that of the former twin, with the pages that had arrived. */
   readonly isTakenOver: boolean;
@@ -46,17 +45,17 @@ export class OwnRam {
     this.#regions = taken ?? files.map((file) => createRegion({ name, ...file }));
   }
 
-  /** What QEMU has to inherit, in this order. */
+  /** The descriptors that QEMU must inherit, in order. */
   get descriptors(): readonly number[] {
     return this.#regions.map(({ fd }) => fd);
   }
 
-  /** Whether a QEMU that is started again finds what was in the memory of the one before. */
+  /** True when the RAM outlives QEMU, so that a restarted QEMU finds the same contents. */
   get isKept(): boolean {
     return this.#regions.length > 0;
   }
 
-  /** A QEMU that runs has its own hold of it. Idempotent. */
+  /** Idempotent. A running QEMU keeps the RAM through its own descriptors. */
   close(): void {
     for (const region of this.#regions) region.close();
   }
@@ -88,7 +87,7 @@ interface WantedRam {
   readonly files: readonly RamPart[];
 }
 
-/** In the place of shared memfds and files, when they are the machine's RAM and not a device's. */
+/** Replaces shared memfd and file backends with inherited files. Null unless every backend is such guest RAM. */
 function ofBackends(options: readonly CommandOption[], isTwin: boolean): WantedRam | null {
   const files: RamPart[] = [];
   const { machine, modules } = memdevs(options);
@@ -113,7 +112,7 @@ function mayReplace(settings: Settings, isTwin: boolean): boolean {
   return settings.get('share') === 'on' && (type === 'memory-backend-memfd' || isFile);
 }
 
-/** As settings of a backend, in the place of what others are told. */
+/** The settings that turn a backend into the inherited file at `index`. */
 function inherited(index: number): Readonly<Record<string, string | null>> {
   return {
     'qom-type': 'memory-backend-file',
@@ -125,8 +124,9 @@ function inherited(index: number): Readonly<Record<string, string | null>> {
 }
 
 /**
- * Who says nothing but how much gets it, too, by the name that QEMU would have given it: a twin looks for that. KVM's
- * guests keep private memory, which has huge pages on more hosts, while they take no direct road.
+ * Adds an inherited backend to a command line that gives only `-m`. The backend keeps QEMU's default name, because
+ * migration matches RAM blocks by name. KVM guests keep private memory unless `directUnderKvm` is set: private memory
+ * gets huge pages on more hosts.
  */
 function ofNothingSaid(
   options: readonly CommandOption[],

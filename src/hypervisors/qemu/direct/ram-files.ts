@@ -15,12 +15,12 @@ import type { Qmp } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-words.ts';
 
 export interface RamFile extends MappedFile {
-  /** Of QEMU's object: its twin's has the same. */
+  /** The id of QEMU's backend object. The twin uses the same id. */
   readonly id: string;
 }
 
 export type FoundRam =
-  /** In an order that its twin has as well. */
+  /** The files are sorted by id, so that source and twin agree on the order. */
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
 interface Backend {
@@ -31,13 +31,13 @@ interface Backend {
   readonly sizeBytes: number;
 }
 
-/** Other kinds of backend are sent within the stream by some releases of QEMU, shared or not. */
+/** Only shared file backends qualify: some QEMU releases send other backends in the stream even when shared. */
 export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
   const listed = await qmp.ask<readonly { readonly id?: string }[]>('query-memdev');
   const mapped = sharedFiles(pid);
   const files: RamFile[] = [];
   for (const { id = '' } of listed) {
-    // What this QEMU does not tell of is no file that we know.
+    // A backend that QEMU cannot describe counts as not shared.
     const backend = await readBackend(qmp, id).catch(() => null);
     const file = backend === null ? null : fileOf(backend, pid, mapped);
     if (file === null) return { reason: `its RAM "${id}" is in no shared file` };
@@ -65,7 +65,7 @@ async function readBackend(qmp: Qmp, id: string): Promise<Backend | null> {
   };
 }
 
-/** By the file that QEMU names; one that has no name any more, by its size, if no other has the same. */
+/** Matches a backend to a mapping by inode. An unlinked file is matched by size, if that size is unique. */
 function fileOf(
   { isShared, path, sizeBytes }: Backend,
   pid: number,
@@ -95,7 +95,7 @@ export function mapRam(files: readonly RamFile[]): NativeRegion {
   return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
 }
 
-/** The pages of that region that nobody touched so far. */
+/** The untouched pages, numbered as in the region of `mapRam`. */
 export function holesOf(files: readonly RamFile[]): PageSet {
   return withOpen(files, (parts) => {
     const holes = createPageSet(sizeOfAll(files) / PAGE_BYTES);

@@ -1,6 +1,6 @@
 /**
- * Which road a QEMU guest's memory takes to another host, found by trying, on the very process. The direct one needs
- * RAM in a shared file that nobody but QEMU writes to, and a kernel that tells what QEMU wrote.
+ * The choice of road for a QEMU guest's memory, made by probing the running process. The direct road needs RAM in a
+ * shared file that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { readFileSync } from 'node:fs';
 import type { MemoryRoad } from '../../../ports/hypervisor.ts';
@@ -9,7 +9,7 @@ import { allPids, descriptorLinks } from '../find-process.ts';
 import type { Qmp } from '../qmp.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
-/** What writes to guest memory by pins or page tables of its own: no scan of QEMU's tells of that. */
+/** Devices that write guest memory past QEMU's page tables, so a dirty scan would miss their writes. */
 const WRITERS: ReadonlyMap<string, string> = new Map([
   ['/dev/vfio/', 'a passed-through device (VFIO)'],
   ['/dev/vhost-vdpa', 'a vhost-vdpa device'],
@@ -23,7 +23,7 @@ const SHARED_RAM =
 const UNDER_KVM =
   'it runs under KVM, where the direct road is not proven yet; migrations.directUnderKvm allows it';
 
-/** Says what keeps the guest from the direct road, and what to do where something can be done. */
+/** A `stream` result names the obstacle to the direct road, and the remedy if there is any. */
 export async function memoryRoad(
   qmp: Pick<Qmp, 'ask'>,
   pid: number,
@@ -46,7 +46,7 @@ function otherWriter(pid: number, files: readonly RamFile[]): string | null {
   for (const link of descriptorLinks(pid)) {
     for (const [prefix, name] of WRITERS) if (link.startsWith(prefix)) return name;
   }
-  // As `/proc/PID/maps` names them.
+  // `/proc/PID/maps` identifies a file by device and inode.
   const marks = files.map(({ device, inode }) => ` ${device} ${inode} `);
   const others = allPids().filter((each) => each !== pid && each !== process.pid);
   const other = others.find((each) => maps(each, marks));
@@ -62,7 +62,7 @@ function maps(pid: number, marks: readonly string[]): boolean {
   }
 }
 
-/** Watching begins and ends at once: nothing of it stays in QEMU. */
+/** The probe closes the tracker at once, so no tracking state stays in QEMU. */
 function tryTracking(pid: number, files: readonly RamFile[]): MemoryRoad {
   try {
     const { region, tracker } = trackRam(pid, files);

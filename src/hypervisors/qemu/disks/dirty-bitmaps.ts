@@ -1,6 +1,6 @@
 /**
- * What was written to a disk, kept by its QEMU. The bitmap of a pass records while the bitmap before it is read, since
- * QEMU exports none that records. The home bitmap records from the VM's arrival on, for the way back.
+ * QEMU's dirty bitmaps for a disk. Each pass starts a new bitmap, because QEMU cannot export a bitmap that still
+ * records. The home bitmap records from the VM's arrival on, so that a move back sends only the changes.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../memory.ts';
@@ -12,7 +12,7 @@ const PREFIX = 'dwcp-';
 const HOME = `${PREFIX}home-`;
 /** 8 MiB of QEMU's memory: up to 256 GiB a disk has a bit for each page. */
 const BITS_MAX = 2 ** 26;
-/** Each turn waits for QEMU's answer, in which QEMU goes on with what is under way. */
+/** The poll needs no delay: QEMU's main loop makes progress during each query. */
 const TURNS_MAX = 1_000;
 
 type Tracked = Pick<CopiedDisk, 'name' | 'nodeName' | 'sizeBytes'>;
@@ -26,7 +26,7 @@ export async function recordSinceArrival(qmp: Qmp, disk: Tracked, epoch: number)
   await qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeName(disk.name, epoch)));
 }
 
-/** The epoch of the home bitmap, if the active node of the disk has a whole one. */
+/** The epoch of the node's home bitmap. Null when that bitmap is missing, stopped or inconsistent. */
 export function recordedEpochOf(node: NodeFacts, disk: string): number | null {
   for (const { name = '', recording, inconsistent } of node['dirty-bitmaps'] ?? []) {
     const epoch = Number.parseInt(name.slice(HOME.length), 10);
@@ -35,7 +35,7 @@ export function recordedEpochOf(node: NodeFacts, disk: string): number | null {
   return null;
 }
 
-/** Of all disks, while nothing is exported. Home bitmaps stay. */
+/** Removes the pass bitmaps of all disks. No export may be active. Home bitmaps stay. */
 export async function removePassBitmaps(qmp: Qmp): Promise<void> {
   for (const { 'node-name': node, 'dirty-bitmaps': bitmaps = [] } of await readNodes(qmp)) {
     for (const { name = '' } of bitmaps) {
@@ -55,7 +55,7 @@ export class DirtyBitmaps {
     this.#disk = disk;
   }
 
-  /** Begins to record, before the first byte is read. With an epoch, what its home bitmap has counts as written. */
+  /** Starts recording, and must precede the first read. The home bitmap of `homeEpoch` is merged in as dirty. */
   async begin(homeEpoch: number | null): Promise<void> {
     const target = this.#recording;
     await this.#qmp.ask('block-dirty-bitmap-add', newBitmap(this.#disk, target));
@@ -65,7 +65,7 @@ export class DirtyBitmaps {
     await this.#qmp.ask('block-dirty-bitmap-merge', { node, target, bitmaps });
   }
 
-  /** Since `begin`, or the start of the last `exportDirty`. */
+  /** Bytes dirtied since `begin`, or since the start of the last `exportDirty`. */
   async dirtyBytes(): Promise<number> {
     const { 'dirty-bitmaps': bitmaps = [] } = await readNode(this.#qmp, this.#disk.nodeName);
     const found = bitmaps.find(({ name }) => name === this.#recording);
@@ -74,7 +74,7 @@ export class DirtyBitmaps {
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move the VM again.' });
   }
 
-  /** While `read` runs, QEMU serves the disk with a bitmap of what was written so far. Another bitmap takes over. */
+  /** Exports the disk with its frozen bitmap while `read` runs. A new bitmap records later writes. */
   async exportDirty(read: (exportName: string, bitmap: string) => Promise<void>): Promise<void> {
     const frozen = { node: this.#disk.nodeName, name: this.#recording };
     this.#pass += 1;

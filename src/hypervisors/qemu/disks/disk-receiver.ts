@@ -1,4 +1,4 @@
-/** One disk on its way here: its blocks land in an image beside a QEMU that waits, and has not taken its disks yet. */
+/** The receiver of one disk. Blocks land in the image while the twin waits with its disks inactive. */
 import { randomBytes } from 'node:crypto';
 import { DISK_SECRET_BYTES, type DiskContents } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
@@ -11,7 +11,7 @@ import type { Target } from './images/targets.ts';
 import { type Lane, laneOf } from './page-batches.ts';
 import { SurveySender } from './survey.ts';
 
-/** What landed is flushed as it comes, since the stopped guest waits for the last flush. */
+/** Regular flushes keep the last flush short, which counts as downtime. */
 const FLUSH_EVERY_MS = 250;
 
 export class DiskReceiver {
@@ -48,7 +48,7 @@ export class DiskReceiver {
     this.#flushes = setInterval(() => this.#flush(), FLUSH_EVERY_MS);
   }
 
-  /** Tells the source what the target holds, once the source has given the cue. Never rejects. */
+  /** Sends the survey of the target after the source's cue. Never rejects. */
   async survey(cue: Promise<unknown>): Promise<void> {
     try {
       await cue;
@@ -64,13 +64,13 @@ export class DiskReceiver {
     }
   }
 
-  /** Afterwards nothing of ours can write to the image, and all that was acknowledged outlives a power loss. */
+  /** Resolves once dwcp can no longer write the image and every acknowledged block is durable. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** Of the image as it was closed, while the guest writes already. Asked for in order, once. */
+  /** Digests of the image at `close`, before any guest write. Reading the last page frees all digests. */
   digests(firstPage: number, pageCount: number): Uint8Array {
     const { image } = this.#opened;
     const digests = image.digests(firstPage, pageCount);

@@ -1,7 +1,7 @@
 /**
- * One disk of a running QEMU on its way to another host. QEMU's dirty bitmaps say what changed, and a read-only export
- * gives the blocks to our own threads; the guest waits for neither. A pass reads a disk that lives, so only the pass
- * after the guest stopped is exact: what changed meanwhile is in the bitmap of the next.
+ * The sender of one disk of a running QEMU. Dirty bitmaps name the changed blocks, and native threads read them from a
+ * read-only export. The guest waits for neither. A write during a pass goes into the next pass's bitmap, so only the
+ * pass after the guest stops is exact.
  */
 import {
   type DiskContents,
@@ -21,7 +21,7 @@ import { type CopiedDisk, type DiskOffer, pagesOf } from './disk-terms.ts';
 import { type Lane, PageBatches } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
-/** Read at once. A batch costs a bit for every page of the disk, so a large disk gets large batches. */
+/** The bytes read per batch. A batch costs a bit for every page of the disk, so a large disk gets large batches. */
 const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perDiskByte: 1 / 4096 };
 
 export interface DiskSenderParts {
@@ -64,12 +64,12 @@ export class DiskSender {
     }
   }
 
-  /** What is yet to be looked at or to land, as far as that is known. */
+  /** An estimate of the bytes still to be read or acknowledged. */
   get remainingBytes(): number {
     return this.#unreadBytes + this.#batches.counters().pendingPages * PAGE_BYTES;
   }
 
-  /** Of all passes. */
+  /** The total over all passes. */
   get sentPages(): number {
     return this.#sentPages;
   }
@@ -87,7 +87,7 @@ export class DiskSender {
     await this.landed();
   }
 
-  /** Sends what was written since the pass before began. Done once that is read; the next pass needs `landed` first. */
+  /** Sends the blocks dirtied since the previous pass began. Await `landed` before the next pass. */
   async pass(): Promise<void> {
     await this.measure();
     if (this.#unreadBytes === 0) return;
@@ -103,7 +103,7 @@ export class DiskSender {
     this.#unreadBytes = await this.#bitmaps.dirtyBytes();
   }
 
-  /** After the last pass. A write that QEMU took since, from whomever, would be lost with the move. */
+  /** Throws `ERR_DWCP_GUEST_STATE` if the disk was written after the last pass: the move would lose that write. */
   async checkAllSent(): Promise<void> {
     if ((await this.#bitmaps.dirtyBytes()) === 0) return;
     const what = `disk "${this.disk.name}" was written after its guest had stopped`;

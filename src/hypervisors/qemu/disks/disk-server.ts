@@ -1,11 +1,11 @@
-/** The one server of exports that a guest's QEMU can have, at a socket that only this host's agent finds. */
+/** The NBD server of a guest's QEMU, on a socket private to the agent. QEMU allows only one such server. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import type { Qmp } from '../qmp.ts';
 import { isOurs, removePassBitmaps } from './dirty-bitmaps.ts';
 
-/** Answers the path of the socket. */
+/** Returns the socket path. Throws `ERR_DWCP_GUEST_STATE` while another program has an export. */
 export async function startDiskServer(qmp: Qmp, runDirectory: string): Promise<string> {
   const exports = await qmp.ask<readonly { readonly id: string }[]>('query-block-exports');
   const other = exports.find(({ id }) => !isOurs(id));
@@ -22,7 +22,7 @@ export async function startDiskServer(qmp: Qmp, runDirectory: string): Promise<s
   return path;
 }
 
-/** Takes away what a move left in QEMU, also the move of an earlier agent. Somebody else's server stays. */
+/** Removes the server and pass bitmaps of a move, even an earlier agent's. Another program's server stays. */
 export async function stopDiskServer(qmp: Qmp, runDirectory: string): Promise<void> {
   if (!existsSync(socketIn(runDirectory))) return;
   await qmp.ask('nbd-server-stop');

@@ -1,4 +1,4 @@
-/** What the two hosts of a move tell each other of its disks, in the launch of the guest and in the endpoint. */
+/** The disk terms of a move. The source sends them in `launch`, and the destination answers in the endpoint. */
 import { z } from 'zod';
 import { DISK_SECRET_BYTES } from '../../../native.ts';
 import type {
@@ -22,7 +22,7 @@ export interface DiskTerms {
 }
 
 export interface CopiedDisk extends DiskDescription {
-  /** At the source, as `nodeName` is. */
+  /** The path at the source. */
   readonly file: string;
   /** The block node whose dirty bitmaps see every write. */
   readonly nodeName: string;
@@ -30,7 +30,7 @@ export interface CopiedDisk extends DiskDescription {
   readonly topBytes: number;
   /** Null for a raw image. */
   readonly clusterBytes: number | null;
-  /** Of a read-only medium, which the destination may have itself; null for a disk that is written. */
+  /** The `likenessOf` a read-only medium, which the destination may already have. Null for a writable disk. */
   readonly likeness: string | null;
   /** The backing files, nearest first. */
   readonly bases: readonly Base[];
@@ -38,7 +38,7 @@ export interface CopiedDisk extends DiskDescription {
   readonly recordedEpoch: number | null;
   /** Where the operator wants the image; null leaves that to the destination. */
   readonly target: string | null;
-  /** The operator has given up what is in `target`. */
+  /** The operator allows overwriting the contents of `target`. */
   readonly mayOverwrite: boolean;
 }
 
@@ -50,14 +50,16 @@ export interface Base {
 
 export interface SharedDisk {
   readonly file: string;
-  /** By which the destination proves that it sees this very file; null where the operator said so. */
+  /** The inode proves that the destination sees the same file. Null when the operator declared the disk shared. */
   readonly inode: string | null;
 }
 
 /**
- * What a target holds before the first block comes. `zeros`: nothing. `departure`: the disk as it was when the VM left,
- * one epoch ago. `unknown`: anything, which a survey tells. `medium`: the destination's own copy of a read-only medium,
- * surveyed and never written.
+ * The contents of a target before the first block arrives.
+ * - `zeros`: nothing.
+ * - `departure`: the disk as the VM left it, one epoch ago.
+ * - `unknown`: any data, so a survey is needed.
+ * - `medium`: the destination's own copy of a read-only medium, surveyed and never written.
  */
 export type Holding = 'zeros' | 'departure' | 'unknown' | 'medium';
 
@@ -134,7 +136,7 @@ export function concernsDestination({ copied, shared }: DiskTerms): boolean {
   return copied.length > 0 || shared.some(({ inode }) => inode !== null);
 }
 
-/** What the session knows of a disk. */
+/** The fields of a disk that the session needs. */
 export function toldDisk({ name, format, sizeBytes, usedBytes }: DiskDescription): DiskDescription {
   return { name, format, sizeBytes, usedBytes };
 }

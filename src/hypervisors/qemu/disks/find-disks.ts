@@ -60,7 +60,7 @@ export async function checkStillCopied(qmp: Qmp, disk: CopiedDisk): Promise<void
   if (whyNot !== null) throw notCopied(disk.name, whyNot);
 }
 
-/** By the names that operators use, in letters that a file may have. */
+/** The media keyed by disk name. Names are sanitised because they become file names. */
 function mediaOf(drives: readonly DriveDefinition[]): ReadonlyMap<string, MediumDefinition> {
   const media = new Map<string, MediumDefinition>();
   for (const { name, medium } of drives) {

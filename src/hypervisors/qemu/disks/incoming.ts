@@ -48,7 +48,7 @@ export class IncomingWithDisks implements IncomingGuest {
     return this.#parts.memory.reference;
   }
 
-  /** The commit waits for this: QEMU itself keeps nobody from writing below a guest that runs. */
+  /** The commit waits until the images are closed, because QEMU cannot stop dwcp's writes under a running guest. */
   loaded(done: Completion<void>): void {
     complete(async () => {
       const memory = promised<void>((loaded) => this.#parts.memory.loaded(loaded));
@@ -110,7 +110,7 @@ export class IncomingWithDisks implements IncomingGuest {
     }, done);
   }
 
-  /** Before the guest's first instruction. A disk without this bitmap is surveyed on its way back. */
+  /** The home bitmaps must start before the guest runs. A disk without a home bitmap is surveyed on its way back. */
   async #recordFromHere(): Promise<void> {
     const { memory, receivers, arrival } = this.#parts;
     const media = (await readDrives(memory.qmp, '/')).flatMap(({ medium }) => medium ?? []);

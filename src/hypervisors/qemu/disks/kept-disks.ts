@@ -18,7 +18,7 @@ import { PAGE_BYTES } from '../memory.ts';
 import { type DiskTerms, secretSchema } from './disk-terms.ts';
 
 const FILES_MAX = 16;
-/** The first 64 GiB of a file are what an index can hold. */
+/** An index holds at most the first 64 GiB of a file. */
 const PAGES_MAX = 2 ** 24;
 const SCAN_PAGES = 4096;
 /** Indexing delays the first round. A link of 1 Gbit/s carries a GiB in twice this time. */
@@ -26,13 +26,13 @@ const INDEX_MS_PER_GIB = 4_000;
 
 const secretsSchema = z.record(z.string(), secretSchema);
 
-/** One host's share in the names of a move. */
+/** The kept disks that one end of a move has open for naming pages. */
 export class KeptDisks {
-  /** By file, for the endpoint. Empty at the source. */
+  /** The hash secrets in hex, keyed by file, for the endpoint. Empty at the source. */
   readonly secrets: Record<string, string> = {};
   readonly #open: { readonly image: DiskImage; readonly contents: DiskContents }[] = [];
 
-  /** At the destination, once the twin was found to have the source's drives. */
+  /** Opens the files at the destination. The twin's drives must already have been checked against the source's. */
   static offer({ description, link }: IncomingOptions): KeptDisks {
     const kept = new KeptDisks();
     for (const file of keptFiles(description.launch)) {
@@ -47,7 +47,7 @@ export class KeptDisks {
     return kept;
   }
 
-  /** At the source. A file that cannot be read costs only what its names would have saved. */
+  /** Indexes the files at the source. An unreadable file is skipped, and its pages travel in full. */
   static async index(options: OutgoingOptions, memoryBytes: number): Promise<KeptDisks> {
     const { link, launch = {}, endpoint } = options;
     const kept = new KeptDisks();

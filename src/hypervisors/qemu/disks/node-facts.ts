@@ -1,4 +1,4 @@
-/** What QEMU says of its block nodes. */
+/** Block nodes as `query-named-block-nodes` reports them. */
 import { DwcpError } from '../../../util/errors.ts';
 import type { Qmp } from '../qmp.ts';
 

@@ -43,7 +43,7 @@ export async function openOutgoing(
 async function openMemory(guest: QemuGuest, options: OutgoingOptions): Promise<OutgoingMigration> {
   const kept = await KeptDisks.index(options, guest.description.memoryBytes);
   try {
-    // A name that is refused costs a round trip, which a stopped guest does not have.
+    // Naming ends with the rounds, because a refused name would add a round trip to the downtime.
     const onRoundsOver = (): void => kept.close();
     return await promised((done) => openQemuOutgoing(guest, { ...options, onRoundsOver }, done));
   } catch (error) {

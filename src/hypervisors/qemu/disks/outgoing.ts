@@ -1,7 +1,7 @@
 /**
- * The source's end of a VM that takes disks along. Whole disks go first, since memory that waited would only be written
- * again; from then on a round is one of both. Once the guest stopped, QEMU waits with its hand-over until the last
- * block is read.
+ * The source's end of a move with disks. Whole disks go first, because memory sent meanwhile would be dirtied again.
+ * Later rounds cover both disks and memory. After the guest stops, QEMU delays its switchover until the last block is
+ * read.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
@@ -42,7 +42,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly #stretches: readonly Stretch[];
   readonly #departure: Departure;
   #cue: SurveySender | null = null;
-  /** What the senders ask of QEMU now. Never rejects. */
+  /** The senders' current work, which an abort must wait for. Never rejects. */
   #working: Promise<unknown> = Promise.resolve();
   #areDisksWhole = false;
   #isClosed = false;
@@ -80,14 +80,14 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const disks = senders.map((sender) => {
       return { file: sender.offer.file, wireBytes: sender.counters().wireBytes };
     });
-    // QEMU counts its memory only once that moves.
+    // QEMU reports remaining memory only after its migration starts.
     const waiting = this.#areDisksWhole ? {} : { remainingBytes: guest.description.memoryBytes };
     return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
     const { memory, senders, qmp } = this.#parts;
-    // A name that is refused costs a round trip, which a stopped guest does not have.
+    // Naming ends here, because a refused name would add a round trip to the downtime.
     for (const sender of senders) sender.stopNaming();
     this.#report(async () => {
       const stopped = await promised<RoundReport>((reported) => memory.stopAndCopy(reported));
@@ -125,7 +125,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         await promised<void>((runs) => memory.abort(runs));
       }
       await Promise.all([closed, this.#working]);
-      // The guest runs, and the next move takes away what is left here.
+      // A failure is harmless: the guest runs, and the next move cleans up.
       await stopDiskServer(qmp, guest.runDirectory).catch(() => {});
     }, done);
   }
@@ -175,7 +175,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     if (this.#isClosed) throw new DwcpError('ERR_DWCP_CANCELLED', 'the move has ended');
   }
 
-  /** Adds the disks to what `work` reports of memory. */
+  /** Adds the disks' figures to the memory report of `work`. */
   #report(work: () => Promise<RoundReport>, done: Completion<RoundReport>): void {
     const sumOf = (key: 'sentPages' | 'remainingBytes'): number =>
       this.#parts.senders.reduce((sum, sender) => sum + sender[key], 0);

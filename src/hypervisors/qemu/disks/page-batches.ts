@@ -23,7 +23,7 @@ export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'pr
   readonly link: BulkLink;
 }
 
-/** Of the disk with this index in a move. The index behind the last disk is that of the cue for surveys. */
+/** The lane of the disk at `index`. The index after the last disk carries the cue for surveys. */
 export function laneOf({ link, transferId, epoch, profile = 'v3' }: Lane, index: number): Lane {
   return { link, transferId: diskTransferId(transferId, index), epoch, profile };
 }
@@ -32,7 +32,7 @@ export class PageBatches {
   readonly region: NativeRegion;
   readonly #pageCount: number;
   readonly #sender: PageSender;
-  /** The oldest first. No page is in two of them. */
+  /** Batches in flight, oldest first. No page is in two batches. */
   readonly #underWay: NativePageSet[] = [];
   #wake: () => void = () => {};
   #error: DwcpError | null = null;

@@ -69,7 +69,7 @@ export async function checkTargets(dataDir: string, description: GuestDescriptio
   const records = new ImageRecords(dataDir);
   shared.forEach(proveShared);
   const coming = await Promise.all(copied.map((disk) => lookFor(disk, records)));
-  // The epoch decides what is sent, never whether a target is fit.
+  // Any epoch will do: the epoch selects the blocks to send, and never makes a target unfit.
   chooseTargets(coming, { records, vm: description.name, migrationId: '', epoch: 0 });
 }
 

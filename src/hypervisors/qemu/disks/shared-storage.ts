@@ -1,6 +1,6 @@
 /**
- * Storage that both hosts see, found without anybody's word. A wrong guess would run the guest on another file of the
- * same name, so the source only proposes, and the destination proves.
+ * Detection of storage that both hosts see. A wrong guess would run the guest on another file of the same name, so the
+ * source only proposes and the destination proves.
  */
 import { statfsSync, statSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';

@@ -28,7 +28,7 @@ const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
 const SCAN_PAGES = 64 * HASHES_PER_PAGE;
 const POLL_MS = 5;
 
-/** A page of hashes for so many of the disk, and the end mark behind them. The cue is the survey of no pages. */
+/** A survey is the pages of hashes plus one page as end mark. The cue is the survey of an empty disk. */
 function surveyPagesOf(diskPages: number): number {
   return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
 }
@@ -80,7 +80,7 @@ export class SurveyReceiver {
     });
   }
 
-  /** What the hashes took on the link, without frames. */
+  /** The bytes of hashes received, excluding framing. */
   get receivedBytes(): number {
     return this.#receiver.counters().landedBytes;
   }

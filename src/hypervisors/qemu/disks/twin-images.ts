@@ -17,7 +17,7 @@ export interface PlacedImage {
   readonly file: string;
   readonly format: string;
   readonly isDevice: boolean;
-  /** As the image's own header names them. */
+  /** The backing chain named by the image's own header. */
   readonly backingFiles: readonly string[];
 }
 
@@ -25,7 +25,7 @@ type Launch = GuestDescription['launch'];
 
 const NAMES_BACKING = /^backing(?:\.|$)/;
 
-/** The definition changes too, and the twin is held against that: a file that the arguments missed is found there. */
+/** The definition is rewritten too, so the twin check catches a file that the argument rewrite missed. */
 export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
   if (vm === null) throw new DwcpError('ERR_DWCP_PROTOCOL', 'disks of a VM without a definition');
@@ -60,7 +60,7 @@ function placedOption(
   const own = settings.without((key) => NAMES_BACKING.test(key));
   const placed = below ? own : withFile(own, image);
   if (drive === null) return { name: 'blockdev', value: String(placed) };
-  // QEMU would guess the format from what the target holds before the disk has come.
+  // The format is explicit, because QEMU would otherwise probe a target that is still unfilled.
   const format = placed.get('driver') === null ? { format: image.format } : {};
   return { name: 'drive', value: String(placed.with(format)) };
 }

@@ -1,4 +1,4 @@
-/** A target from the moment in which a move takes it, until the VM runs with the image or the move has failed. */
+/** A move's claim on a target image. The claim lasts until the VM runs with the image or the move fails. */
 import { appendFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isReadOnly } from '../disk-terms.ts';
@@ -18,7 +18,7 @@ export function claim(target: Target, arrival: Arrival): void {
   if (disk.format === 'raw') truncateSync(file, disk.sizeBytes);
 }
 
-/** Of a failed move in which no block came: the host is as it was. */
+/** Undoes the claim of a move that failed before any block arrived. */
 export function unclaim({ file, holds, record }: Target, { records }: Arrival): void {
   if (holds === 'medium') return;
   if (holds !== 'zeros' && record !== null) return records.write(record);
@@ -26,7 +26,7 @@ export function unclaim({ file, holds, record }: Target, { records }: Arrival): 
   if (holds === 'zeros') rmSync(file, { force: true });
 }
 
-/** Of a failed move in which blocks came: the next move sends only what the image lacks. */
+/** Keeps the partial image of a failed move, so that a retry sends only the missing blocks. */
 export function keepForRetry(target: Target, arrival: Arrival): void {
   if (target.holds !== 'medium') noteArriving(target, arrival, statSync(target.file).mtimeMs);
 }

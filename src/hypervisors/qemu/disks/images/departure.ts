@@ -21,7 +21,7 @@ export class Departure {
     this.#records = new ImageRecords(host.dataDir);
   }
 
-  /** The images are stale, durably, before the destination hears that it may commit. */
+  /** Marks the images stale. The mark must be durable before the destination may commit. */
   note(): void {
     for (const { name, file, format, sizeBytes } of this.#written) {
       const image = { disk: name, file, format, sizeBytes, writtenMs: statSync(file).mtimeMs };
@@ -29,7 +29,7 @@ export class Departure {
     }
   }
 
-  /** The VM stays. */
+  /** Clears the stale mark, because the VM stays here. */
   revoke(): void {
     this.#records.settle(
       this.#move.vm,
@@ -37,7 +37,7 @@ export class Departure {
     );
   }
 
-  /** Read from the image itself, never from what was sent. */
+  /** The digests come from the image itself, so that they can reveal a block that was never sent. */
   async digests(disk: CopiedDisk, firstPage: number, pageCount: number): Promise<Uint8Array> {
     const opening = this.#opened.get(disk) ?? openToRead(this.#host, disk);
     this.#opened.set(disk, opening);

@@ -80,7 +80,7 @@ export function isDevice(path: string): boolean {
   return identityOf(path)?.startsWith('device') ?? false;
 }
 
-/** Paths to all that a process has open; null when the process is not ours to look at. */
+/** The `/proc` paths of a process's open files. Null when the process cannot be inspected. */
 export function filesOpenIn(pid: number): readonly string[] | null {
   const folder = `/proc/${pid}/fd`;
   try {

@@ -15,7 +15,7 @@ export interface OpenImage {
 
 export interface OpenTarget extends OpenImage {
   readonly target: Target;
-  /** A new overlay holds what its base does. */
+  /** May differ from `target.holds`: a new overlay shows the contents of its base. */
   readonly holds: Holding;
 }
 
@@ -23,7 +23,7 @@ export function openToRead(host: ImageHost, disk: CopiedDisk): Promise<OpenImage
   return open(host, disk, disk.file, false);
 }
 
-/** Of a target that was claimed. */
+/** The target must already be claimed. */
 export async function openTarget(host: ImageHost, target: Target): Promise<OpenTarget> {
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw') {
@@ -38,7 +38,7 @@ export async function openTarget(host: ImageHost, target: Target): Promise<OpenT
   } catch (error) {
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
-    // Somebody writes to the base, or its own backing file is missing here: the disk comes flat.
+    // The base is locked by a writer or lacks its own backing file, so the disk is copied flat.
     truncateSync(file, 0);
     return openTarget(host, { ...target, base: null });
   }

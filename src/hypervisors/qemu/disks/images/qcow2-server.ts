@@ -33,7 +33,7 @@ const POLL_MS = 5;
 export class Qcow2Server {
   readonly #qmp: Qmp;
   readonly #process: ProcessIdentity;
-  /** Among the folders of guests, where the next agent ends every QEMU that has no record. */
+  /** The folder lies among the run directories, so a restarted agent ends this QEMU as an orphan. */
   readonly #folder: string;
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
@@ -56,7 +56,7 @@ export class Qcow2Server {
     this.#folder = folder;
   }
 
-  /** Into an empty file. */
+  /** `filename` must be an existing empty file. */
   async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
     const options = {
       driver: 'qcow2',

@@ -1,7 +1,7 @@
 /**
- * What this host knows of the images of disks that moved: a record for each image in `disks/VM/` of its data directory,
- * durable before the image is written or given up. Records tell an image that is ours to write from somebody's file,
- * and a stale image from a disk that may be started.
+ * This host's records of moved disks: one record per image, in `disks/VM/` of the data directory. A record is durable
+ * before its image is written or given up. Records tell dwcp's images from foreign files, and stale images from current
+ * images.
  */
 import { createHash } from 'node:crypto';
 import {
@@ -28,19 +28,19 @@ export interface ImageRecord {
    * on elsewhere under `epoch`.
    */
   readonly state: 'arriving' | 'here' | 'left';
-  /** Of the VM, from when on the state holds. */
+  /** The VM's epoch from which `state` holds. */
   readonly epoch: number;
   readonly migrationId: string;
-  /** The file's time of change when we gave the image up, by which a later writer shows; 0 before that. */
+  /** The file's mtime when dwcp gave the image up, which exposes later writes. 0 before that. */
   readonly writtenMs: number;
   /** The copy of a read-only medium never becomes stale. */
   readonly isReadOnly?: boolean | undefined;
 }
 
 export interface StoredRecord extends ImageRecord {
-  /** Of the record itself. */
+  /** The path of the record file. */
   readonly path: string;
-  /** Of the image, as `identityOf` says. */
+  /** The `identityOf` the image. */
   readonly identity: string | null;
 }
 
@@ -95,7 +95,7 @@ export class ImageRecords {
     );
   }
 
-  /** Takes the place of all that was known of the image. Durable on return. */
+  /** Replaces every earlier record of the image. Durable on return. */
   write(record: ImageRecord): void {
     const { vm, disk, file } = record;
     const folder = this.folderOf(vm);

@@ -7,7 +7,7 @@ import { driveSettings } from '../../drive-names.ts';
 import { filesOpenIn } from './files.ts';
 import { ImageRecords } from './records.ts';
 
-/** Before QEMU starts, so that the image stays as it is. */
+/** The check runs before QEMU starts, so that a stale image is never modified. */
 export function refuseStaleArguments(dataDir: string, args: readonly string[]): void {
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];

@@ -11,7 +11,7 @@ export interface Arrival {
   readonly records: ImageRecords;
   readonly vm: string;
   readonly migrationId: string;
-  /** Under which the VM will run here. */
+  /** The epoch under which the VM will run here. */
   readonly epoch: number;
 }
 
@@ -26,7 +26,7 @@ export interface Target extends ComingDisk {
   readonly file: string;
   /** `zeros`: the image is yet to be made. */
   readonly holds: Holding;
-  /** What was known of the image before this move. */
+  /** The image's record from before this move. */
   readonly record: StoredRecord | null;
 }
 
