@@ -1,34 +1,34 @@
 /**
- * A control group of its own for every guest that this host starts. A process is born into the group of its
- * parent, and whoever ends that one whole, as a service manager does, would end its guests too.
+ * A separate control group for every guest that this host starts. A child inherits its parent's group, so a service
+ * manager that stops the agent would otherwise kill the guests too.
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { join } from 'node:path';
 
-/** Beside the groups of others, at the top of cgroup v2. */
+/** The parent of the guests' groups, directly under the cgroup v2 root. */
 const GROUPS = 'dwcp-guests';
 
 let refusal: string | null = null;
 
-/** Why guests that this process started end together with it; null when none does. */
+/** The reason why the latest guest could not leave the agent's group. Null when that guest is safe. */
 export function sharedGroup(): string | null {
   return refusal;
 }
 
 /**
- * Moves a process with all its threads out of the group of this one. A guest that cannot leave runs all the same,
- * and {@link sharedGroup} says why.
+ * Moves a process and its threads out of the agent's group. A guest that cannot leave still runs.
+ * {@link sharedGroup} then gives the reason.
  */
 export function leaveOurGroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
-    // Nobody ends the topmost group, so nothing is lost with a guest in it.
+    // The root group is never killed, so a guest may safely stay there.
     refusal = groupOf('self') === '/' ? null : problem;
     done();
   };
   try {
     const group = makeGroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');
-    // The kernel takes its time to move a process: not in this thread.
+    // The write is asynchronous, because the kernel is slow to move a process.
     writeFile(join(group, 'cgroup.procs'), String(pid), (error) => {
       finish(error === null || error.code === 'ESRCH' ? null : refused(error));
     });
@@ -37,7 +37,7 @@ export function leaveOurGroup(pid: number, done: () => void): void {
   }
 }
 
-/** Its path in cgroup v2; null when the process is gone or this host has none. */
+/** The cgroup v2 path of a process. Null when the process is gone or the host lacks cgroup v2. */
 export function groupOf(pid: number | 'self'): string | null {
   try {
     return /^0::(.*)$/m.exec(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))?.[1] ?? null;
@@ -61,7 +61,7 @@ function makeGroup(pid: number): string | null {
   return group;
 }
 
-/** Of guests that ended. The kernel removes no group with a process in it. */
+/** Removes the groups of guests that ended. The kernel refuses to remove a group that has a process. */
 function removeEmpty(groups: string, except: string): void {
   for (const name of readdirSync(groups)) {
     if (name === except || !/^\d+$/.test(name)) continue;

@@ -1,6 +1,6 @@
 /**
- * What the kernel and the guests of a host say of its memory. Guests of others, such as libvirt's, take RAM as they
- * touch it, too. `root` is where `/proc` and `/sys` lie.
+ * A host's memory figures, from the kernel. Guests of other managers, such as libvirt, count too, because every guest
+ * takes RAM on first touch. `root` is the folder that holds `/proc` and `/sys`.
  */
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -10,16 +10,16 @@ import { ramParts } from './qemu/ram-words.ts';
 
 export interface HugePages {
   readonly pageBytes: number;
-  /** Neither used nor reserved, with those that the kernel makes when they are asked for. */
+  /** Bytes neither used nor reserved, including the surplus pages that the kernel may allocate on demand. */
   readonly freeBytes: number;
 }
 
 const POOLS = 'sys/kernel/mm/hugepages';
-/** By whichever name a distribution has QEMU. */
+/** The names that distributions give the QEMU binary. */
 const QEMU = /^(?:qemu-system-.+|qemu-kvm|kvm)$/;
 const MEMORY_GUEST = 'dwcp-guest';
 
-/** Without what the pools of huge pages hold. */
+/** `MemAvailable`, which excludes the pools of huge pages. */
 export function availableBytes(root: string): number {
   return fieldsBytes(join(root, 'proc/meminfo'), ['MemAvailable']);
 }
@@ -37,7 +37,7 @@ export function hugePages(root: string): readonly HugePages[] {
   });
 }
 
-/** What guests on this host were promised in pages of 4 KiB and have not touched yet. */
+/** The bytes promised to this host's guests and not yet touched, excluding huge pages. */
 export function untouchedBytes(root: string): number {
   const pids = namesIn(join(root, 'proc')).map(Number).filter(Number.isInteger);
   return pids.reduce((sum, pid) => {
@@ -46,7 +46,7 @@ export function untouchedBytes(root: string): number {
       .slice(0, -1);
     const promisedBytes = promised(words, pid);
     if (promisedBytes === 0) return sum;
-    // What arrived in a shared file is there, and the guest has not looked at it yet.
+    // Pages that landed in a shared file take memory before they appear in the guest's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), filledBytes(pid, root));
     return sum + Math.max(0, promisedBytes - touchedBytes);
   }, 0);

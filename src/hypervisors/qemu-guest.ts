@@ -61,7 +61,7 @@ export type QemuGuestOptions = {
   readonly sharedDisks?: readonly string[];
 } & (
   | {
-      /** Starts QEMU with these, `@RUN@` standing for the guest's own folder. */
+      /** The arguments to start QEMU with. `@RUN@` stands for the guest's own folder. */
       readonly args: readonly string[];
       /** Default: `qemu-system-x86_64` on the PATH. */
       readonly qemu?: QemuBinary;
@@ -191,7 +191,7 @@ class QemuHypervisor implements Hypervisor {
         // The room is held until there is a process that the room is promised to.
         const releaseRoom = holdRoom(smallPagesBytes(wanted));
         const waiting = await wait().finally(releaseRoom);
-        // The memory is there twice until the guest runs: in QEMU, which has promised it now, and beside it.
+        // Staging needs room for a second copy of the memory. The twin's own copy is already counted.
         const hasRoom = roomBytes() > description.memoryBytes;
         const byPages = options.mayPostcopy !== true && hasRoom && waiting.ram === null;
         const waitAgain = async (): Promise<WaitingQemu> => {
@@ -226,7 +226,7 @@ class QemuHypervisor implements Hypervisor {
     return { guest, qmp, qemuPath, ram: files };
   }
 
-  /** Rejects unless the QEMU that came to be is the VM that runs at the source. */
+  /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started twin differs from the source's VM. */
   async #startTwin(
     description: GuestDescription,
     terms: TwinWithRam,
@@ -277,7 +277,7 @@ class QemuHypervisor implements Hypervisor {
     }, done);
   }
 
-  /** Only QEMUs that we started: one adopted by its socket is its owner's to end. */
+  /** Kills only QEMUs that dwcp started. An adopted QEMU is left to its owner. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     complete(async () => {
       const removed: string[] = [];
@@ -306,7 +306,7 @@ interface Managed {
   readonly directUnderKvm: boolean;
 }
 
-/** Asks QEMU what it is and notes it, so that a restarted agent knows it without asking. */
+/** Connects to QEMU and writes the guest's record, because a restarted agent cannot query a frozen QEMU. */
 async function manage(managed: Managed): Promise<QemuGuest> {
   const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
   const listener = { onEvent: () => {}, onClose: () => {} };
@@ -348,7 +348,7 @@ function running(
   return { qmpPath, process, args, monitors };
 }
 
-/** As earlier releases did, by the few words that they send. */
+/** The fallback check for a source of an earlier release, which sends no definition. */
 function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
   const keys = new Set([...Object.keys(wanted.machine), ...Object.keys(found.machine)]);
   const pairs = [...keys].map((key) => [key, wanted.machine[key], found.machine[key]] as const);
@@ -365,7 +365,6 @@ function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
   }
 }
 
-/** A QEMU that was let go is none of ours to end. */
 function isInUse(runDirectory: string): boolean {
   return processesOf(runDirectory).length > 0;
 }
@@ -376,7 +375,7 @@ function processesOf(runDirectory: string): readonly number[] {
   return [...names].flatMap((name) => processesWith(qmpArgument(name)));
 }
 
-/** Every process that was started for this folder; how many there were. */
+/** Kills every process started for this folder, and returns their number. */
 async function killAll(runDirectory: string): Promise<number> {
   const found = processesOf(runDirectory).flatMap((pid) => {
     const startTicks = readStartTicks(pid);

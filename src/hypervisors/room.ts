@@ -1,7 +1,6 @@
 /**
- * How much memory this host could give to one more guest. What the kernel calls available may be promised
- * already: a guest takes its RAM as it touches it, and the copies that migrations keep fill as pages travel.
- * Whoever counts on it makes the kernel kill a guest.
+ * The memory that this host can give to another guest. The kernel's "available" figure is too high: guests take RAM on
+ * first touch, and staging fills as pages travel. Trusting that figure would get a guest OOM-killed.
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
@@ -10,10 +9,7 @@ import type { RamPart } from './qemu/ram-words.ts';
 
 let heldBytes = 0;
 
-/**
- * Room that somebody is about to fill, with memory of this process or with a guest that does not run yet.
- * It counts until it is let go of, which may be said twice.
- */
+/** Reserves room for staging or for a guest that has not started yet. Returns an idempotent release function. */
 export function holdRoom(bytes: number): () => void {
   let held = bytes;
   heldBytes += held;
@@ -23,25 +19,25 @@ export function holdRoom(bytes: number): () => void {
   };
 }
 
-/** In pages of 4 KiB. Less than zero where more was promised than there is. */
+/** The unpromised bytes, excluding huge pages. Negative when the host is overcommitted. */
 export function roomBytes(root: string = '/'): number {
-  // What was held and is filled is no longer free.
+  // The filled part of a reservation is already missing from `availableBytes`.
   const unfilledBytes = Math.max(0, heldBytes - ownBytes());
   return availableBytes(root) - unfilledBytes - untouchedBytes(root);
 }
 
-/** With the pools of huge pages, which hosts have for their guests. */
+/** The unpromised bytes, including free huge pages. */
 export function capacityBytes(root: string = '/'): number {
   const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
   return Math.max(0, roomBytes(root)) + pooled;
 }
 
-/** Of a guest's RAM, what does not come from a pool of huge pages. */
+/** The bytes of a guest's RAM that are not in huge pages. */
 export function smallPagesBytes(ram: readonly RamPart[]): number {
   return sizeOfAll(ram.filter(({ hugePageBytes }) => hugePageBytes === 0));
 }
 
-/** Why a guest with such RAM cannot come here, or null when it can. */
+/** An `ERR_DWCP_NO_ROOM` error when the RAM does not fit on this host, else null. */
 export function lacksRoom(
   name: string,
   ram: readonly RamPart[],
