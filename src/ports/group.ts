@@ -1,29 +1,29 @@
-/** Who is in the group that decides which host runs which VM, and what an operator may change about it. */
+/** The members of the group that decides which host runs which VM, and the changes that an operator may make. */
 import type { HostRecord } from './host-record.ts';
 
-/** `suspect` was asked in vain, and may still answer; `dead` did not. A dead host owns its VMs as before. */
+/** A `suspect` host missed a probe and may still answer. A `dead` host never answered, but still owns its VMs. */
 export type HostHealth = 'alive' | 'suspect' | 'dead';
 
 export interface GroupMember {
   readonly host: string;
   /** `joining` gets its vote as soon as it holds the group's log. */
   readonly vote: 'yes' | 'joining' | 'no';
-  /** `host:port` where it listens; null where only configurations say so. */
+  /** The listening address as `host:port`. Null when only configuration files name the address. */
   readonly address: string | null;
-  /** Whether this host has a link to it, or in a large group expects to get one on demand; null for this host itself. */
+  /** True when a link to the member is up or, in a large group, expected on demand. Null for this host. */
   readonly connected: boolean | null;
-  /** As the hosts of the group tell each other. */
+  /** The member's health according to the group's gossip. */
   readonly health: HostHealth;
-  /** What the group needs it for: the VMs that it owns, and those on their way to it. */
+  /** The VMs that the member owns or is receiving. */
   readonly vms: readonly string[];
-  /** What the host last said of itself; null or absent until that has come here. */
+  /** The member's latest self-report. Null or absent until a report arrives. */
   readonly record?: HostRecord | null;
 }
 
 /** How the group agrees. */
 export interface GroupConsensus {
   readonly engine: 'raft' | 'pbft';
-  /** From 1 on; grows with every change of the engine, and under PBFT of the hosts. */
+  /** The era starts at 1. A change of engine starts a new era, as does a change of hosts under PBFT. */
   readonly era: number;
   /** Unix time; null in the first era. */
   readonly sinceMs: number | null;
@@ -40,7 +40,7 @@ export interface GroupConsensus {
 
 export interface HostRepute {
   readonly host: string;
-  /** One for each suspicion, halved every ten minutes. No proof of anything. */
+  /** A score that gains 1 per suspicion and halves every ten minutes. The score proves nothing. */
   readonly suspicion: number;
   readonly suspectedOf: string | null;
   readonly convictedOf: string | null;
@@ -60,7 +60,7 @@ export type GroupChange =
 export type SeatChange =
   /** Gives a vote to a host that has joined. */
   | { readonly type: 'add'; readonly host: string }
-  /** From then on nothing that the host says counts. One that VMs need stays, unless `hostIsFenced`. */
+  /** The group ignores a removed host. A host that has VMs can be removed only with `hostIsFenced`. */
   | { readonly type: 'remove'; readonly host: string; readonly hostIsFenced?: boolean }
   /** `by` gets the vote of `host`, which is removed in the same moment. */
   | {

@@ -1,4 +1,4 @@
-/** What each kind of guest can do. Code outside of the hypervisors asks this table, never for a kind's name. */
+/** The abilities of each kind of guest. Code outside the hypervisors consults this table, never a kind's name. */
 export const GUEST_KINDS = ['memory', 'qemu'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];
 

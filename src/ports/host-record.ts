@@ -1,4 +1,4 @@
-/** What a host says of itself to all hosts of its group. */
+/** The report that each host publishes about itself to its group. */
 
 /** The part of a record that the kernel and the installation tell. */
 export interface HostFigures {
@@ -8,7 +8,7 @@ export interface HostFigures {
   readonly memoryBytes: number;
   /** Memory that could still be promised to guests. */
   readonly roomBytes: number;
-  /** By `dwcp`, `node` and `kernel`. */
+  /** Version strings, keyed by `dwcp`, `node` and `kernel`. */
   readonly versions: Readonly<Record<string, string>>;
 }
 

@@ -56,17 +56,17 @@ export interface GuestDescription {
   readonly machine: Readonly<Record<string, string>>;
   /** What the destination needs to make its empty twin; opaque to the session. */
   readonly launch: Readonly<Record<string, unknown>>;
-  /** Those that move with the guest; absent: none. */
+  /** The disks that move with the guest. Absent means none. */
   readonly disks?: readonly DiskDescription[];
 }
 
 export interface DiskDescription {
-  /** As an operator knows the disk; no two of a guest have one name. */
+  /** The name that operators use, unique within the guest. */
   readonly name: string;
   readonly format: string;
-  /** As the guest sees it. */
+  /** The virtual size, which the guest sees. */
   readonly sizeBytes: number;
-  /** Of its image on the source's disk. */
+  /** The space that the image takes at the source. */
   readonly usedBytes: number;
 }
 
@@ -75,13 +75,13 @@ export type DiskPolicy = (typeof DISK_POLICIES)[number];
 
 export interface DiskWishes {
   /**
-   * What becomes of disks that nobody declared shared. `copy` takes them along. `auto` does too, but for those on a network
-   * file system that the destination proves to see. `shared`, the default, refuses a guest that writes to such a disk.
+   * The policy for disks not declared shared. `copy` copies them. `auto` copies them too, except disks on a network
+   * file system that the destination provably sees. `shared`, the default, refuses a guest with such a writable disk.
    */
   readonly disks?: DiskPolicy;
-  /** By the name of a disk, over `disks`: `copy`, `shared`, or the full path of its file or device at the destination. */
+  /** Overrides of `disks`, keyed by disk name: `copy`, `shared`, or an absolute target path at the destination. */
   readonly diskChoices?: Readonly<Record<string, string>>;
-  /** What is in the files and devices that `diskChoices` names may be lost. Default false. */
+  /** Allows overwriting the files and devices that `diskChoices` names. Default false. */
   readonly overwriteDisks?: boolean;
 }
 
@@ -95,9 +95,9 @@ export interface MoveWishes extends DiskWishes {
 export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /** As the last look at its process found it; null before that, absent where no other road is than the direct one. */
+  /** The road found by the last probe. Null before the first probe. Absent for kinds that always go direct. */
   readonly memory?: MemoryRoad | null;
-  /** As it is now, with the disks that go along. Absent where nothing of `description` can change. */
+  /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
   describe?(wishes: MoveWishes, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
@@ -106,34 +106,31 @@ export interface Guest {
   workload(done: Completion<WorkloadReport | null>): void;
   /** Measures for a moment how many bytes a second the guest writes. Absent where `workload` tells. */
   dirtyRate?(done: Completion<number>): void;
-  /** Refuses with a preflight code what cannot be moved, before the destination hears of it. */
+  /** Fails with a preflight code when the guest cannot move. Runs before the destination is contacted. */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**
-   * Runs the guest again once the log says that it is this host's, unless it stands still by its operator's will or
-   * its own. Never called on a time-out.
+   * Resumes the guest once the log confirms this host as owner, never on a time-out. A guest that was paused by its
+   * operator or shut itself down stays stopped.
    */
   unfence(done: Completion<void>): void;
-  /** As {@link IncomingGuest.arriveHeld}, where an earlier process received it. */
+  /** Like {@link IncomingGuest.arriveHeld}, for a guest that an earlier agent received. */
   arriveHeld?(done: Completion<Guest>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
-  /**
-   * Of a guest that is half here: goes on receiving, over a new link. Absent where what came does not
-   * outlive its agent.
-   */
+  /** Continues receiving a partial guest over a new link. Absent when the process cannot continue without its agent. */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** Of a guest that was moved by post-copy: whether the last of its pages is at the destination. */
+  /** After post-copy: true when the guest's last page has reached the destination. */
   hasLeft?(done: Completion<boolean>): void;
   /** Presses the power button; the guest may take its time, or ignore that. Absent where there is no button. */
   powerOff?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
-  /** Forgets the guest without touching it: it outlives its agent. */
+  /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
-  /** As `detach`, for good: nothing here ever ends it. Absent where nobody else could look after it. */
+  /** A permanent `detach`: no later agent kills the guest. Absent for kinds that only an agent can manage. */
   release?(done: Completion<void>): void;
 }
 
-/** What a host tells the guests that it opens. */
+/** The host's settings for opening a guest. */
 export interface GuestHost {
   readonly qemu?: QemuBinary | undefined;
   readonly dataDir: string;
@@ -145,12 +142,11 @@ export interface GuestHost {
 export interface GuestHandle {
   readonly kind: GuestKind;
   readonly name: string;
-  /** Throws a coded error where its options are no good: before the group hears of it, or anything starts. */
+  /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
   readonly open: (host: GuestHost) => Promise<Guest>;
   /**
-   * Where a guest of this name is managed already: what is declared of it counts from now on. False when its process
-   * `pid` is not the one that is meant.
+   * Applies this handle's declarations to a managed guest of the same name. False when `pid` is a different process.
    */
   readonly declareAgain?: (host: { readonly dataDir: string; readonly pid: number }) => boolean;
 }
@@ -158,15 +154,15 @@ export interface GuestHandle {
 /** The QEMU of a host. */
 export interface QemuBinary {
   readonly binary: string;
-  /** Go before all others, such as `-L` paths. */
+  /** Arguments placed before all others, such as `-L` paths. */
   readonly args: readonly string[];
-  /** Over the agent's own environment. */
+  /** Variables that override the agent's environment. */
   readonly env: Readonly<Record<string, string>>;
 }
 
 export type GuestState = 'running' | 'paused' | 'fenced';
 
-/** Measured by the guest inside its own memory: it survives every move. */
+/** Figures that the guest keeps in its own memory, so that they survive every move. */
 export interface WorkloadReport {
   readonly operations: number;
   /** Longest time between two operations since the last reset, as the guest's clock saw it. */
@@ -181,7 +177,7 @@ export interface WorkloadReport {
 export interface PreflightOptions {
   /** How the move will be checked; not every guest can be compared after it runs elsewhere. */
   readonly verify: 'after' | 'strict' | 'off';
-  /** Those of the guest's description, which need not be shared. */
+  /** The disks that move with the guest, and so need not be shared. */
   readonly disks?: readonly DiskDescription[];
   /** The description's `launch`. */
   readonly launchJson?: string;
@@ -192,9 +188,9 @@ export interface OutgoingOptions extends TransferName {
   readonly migrationId: string;
   /** From the destination's prepareIncoming. */
   readonly endpoint: IncomingEndpoint;
-  /** From which the destination made its twin: where that can change, the guest must still be it when it leaves. */
+  /** The `launch` that the twin was built from. The guest must still match at the fence. */
   readonly launch?: GuestDescription['launch'];
-  /** Of the guest's description, as the destination was told; absent: none. */
+  /** The disks announced to the destination. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
@@ -205,8 +201,8 @@ export interface OutgoingOptions extends TransferName {
   /** Both ends get ready for post-copy; default false. */
   readonly mayPostcopy?: boolean;
   /**
-   * Since it was stopped, the guest's process has said all that its twin needs: it may be fenced while that still
-   * loads. Not told where nobody can know, as of a QEMU stream that passes unread.
+   * Called when the stopped guest's process has written all its state. The guest may then be fenced while the twin
+   * still loads. Never called for a QEMU stream that passes through unparsed.
    */
   readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
@@ -215,25 +211,25 @@ export interface OutgoingOptions extends TransferName {
 }
 
 /**
- * How a guest's memory gets to another host: read and written in place by our own engine, or within its hypervisor's
- * own stream, and then why.
+ * The way a guest's memory travels. On the `direct` road dwcp's engine reads and writes the RAM in place. On the
+ * `stream` road the hypervisor's own stream carries the RAM, and `reason` says why.
  */
 export type MemoryRoad =
   | { readonly road: 'direct'; readonly reason: null }
   | { readonly road: 'stream'; readonly reason: string };
 
 export interface OutgoingMigration {
-  /** Absent where no other road is than the direct one. */
+  /** Absent for kinds of guest that always go direct. */
   readonly memory?: MemoryRoad;
-  /** Once its twin runs, nobody knows what landed: it is compared before, or not at all. */
+  /** True when the destination keeps no digests, so memory can be compared only before the twin runs. */
   readonly comparesBefore?: boolean;
-  /** The first sends everything, each later one what was dirtied meanwhile; done when all was acknowledged. */
+  /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
-  /** Drawn for this outgoing migration: under it the peer hashes the pages it holds. */
+  /** A random key for this outgoing migration, under which the peer hashes the pages it holds. */
   readonly holdKey?: Uint8Array;
   /**
-   * Before the first round: these pages are at the destination, as `PAGE_HASH_BYTES` each. Those that are
-   * equal here and now are not sent by it. Answers how many. Absent as `resumeIncoming` is.
+   * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
+   * the equal pages. Completes with their count. Absent when a move cannot reuse earlier pages.
    */
   held?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
   /**
@@ -248,23 +244,23 @@ export interface OutgoingMigration {
    * all was acknowledged (memory) or handed to the peer's side (QEMU: its `loaded` says the rest).
    */
   stopAndCopy(done: Completion<RoundReport>): void;
-  /** After it nothing but unfence or abort can make the guest run: every thread is seen stopped. */
+  /** Completes when every thread of the guest is stopped. Only `unfence` or `abort` can then run the guest. */
   fence(done: Completion<void>): void;
   /**
-   * In the place of `stopAndCopy` and `fence`: the guest stands still by its run state, and nothing but abort
-   * makes it run. Its process is not frozen, since it has pages to give. Absent where there is no post-copy.
+   * Replaces `stopAndCopy` and `fence` in post-copy. The guest is paused, and only `abort` resumes it. The process is
+   * not frozen, because it must serve pages. Absent without post-copy.
    */
   stopForPostcopy?(done: Completion<void>): void;
   /**
-   * Only after the commit is applied, and never undone: the guest's devices go to the destination, which runs
-   * it, and then its pages. Done when the last one is there.
+   * Sends the device state and then the pages, while the destination runs the guest. Irreversible, so the commit must
+   * already be applied. Completes when the last page has arrived.
    */
   postcopy?(done: Completion<void>): void;
-  /** Of the frozen memory itself, never of send buffers. `PAGE_DIGEST_BYTES` per page. */
+  /** Digests of the frozen memory itself, never of send buffers. `PAGE_DIGEST_BYTES` per page. */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
-   * Before `fenced` was sent, or when the abort is decided: the guest runs here again. Idempotent. Ends
-   * what is under way: a `stopAndCopy` that has not stopped the guest yet fails, and stops it no more.
+   * Resumes the guest here. Allowed before `fenced` is sent, or once the abort is decided. A pending `stopAndCopy`
+   * fails and no longer stops the guest. Idempotent.
    */
   abort(done: Completion<void>): void;
   /** After the commit: the source guest is killed for good. Idempotent. */
@@ -282,7 +278,7 @@ export interface RoundReport {
   readonly elapsedUs: number;
   /** The guest stopped by itself at the end of this round (QEMU's own switch-over). */
   readonly stopped: boolean;
-  /** Of the last round: the guest stood still already, by its operator's will or its own, and arrives so. */
+  /** In the last round: the guest was already paused or shut down, and must arrive stopped. */
   readonly isHeld?: boolean;
 }
 
@@ -292,7 +288,7 @@ export interface TransferProgress extends PageClasses {
   readonly ackedBytes: number;
   readonly remainingBytes: number;
   readonly dirtyBytesPerSec: number;
-  /** Of each disk that moves along: its image at the destination, and its part of `wireBytes`. */
+  /** For each copied disk: the image at the destination, and the disk's share of `wireBytes`. */
   readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
 
@@ -300,12 +296,12 @@ export interface IncomingOptions extends TransferName {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly description: GuestDescription;
-  /** As the source was asked; without it nothing is compared once the guest runs. */
+  /** The source's verify mode. When absent, no comparison is possible once the guest runs. */
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
   /**
-   * What the incoming guest says back to its source, at most 64 KiB at a time; the session carries
-   * it over the control channel, in order, to {@link OutgoingMigration.writeReturn}. QEMU only.
+   * Receives the incoming guest's return-path bytes, at most 64 KiB per call. The session carries them in order over
+   * the control channel to {@link OutgoingMigration.writeReturn}. QEMU only.
    */
   readonly onReturn: (bytes: Uint8Array) => void;
   /** As {@link OutgoingOptions.mayPostcopy}. */
@@ -316,7 +312,7 @@ export interface IncomingOptions extends TransferName {
   readonly former?: Guest;
 }
 
-/** What the source's side of the guest must know; plain JSON. */
+/** The destination's parameters for the source's `openOutgoing`. Plain JSON. */
 export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 
 export interface IncomingGuest {
@@ -326,25 +322,28 @@ export interface IncomingGuest {
    * endpoint then says `holdsPages`, and the source asks for their hashes.
    */
   readonly keepsPages?: boolean;
-  /** Of its process of now, see {@link IncomingOptions.onReplaced}. */
+  /** The current process, which may change: see {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
   /**
-   * Called by the session once the source said that all is sent; done when the guest could run. After a resume
-   * that went before it (post-copy): when all of its memory is here.
+   * Called once the source reports that everything is sent. Completes when the guest could run. In post-copy `resume`
+   * comes first, and this call completes when all memory has arrived.
    */
   loaded(done: Completion<void>): void;
-  /** As landed; of a QEMU that does not run yet, of its loaded memory. Once it runs only where its pages were staged. */
+  /**
+   * Digests of the pages as they landed, `PAGE_DIGEST_BYTES` each. A QEMU whose stream passed through unparsed can
+   * answer only until the guest runs.
+   */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
-   * Of the memory itself, never of notes of what landed, as `PAGE_HASH_BYTES` each under `key`. Nothing may be
-   * landing. Absent as `resumeIncoming` is.
+   * Hashes the memory itself under `key`, `PAGE_HASH_BYTES` per page. No page may be landing meanwhile. Absent when a
+   * move cannot reuse earlier pages.
    */
   held?(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void;
-  /** Takes nothing more; what is there stays, for {@link Guest.resumeIncoming}. */
+  /** Stops receiving, and keeps the landed pages for {@link Guest.resumeIncoming}. */
   suspend?(done: Completion<Guest>): void;
   /** Only after the commit is applied. */
   resume(done: Completion<Guest>): void;
-  /** In its place, for a guest that stood still when it left. Absent where none does. */
+  /** Replaces `resume` for a guest that was already stopped at its source. Absent for kinds that never are. */
   arriveHeld?(done: Completion<Guest>): void;
   /** As {@link OutgoingMigration.detach}. */
   detach?(): void;

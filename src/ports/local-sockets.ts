@@ -5,14 +5,14 @@ import type { Completion } from '../util/errors.ts';
 export type Place = { readonly path: string } | { readonly host: string; readonly port: number };
 
 export interface LocalConnection {
-  /** Valid until `close`; whoever carries the bytes duplicates it. */
+  /** The descriptor is valid until `close`. A transfer takes its own duplicate. */
   readonly fd: number;
   /** From here on only the transcoder's `fd` may be carried. `onBroken` is called once at most. */
   transcode(onBroken: (reason: string) => void): Transcoder;
   close(): void;
 }
 
-/** Encodes what a program writes, and decodes what the peer's transcoder made. */
+/** Encodes the local program's output, and decodes the output of the peer's transcoder. */
 export interface Transcoder {
   /** Valid until `close`, like `counters`. */
   readonly fd: number;
@@ -25,7 +25,7 @@ export type Stage = 'silent' | 'handshake' | 'disk' | 'stream';
 
 export interface CarriedCounters {
   readonly stage: Stage;
-  /** As the program wrote and read them. */
+  /** Byte counts as the local program sees them, without encoding. */
   readonly sentBytes: number;
   readonly receivedBytes: number;
   /** Pages that were left out: zeros, pages in the peer's cache, and pages that a write did not change. */

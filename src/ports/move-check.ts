@@ -1,4 +1,4 @@
-/** What a dry run found of a move that nothing speaks against. A move that would be refused is an error instead. */
+/** The result of a dry run that found no obstacle. A move that would be refused yields an error instead. */
 import type { DiskDescription, MemoryRoad } from './hypervisor.ts';
 
 export interface MoveCheck {
@@ -18,6 +18,6 @@ export interface MoveCheck {
   readonly bytesPerSec: number | null;
   /** Null when the guest's hypervisor does not tell. */
   readonly dirtyBytesPerSec: number | null;
-  /** Of all rounds; null without `bytesPerSec`, or when rounds alone would not catch up with the guest. */
+  /** The estimated time of all rounds. Null without `bytesPerSec`, or when the rounds would not converge. */
   readonly totalMs: number | null;
 }

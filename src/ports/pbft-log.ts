@@ -1,9 +1,9 @@
 import type { PbftRecord } from '../protocols/pbft/types.ts';
 import type { Completion } from '../util/errors.ts';
 
-/** What a member of a PBFT group may never forget. Writes complete in the order in which they were asked for. */
+/** The durable records of a PBFT member. Writes complete in call order. */
 export interface PbftLog {
-  /** `replaces`: these take the place of everything, in one step. */
+  /** With `replaces`, the records atomically replace the whole log. */
   write(records: readonly PbftRecord[], replaces: boolean, done: Completion<void>): void;
 }
 

@@ -3,12 +3,12 @@ import type { Completion, DwcpError } from '../util/errors.ts';
 import type { BulkLink } from './transport.ts';
 
 export const STATE_LIMITS = {
-  /** Of a chunk, before compression. */
+  /** The size of a chunk before compression. */
   chunkBytes: 1_048_576,
   chunks: 128,
-  /** On one host, of all origins together. */
+  /** States per host, over all origins. */
   states: 16,
-  /** Of one call of `publish`. */
+  /** Receivers per call of `publish`. */
   receivers: 16,
 } as const;
 
@@ -20,7 +20,7 @@ export interface StateName {
 
 export interface StateSummary extends StateName {
   readonly sizeBytes: number;
-  /** What travels and lies on disk: less than `sizeBytes` where LZ4 paid. */
+  /** The size on the wire and on disk. Less than `sizeBytes` when chunks are compressed. */
   readonly storedBytes: number;
 }
 
@@ -56,7 +56,7 @@ export interface SharedState {
   read(state: StateName): Promise<Uint8Array | null>;
   /** The states of which this host holds a whole version. */
   list(): Promise<readonly StateSummary[]>;
-  /** From this host alone. Idempotent. */
+  /** Removes the state from this host only. Idempotent. */
   remove(state: StateName): Promise<void>;
 }
 
@@ -86,7 +86,7 @@ export type LandingEvent =
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export interface ChunkLanding {
-  /** Closes the way in, so that the peer cannot change what is hashed. */
+  /** Closes the transfer and then checks the hash, so that the peer cannot change the hashed bytes. */
   verify(): void;
   close(): void;
 }

@@ -15,13 +15,13 @@ export interface VoterCard {
   /** Ed25519, raw, in hex. */
   readonly publicKey: string;
   readonly certificatePem: string;
-  /** With the certificate's key, in base64. */
+  /** The signature by the certificate's key, in base64. */
   readonly signature: string;
 }
 
 /** Ed25519 with the keys of one group. */
 export interface Signatures {
-  /** With this host's own key. */
+  /** Signs with this host's key. */
   sign(statement: Uint8Array, done: Completion<Uint8Array>): void;
   /** One answer for each check, in their order. */
   verify(checks: readonly SignatureCheck[], done: Completion<readonly boolean[]>): void;

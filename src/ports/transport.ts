@@ -66,7 +66,7 @@ export interface BulkTransport {
   ): Outcome<{ readonly port: number }>;
   dial(options: BulkDialOptions): BulkStream;
   openLink(options: BulkLinkOptions): BulkLink;
-  /** Of this host's content cache; null when it has none. */
+  /** The counters of this host's content cache. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
   /** Stops threads, closes sockets, frees staging. Idempotent. */
   close(): void;
@@ -74,7 +74,7 @@ export interface BulkTransport {
 
 /** At most one report per code and second, so that a flood of connections is no flood of reports. */
 export interface RefusedConnections {
-  /** How many this report stands for; the error is that of the last one. */
+  /** The number of connections in this report. `error` belongs to the last connection. */
   readonly count: number;
   readonly error: DwcpError;
 }
@@ -100,7 +100,7 @@ export interface BulkStream {
   subscribe(listener: (event: BulkStreamEvent) => void): void;
   /** Listener: `accept`, then attach. Dialler: `request`. */
   sendJoin(message: Uint8Array): void;
-  /** For a listener's stream; a dialler says it when it dials. What the kernel lacks changes nothing. */
+  /** For accepted streams, since a dialler chooses in `dial`. An algorithm that the kernel lacks is ignored. */
   setCongestionControl(name: CongestionControl): void;
   /** From here on the stream carries chunks of `link`. */
   attach(link: BulkLink): void;
@@ -114,7 +114,7 @@ export type BulkStreamEvent =
   | {
       readonly type: 'challenge';
       readonly challenge: Uint8Array;
-      /** Read back from the kernel, not what was asked. */
+      /** The algorithm that the kernel reports, which may differ from the request. */
       readonly congestionControl: string;
     }
   /** Listener: the dialler's request, with the challenge it answers. Dialler: the listener's accept. */
@@ -139,17 +139,17 @@ export interface BulkLinkOptions {
   readonly windowBytes: number;
   /** Page bytes per chunk, 4 KiB to 16 MiB. */
   readonly chunkBytes: number;
-  /** Absent or null: frames carry a checksum, and whoever sees the wire sees the guest. */
+  /** Without keys, frames carry only a checksum and guest memory is readable on the wire. */
   readonly keys?: BulkKeys | null;
 }
 
-/** What the frames of one session are sealed with. Copied when it is taken; wipe it then. */
+/** The keys that seal one session's frames. The link copies the secrets, so the caller should wipe them afterwards. */
 export interface BulkKeys {
   readonly keyBits: 128 | 256;
-  /** 32 bytes each; ours to send is the peer's to receive. */
+  /** The secrets have 32 bytes each. This side's `sendSecret` is the peer's `receiveSecret`. */
   readonly sendSecret: Uint8Array;
   readonly receiveSecret: Uint8Array;
-  /** How much one key may seal before the next one follows from it, more than a window; default 1 TiB. */
+  /** The bytes sealed under a key before the next key is derived. Must exceed the window. Default 1 TiB. */
   readonly bytesPerKey?: number;
 }
 
@@ -157,33 +157,32 @@ export interface BulkKeys {
 export interface BulkLink {
   readonly peer: string;
   /**
-   * Whether queue pairs carry the streams that are attached from now on; both sides of a link wish for the same.
-   * Where none comes about, their connections carry them, which is told in the counters, or with `require` they end.
-   * `why` is for `off`: what keeps from it, where somebody asked for it. `isDirect`: both sides know how a card
-   * writes from region to region, for transfers whose two ends allow it, on a link without keys.
+   * Chooses whether queue pairs carry the streams attached from now on. Both sides must pass the same `wish`. A stream
+   * without a queue pair falls back to TCP and is counted, or ends under `require`. `why` is the reason for `off` when
+   * RDMA was requested. `isDirect` says that both sides support region-to-region writes. Such writes also need a link
+   * without keys and a transfer that allows them at both ends.
    */
   setRdma(wish: RdmaWish, why: string, isDirect?: boolean): void;
   /** One token bucket for all that this link sends; 0 is unlimited. Takes effect at once. */
   setMaxBandwidth(bytesPerSec: number): void;
-  /** How pages are encoded from the next chunk on; what was built already goes as it is. `raw` at first. */
+  /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */
   setCodecPolicy(policy: CodecPolicy): void;
   codecPolicy(): CodecPolicy;
   /**
-   * Both hosts have a content cache and said so: in transfers that open from now on, the receiver tells what its
-   * cache holds, and a sender whose policy encodes names such pages by their hash.
+   * Enables the content cache for transfers opened from now on. Both hosts must have announced a cache. The receiver
+   * lists its cached pages, and a sender that encodes sends only their hashes.
    */
   shareContent(): void;
   /** Pages that lie on this disk go by name until `contents`, a native handle, is closed. Absent where none do. */
   shareDisk?(contents: object): void;
   /**
-   * Keys of a new session. Its streams of the old one end; what they carried is sealed anew when a
-   * stream that is attached from now on takes it over. A link does not change between sealed and not
-   * while transfers are open: false then.
+   * Installs the keys of a new session and ends the old session's streams. Their chunks are resealed on the streams
+   * attached later. Returns false for a switch between sealed and unsealed while transfers are open.
    */
   setKeys(keys: BulkKeys | null): boolean;
   /**
-   * On every stream at once, and from the next chunk on; chunks that are under way go on as they are. Null,
-   * or the errno name of the first socket that refused, while the rest is tuned all the same.
+   * Tunes every stream from the next chunk on. Returns null, or the errno name of the first socket that refused. The
+   * other sockets are still tuned.
    */
   tune(tuning: BulkLinkTuning): string | null;
   tuning(): BulkTuning;
@@ -211,7 +210,7 @@ export type CodecPolicy =
   | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd'; readonly level: number }
   | {
       readonly kind: 'adaptive';
-      /** Memory for what each transfer sent last, which deltas are made against; 256 MiB by default, 0: no deltas. */
+      /** Memory per transfer for the page versions that deltas refer to. Default 256 MiB. 0 disables deltas. */
       readonly baselineBytes?: number;
     };
 
@@ -219,7 +218,7 @@ export interface BulkLinkTuning {
   readonly congestionControl: CongestionControl;
   /** Page bytes per chunk, 4 KiB to 16 MiB. */
   readonly chunkBytes: number;
-  /** What the peer's host left unacknowledged for so long ends the stream. */
+  /** A stream ends when the peer's host leaves data unacknowledged for this long. */
   readonly unreadTimeoutMs: number;
 }
 
@@ -227,28 +226,28 @@ export interface BulkLinkTuning {
 export interface BulkTuning {
   readonly chunkBytes: number;
   readonly streams: number;
-  /** On which a chunk that was named after the change is acknowledged, and how long that took. */
+  /** Streams with an acknowledged chunk from after the change. `effectiveUs` is the time that took. */
   readonly effectiveStreams: number;
   readonly effectiveUs: number;
-  /** The longest time between two chunks that landed here since, the one around the change included. */
+  /** The longest gap between two landed chunks since the change, including the gap that spans the change. */
   readonly stallUs: number;
 }
 
-/** What the kernel knows of the way to the peer, over at most 8 of the oldest streams; counters only grow. */
+/** The kernel's figures for the path to the peer, from up to 8 of the oldest streams. Counters only grow. */
 export interface BulkPathFacts {
-  /** That were asked; 0: nothing is known. */
+  /** The number of streams sampled. With 0 the other fields mean nothing. */
   readonly streams: number;
-  /** The smallest of their smoothed round trips, our own queues included. */
+  /** The smallest smoothed round trip among the streams, including local queues. */
   readonly rttUs: number;
-  /** The least that any of them saw. */
+  /** The shortest round trip that any sampled stream saw. */
   readonly rttMinUs: number;
   readonly rttVarUs: number;
   readonly segmentsSent: number;
   readonly segmentsResent: number;
-  /** With something to send; of these, held back by the peer's window or our own buffer. */
+  /** The time with data to send. `heldUs` is the part limited by the peer's window or the send buffer. */
   readonly busyUs: number;
   readonly heldUs: number;
-  /** Of all streams that stand. */
+  /** The total over all open streams. */
   readonly ackedBytes: number;
   /** As {@link BulkLinkLanes.idlePulls}. */
   readonly idlePulls: number;
@@ -264,9 +263,9 @@ export interface BulkLinkCounters {
   readonly chunksLanded: number;
   readonly chunksDuplicate: number;
   readonly chunksCorrupt: number;
-  /** Of the keys in use; 0: frames carry a checksum. */
+  /** The size of the keys in use. 0 when frames carry only a checksum. */
   readonly keyBits: 0 | 128 | 256;
-  /** Frames that the peer did not seal so; each ended its stream. */
+  /** Frames that failed authentication. Each ended its stream. */
   readonly framesForged: number;
   /** Frames that were here before and are no re-injection; each ended its stream. */
   readonly framesReplayed: number;
@@ -276,9 +275,9 @@ export interface BulkLinkCounters {
   readonly rdma: BulkRdmaCounters;
 }
 
-/** How the streams share what we send; what steers their number looks at the difference of two. */
+/** The split of sent data over the streams. The stream count is tuned from the difference of two samples. */
 export interface BulkLinkLanes {
-  /** Grows when a stream could have carried more and found nothing to send, or no leave to. */
+  /** Counts the times when a stream had capacity, but no data or no permission to send. */
   readonly idlePulls: number;
   readonly lanes: readonly BulkLane[];
 }
@@ -286,9 +285,9 @@ export interface BulkLinkLanes {
 export interface BulkLane {
   /** {@link BulkStream.id} */
   readonly stream: number;
-  /** Of chunks that this stream carried and the peer acknowledged. */
+  /** The bytes of this stream's chunks that the peer acknowledged. */
   readonly ackedBytes: number;
-  /** Read back from the kernel, not what was asked. */
+  /** The algorithm that the kernel reports, which may differ from the request. */
   readonly congestionControl: string;
 }
 
@@ -300,7 +299,7 @@ export interface TransferName {
 
 export interface PageSendOptions extends TransferName {
   readonly region: Region;
-  /** Cards may read it where it is; it is pinned, before this returns, so that it may be protected afterwards. */
+  /** RDMA cards may read the region in place. `sendPages` pins the region, so write protection must come later. */
   readonly isDirect?: boolean;
   readonly profile?: TransferProfile;
 }
@@ -315,28 +314,28 @@ export interface PageSender {
   close(): void;
 }
 
-/** Each page that was sent, by the way it took; a page that was sent again counts again. */
+/** Sent pages, counted by encoding. A page that is sent again counts again. */
 export interface PageClasses {
-  /** By name only. */
+  /** Zero pages, sent as an index only. */
   readonly zeroPages: number;
-  /** By the hash of a content that the receiver has. */
+  /** Pages sent as the hash of content that the receiver has. */
   readonly duplicatePages: number;
-  /** As what changed since the version that the receiver acknowledged. */
+  /** Pages sent as a difference from the last acknowledged version. */
   readonly deltaPages: number;
-  /** Whole, in a chunk that a codec made smaller. */
+  /** Whole pages in a compressed chunk. */
   readonly compressedPages: number;
-  /** Whole, as they are. */
+  /** Whole pages, uncompressed. */
   readonly rawPages: number;
 }
 
 export interface PageSendCounters extends PageClasses {
-  /** Of all but the zero pages, before any encoding. */
+  /** The bytes of all non-zero pages before encoding. */
   readonly rawBytes: number;
   readonly wireBytes: number;
   /** Page bytes the receiver acknowledged, zero pages included. */
   readonly ackedBytes: number;
   readonly pendingPages: number;
-  /** Memory that holds what deltas are made against. */
+  /** The memory used for the page versions that deltas refer to. */
   readonly baselineBytes: number;
 }
 
@@ -346,18 +345,18 @@ export type SendEvent =
 
 export interface PageReceiveOptions extends TransferName {
   readonly region: Region;
-  /** Cards of the peer may write into it: nobody looks at a page of it before `revoke`. It is pinned. */
+  /** The peer's RDMA cards may write into the region, which is pinned. No page may be read before `revoke`. */
   readonly isDirect?: boolean;
 }
 
 export interface PageReceiver {
   /** `PAGE_DIGEST_BYTES` per page as landed; all ones for a page that never landed. */
   digests(firstPage: number, pageCount: number): Uint8Array;
-  /** Adds those that landed since the last time. One that is landing right now is told of once it has. */
+  /** Adds the pages that landed since the last call. A page that is still landing appears in a later call. */
   takeLanded(into: PageSet): void;
   /**
-   * No card of the peer writes any more once this returns: before the guest runs, or somebody tracks what it
-   * writes. False when a device refused to forget its key.
+   * Ends the RDMA writes of the peer. Must precede running the guest or tracking its writes. Returns false when a
+   * device refused to drop its key.
    */
   revoke(): boolean;
   counters(): PageReceiveCounters;
@@ -381,7 +380,7 @@ export type ReceiveEvent = { readonly type: 'failed'; readonly error: DwcpError 
 export type LocalEnd = string | number;
 
 export interface ByteSendOptions extends TransferName {
-  /** Of a path exactly one connection is accepted and carried. */
+  /** A path accepts exactly one connection. */
   readonly listenPath: LocalEnd;
   readonly windowBytes: number;
 }
@@ -412,7 +411,7 @@ export interface ByteReceiver {
 
 export type ByteReceiveEvent =
   | { readonly type: 'connected' }
-  /** What the local side wrote back; bounded, at most 64 KiB per event. */
+  /** Bytes that the local side wrote back, at most 64 KiB per event. */
   | { readonly type: 'return'; readonly bytes: Uint8Array }
   | { readonly type: 'closed' }
   | { readonly type: 'failed'; readonly error: DwcpError };
