@@ -1,6 +1,6 @@
 /**
- * How a guest becomes this host's: the log says so before its process starts, and forgets it again
- * when that fails. Without a majority nothing starts.
+ * The adoption of a guest. The log registers the guest before its process starts, so nothing starts without a majority.
+ * A failed start is unregistered again.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { Ownership } from '../../ports/ownership.ts';
@@ -12,7 +12,7 @@ import { mayRun } from '../migration/admission.ts';
 import type { NodeMessage } from './messages.ts';
 import type { NodeView } from './view.ts';
 
-/** Elections take a fraction of a second, links that come up a few. */
+/** An election takes under a second, but links may need several seconds to come up. */
 const REGISTER_PATIENCE_MS = 10_000;
 
 export interface AdoptionParts {
@@ -24,7 +24,7 @@ export interface AdoptionParts {
 
 export class Adoption {
   readonly #parts: AdoptionParts;
-  /** Names that are on their way: a second one would undo what the first has registered. */
+  /** Names with an adoption in progress. A second adoption could undo the first adoption's registration. */
   readonly #names = new Set<string>();
 
   constructor(parts: AdoptionParts) {
@@ -35,7 +35,7 @@ export class Adoption {
   adopt(name: string, open: (done: Completion<Guest>) => void, done: Completion<string>): void {
     const { host, ownership, view } = this.#parts;
     const pid = view.silent.get(name);
-    // It is this host's in the log, which would let a second one of it start.
+    // The log already gives a silent guest to this host, and so would not prevent a second copy.
     if (pid !== undefined) return done(failed(mayRun(name, host, pid)));
     if (this.#names.has(name) || view.guests.has(name)) {
       return done(failed(guestState(`"${name}" is already managed here`)));
@@ -83,7 +83,7 @@ export class Adoption {
     noted(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node does not take a guest now')));
   }
 
-  /** Waits for ever in the background: a name that nobody runs must not stay taken. */
+  /** The proposal has no time-out, because the name of a guest that never ran must not stay taken. */
   #unregister(vm: string, epoch: number, error: DwcpError, done: Completion<string>): void {
     const { host, ownership } = this.#parts;
     ownership.propose({ type: 'unregister', vm, host, epoch }, null, () => {});
@@ -96,7 +96,7 @@ function epochOf(name: string, host: string, answered: Outcome<OwnershipAnswer>)
   const { value } = answered;
   if (value.ok && value.vm !== null) {
     const { by, migration, epoch } = value.vm;
-    // What came here by a migration is settled by its session, not by a namesake.
+    // A migrated VM is settled by its session, so a new guest must not take its entry.
     const isFresh = by.type !== 'migrated' && migration === null;
     if (isFresh) return succeeded(epoch);
     return failed(guestState(`"${name}" came to this host by a migration`));

@@ -1,7 +1,6 @@
 /**
- * How much each link may carry. A link has one token bucket for all migrations on it, so the lowest
- * of what was asked of it counts: the link's own limit, those of the migrations that run over it,
- * and what the CPU limit leaves. 0 is unlimited.
+ * The bandwidth limit of each link, in bytes per second. 0 is unlimited. All migrations on a link share one token
+ * bucket, so the lowest limit wins: the link's own, any migration's, or the CPU cap.
  */
 
 import type { LinkTable } from './links.ts';
@@ -15,7 +14,7 @@ interface MigrationLimit {
 export class BandwidthTable {
   readonly #view: NodeView;
   readonly #links: LinkTable;
-  /** Of links that nobody set one for. */
+  /** The limit for peers without a limit of their own. */
   readonly #default: number;
   readonly #ofPeer = new Map<string, number>();
   readonly #ofMigration = new Map<string, MigrationLimit>();
@@ -27,7 +26,7 @@ export class BandwidthTable {
     this.#default = defaultBytesPerSec;
   }
 
-  /** Outlives the link: a peer that comes back finds it again. */
+  /** The limit outlives the link, and applies again when the peer reconnects. */
   setPeer(peer: string, bytesPerSec: number): void {
     this.#ofPeer.set(peer, bytesPerSec);
     this.apply(peer);
@@ -38,7 +37,6 @@ export class BandwidthTable {
     this.apply(peer);
   }
 
-  /** Its limit ends with the migration. */
   forget(migrationId: string): void {
     const limit = this.#ofMigration.get(migrationId);
     if (limit === undefined) return;

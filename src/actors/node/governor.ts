@@ -59,7 +59,7 @@ export class LinkGovernor {
     this.#later(context);
   }
 
-  /** In equal shares; a link that is idle may begin as one more of those that send. */
+  /** Busy links share the cap equally. An idle link gets the share that it would have if it became busy. */
   #deal(cap: number, sent: readonly { readonly peer: string; readonly bytes: number }[]): void {
     const busy = sent.filter(({ bytes }) => bytes > 0).length;
     for (const { peer, bytes } of sent) {

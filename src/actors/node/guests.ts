@@ -9,14 +9,14 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 
 export interface ManagedGuest {
   readonly guest: Guest;
-  /** Under which this host owns it in the log. */
+  /** The epoch under which the log gives the guest to this host. */
   epoch: number;
   /** The migration that this host is the source of. */
   migrationId: string | null;
   isGone: boolean;
   /** An operator asked for the guest's end, which is no fault then. */
   isStopping?: true;
-  /** That it is this host's was heard while it was in a migration: if it stays, it may stand still. */
+  /** Ownership was confirmed during a migration, so a guest that stays may still need waking. */
   isUnwoken: boolean;
 }
 
@@ -53,7 +53,7 @@ export class GuestTable {
     }
   }
 
-  /** The log says already that it is this host's, under `epoch`. */
+  /** Precondition: the log gives the guest to this host under `epoch`. */
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
     const { reference } = guest;
     const { name } = reference;
@@ -67,7 +67,7 @@ export class GuestTable {
     context.effect(() => this.#options.storage.put(`guest/${name}`, value, noted));
   }
 
-  /** A guest that a restarted agent would not find again is none of ours. */
+  /** The adoption fails without a stored record, because a restarted agent would not find the guest. */
   #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) return context.effect(() => done(succeeded(name)));
@@ -78,7 +78,7 @@ export class GuestTable {
     });
   }
 
-  /** It runs on, as nobody's here. */
+  /** Stops managing the guest, which keeps running. */
   release(guest: Guest, done: Completion<void>, context: NodeContext): void {
     const released = context.completion<void>((outcome) => {
       return { type: 'released', guest, outcome, done };
@@ -108,14 +108,14 @@ export class GuestTable {
     this.#look(guest, context);
   }
 
-  /** Moved away: its process is gone, and so is its record. */
+  /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
   forget(name: string): void {
     this.#guests.delete(name);
     this.#options.view.hideGuest(name);
     this.#options.view.machines.delete(name);
   }
 
-  /** Its migration ended and it stayed, unless its process died on the way. */
+  /** Called when a migration ends with the guest still here. An exit during the migration is handled now. */
   stayed(name: string, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
@@ -124,8 +124,8 @@ export class GuestTable {
   }
 
   /**
-   * This host has applied that it owns the guest. Without a session nothing holds it still any more: it
-   * was stopped by a move that died with its agent.
+   * Called once the log confirms this host as owner. A guest outside any migration is woken, because a move that died
+   * with its agent may have stopped the guest.
    */
   confirmed(name: string, epoch: number, context: NodeContext): void {
     const managed = this.#guests.get(name);
@@ -136,7 +136,7 @@ export class GuestTable {
     const { guest } = managed;
     context.effect(() =>
       guest.state((state) => {
-        // One that does not answer may stand still, too.
+        // A guest that does not answer may be stopped too.
         if (state.ok && state.value === 'running') return;
         guest.unfence((outcome) => {
           if (!outcome.ok) reportFault(this.#options, outcome.error);
@@ -145,7 +145,7 @@ export class GuestTable {
     );
   }
 
-  /** It is another host's: its copy here must not run. */
+  /** Kills the local copy of a guest that another host owns. */
   disown(name: string, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
@@ -174,7 +174,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     this.#options.view.hideGuest(name);
-    // Its session releases the guest, or finds out by itself that it is gone.
+    // During a migration the cleanup waits for the session's end.
     managed.isGone = true;
     if (managed.migrationId !== null) return;
     this.#guests.delete(name);

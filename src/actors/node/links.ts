@@ -35,13 +35,13 @@ export class LinkTable {
     this.#view.events$.next({ type: 'peerDown', peer, detail: error.message });
   }
 
-  /** The peer answers, but no memory can travel; null when it can again. */
+  /** Records why a connected peer can carry no memory. Null clears the problem. */
   trouble(peer: string, error: DwcpError | null): void {
     if (error === null) this.#view.problems.delete(peer);
     else this.#view.problems.set(peer, error);
   }
 
-  /** Lost while the peer is not connected. */
+  /** The envelope is dropped while the peer is disconnected. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
     this.#links.get(peer)?.link.tell({ type: 'send', envelope });
   }

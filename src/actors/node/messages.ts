@@ -1,4 +1,4 @@
-/** What the node's actor is told: by its links, by the public face, by its guests and sessions. */
+/** The messages to the node's actor, from links, the public API, guests and sessions. */
 import type { ClaimReceipt, LinkMode, MigrateOptions, MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestDescription, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
@@ -22,22 +22,22 @@ export interface MigrateCommand {
   readonly migrationId: string;
   readonly transferId: number;
   readonly options: MigrateOptions;
-  /** Until this host and the destination are in fewer moves; absent: `ERR_DWCP_LIMIT` then. */
+  /** The move may queue while either host is at its limit of moves. Otherwise the move fails with `ERR_DWCP_LIMIT`. */
   readonly mayWait?: boolean;
   readonly done: Completion<MigrationReceipt>;
 }
 
-/** Its guest as it is now. */
+/** The current description of the guest that a move is about to send. */
 export interface DescribedMove {
   readonly type: 'described';
   readonly migrationId: string;
   readonly described: Outcome<GuestDescription>;
 }
 
-/** What an operator asks of a node; on `full` the caller hears `ERR_DWCP_CLOSED`. */
+/** An operator's requests. A full mailbox gives the caller `ERR_DWCP_CLOSED`. */
 export type NodeCommand =
   | MigrateCommand
-  /** The log says already that it is this host's, under `epoch`. */
+  /** Precondition: the log gives the guest to this host under `epoch`. */
   | {
       readonly type: 'adopt';
       readonly guest: Guest;
@@ -72,7 +72,7 @@ export type NodeCommand =
       readonly done: Completion<void>;
     };
 
-/** What is durable of the operators' words about the modes of links. */
+/** The results of reading and storing the link modes that operators set. */
 export type ModeNews =
   | { readonly type: 'modesRead'; readonly outcome: Outcome<readonly StoredRecord[]> }
   | {
@@ -93,7 +93,7 @@ export interface GuestNoted {
   readonly done: Completion<string>;
 }
 
-/** Nothing here ends it any more. */
+/** The result of releasing or killing a guest. */
 export interface GuestReleased {
   readonly type: 'released';
   readonly guest: Guest;
@@ -101,7 +101,7 @@ export interface GuestReleased {
   readonly done: Completion<void>;
 }
 
-/** Of the guest table; a lost observation is followed by the next poll. */
+/** Messages for the guest table. The next poll makes up for a lost observation. */
 export type GuestNews =
   | GuestNoted
   | GuestReleased
@@ -114,7 +114,7 @@ export type GuestNews =
     }
   | { readonly type: 'poll' };
 
-/** This host applied something about a VM; the news may be old. A lost one is followed by a question. */
+/** This host applied a log entry about a VM. The entry may be old, so the node asks the log before it acts. */
 export interface OwnershipNews {
   readonly type: 'ownershipNews';
   readonly vm: string;
@@ -127,7 +127,7 @@ export interface Insisted {
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 
-/** Whose a guest of this host is. */
+/** The log's answer on who owns a guest of this host. */
 export interface Confirmed {
   readonly type: 'confirmed';
   readonly guest: Guest;
@@ -142,7 +142,7 @@ export interface ClaimAnswered {
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 
-/** Of guests that did not answer when the node started. */
+/** Messages about guests that did not answer when the node started. */
 export type SearchNews = Searched | { readonly type: 'searchAgain'; readonly silent: SilentGuest };
 
 export type LogReport =
@@ -150,7 +150,7 @@ export type LogReport =
   | Insisted
   | Confirmed
   | ClaimAnswered
-  /** Of a session: it is over, and the log must still hear this. */
+  /** A command that must still reach the log after its session has ended. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };

@@ -1,4 +1,4 @@
-/** What operators said of the modes of links, durable per peer, and what the links say of theirs. */
+/** The link modes that operators set, durable per peer, and the modes that the links report. */
 import type { LinkMode } from '../../api.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
@@ -46,7 +46,7 @@ export class ModeTable {
     }
   }
 
-  /** The link is up: it may never have heard. */
+  /** Repeated whenever a link comes up, because the link may have missed the policy. */
   apply(peer: string): void {
     const policy = this.#policies.get(peer);
     if (policy !== undefined) this.#links.setMode(peer, policy);
@@ -66,7 +66,7 @@ export class ModeTable {
     this.apply(peer);
   }
 
-  /** Another program's record is told, and pins nothing. */
+  /** An unreadable record is reported as a fault and sets no mode. */
   #remember(key: string, value: Uint8Array): void {
     const peer = key.slice(PREFIX.length);
     const policy = policyIn(value);

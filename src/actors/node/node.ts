@@ -235,19 +235,19 @@ export class NodeState {
     this.#ownership.stayed(session.guestName, context);
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
-    // It may stand still since its agent died; the log says whether it may run.
+    // The guest may have been stopped since its agent died. The log decides whether the guest may run.
     const mayStandStill = session.isResumed || managed.isUnwoken;
     if (mayStandStill) this.#ownership.confirm(managed.guest, context);
   }
 
-  /** Owned here and not running: nobody but an operator helps, so somebody has to hear of it. */
+  /** A guest that is owned here but failed needs an operator, so the failure is reported as a fault. */
   #destinationFinished({ outcome }: NodeMessage & { type: 'destinationFinished' }): void {
     if (!outcome.ok || outcome.value.type !== 'refused') return;
     const { error } = outcome.value;
     if (error.code === 'ERR_DWCP_GUEST_FAILED') reportFault(this.#options, error);
   }
 
-  /** What an earlier process left. Nothing that stands still is touched before the log said whose it is. */
+  /** Takes over an earlier agent's guests and moves. No stopped guest is woken before the log names its owner. */
   #recover(recovery: Recovery, context: NodeContext): void {
     const { id: host } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
@@ -266,7 +266,7 @@ export class NodeState {
     }
   }
 
-  /** One that did not answer at the start; from now on it is as if it had. */
+  /** Completes the recovery of a guest that was silent at the start. */
   #found(searched: Searched, context: NodeContext): void {
     const { silent } = searched;
     const guest = this.#search.found(searched, context);
@@ -284,7 +284,7 @@ export class NodeState {
     context.effect(() => storage.remove(`guest/${name}`, () => {}));
   }
 
-  /** An earlier process gave a guest up and did not come to know what became of it. */
+  /** An earlier agent fenced the guest and never learned the outcome. */
   #settleFence({ record, guest }: Recovery['fences'][number], context: NodeContext): void {
     const { migrationId, guestName, epoch, reference, to, postcopy } = record;
     const terms = { ...UNKNOWN_TERMS, migrationId, guestName, epoch, guestKind: reference.kind };
@@ -304,7 +304,7 @@ export class NodeState {
     );
   }
 
-  /** An earlier process received it; its source may go on. */
+  /** An earlier agent received part of the guest, and the source may continue. */
   #regainIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
     const { from, terms } = record;
     const { migrationId } = terms;
@@ -312,10 +312,10 @@ export class NodeState {
     this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
   }
 
-  /** An earlier process was in its rounds. */
+  /** An earlier agent died during the rounds of this move. */
   #regainOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
     const { to, terms, reference } = record;
-    // What an operator had limited it to is not known any more.
+    // The move's own limit was not stored, so the host's default applies.
     this.#bandwidth.setMigration(terms.migrationId, to, this.#options.migrationBandwidth ?? 0);
     this.#sessions.spawnSource(
       {

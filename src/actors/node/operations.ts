@@ -1,4 +1,4 @@
-/** What an operator asks of the migrations of a node: begin, limit, cancel, claim. */
+/** An operator's commands on the migrations of a node: begin, limit, cancel, claim. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -42,7 +42,7 @@ export class Operations {
     this.#parts = parts;
   }
 
-  /** The guest is asked what it is now; the move goes on with the answer. */
+  /** Asks the guest for its current description. The move continues in `migrate`. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
     const managed = this.#parts.guests.get(guestName);
@@ -51,7 +51,7 @@ export class Operations {
     this.#parts.queue.settle(migrationId, unknownGuest(guestName), context);
   }
 
-  /** All that may speak against it is asked once more. */
+  /** Admission is checked again, because the state may have changed while the guest was described. */
   migrate({ migrationId, described }: DescribedMove, context: NodeContext): void {
     const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
       this.#parts;
@@ -178,7 +178,7 @@ export class Operations {
     context.effect(() => ownership.propose(claim, CLAIM_PATIENCE_MS, answered));
   }
 
-  /** In the log, and applied here: a frozen copy of it runs again. */
+  /** An accepted claim is already applied here, so a frozen local copy may run again. */
   claimAnswered(answer: ClaimAnswered, context: NodeContext): void {
     const { guestName, operator, done, outcome } = answer;
     if (!outcome.ok) return context.effect(() => done(outcome));
@@ -192,7 +192,7 @@ export class Operations {
     const { guests, sessions, options } = this.#parts;
     const session = sessions.sourceOf(guestName);
     session?.ref.tell({ type: 'claimed', operator });
-    // A copy that is being compared is one that runs elsewhere: it is released, and not woken.
+    // In these phases the guest has already run elsewhere, so the local copy is released instead of woken.
     const phase = options.view.migrations.get(askedId(session?.migrationId ?? ''))?.phase;
     const isElsewhere = phase === 'verifying' || phase === 'postcopy';
     const resumed = guests.get(guestName) !== undefined && !isElsewhere;
@@ -220,7 +220,7 @@ function unknownVm(guestName: string): DwcpError {
   });
 }
 
-/** Null when it may go. */
+/** Null when the guest may be released. */
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
     const what = `"${name}" is in migration ${migrationId}`;

@@ -1,4 +1,4 @@
-/** What a node's actor is made of, and how it says that something went wrong by itself. */
+/** The dependencies of the node's actor, and the reporting of faults. */
 import type { Ownership } from '../../ports/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
@@ -15,9 +15,9 @@ export interface NodeActorOptions {
   readonly maxConcurrentMigrations: number;
   /** How long a move from here waits for a broken link while its guest runs. */
   readonly resumeGraceMs: number;
-  /** Of a migration that does not say so itself. */
+  /** The default for migrations that do not set `allowPostcopy`. */
   readonly allowPostcopy?: boolean;
-  /** Bytes per second: of a link that nobody limits, and of a migration that names no limit. */
+  /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;
   readonly migrationBandwidth?: number;
   /** Absent is unlimited. */
@@ -28,7 +28,7 @@ export interface NodeActorOptions {
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** Nobody asked, so nobody is answered: the log and the events tell. */
+/** Reports an error that has no caller to answer, through the log and the event stream. */
 export function reportFault(options: NodeActorOptions, error: DwcpError): void {
   options.log({ code: error.code, hint: error.hint }, error.message);
   options.view.events$.next({ type: 'fault', error });

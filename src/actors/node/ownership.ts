@@ -1,9 +1,8 @@
 /**
- * What the node itself says to the log, and makes of what was applied: it tells its sessions, aborts
- * migrations that nobody here moves any more, and runs no guest that is another host's.
- *
- * News may be old: a restarted node hears the whole log anew. So news alone never touches a guest; it
- * makes the node ask, and what was applied for the question decides.
+ * The node's dealings with the ownership log. The node informs its sessions, aborts migrations that have no session,
+ * and kills guests that another host owns.
+ * News may be old, because a restarted node replays the whole log. News alone therefore never touches a guest: the node
+ * asks the log, and the applied answer decides.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
 import type {
@@ -25,22 +24,22 @@ import type {
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { unloggedKey } from './upgrade.ts';
 
-/** The log refused to take it, which only a full one does. */
+/** The delay before a refused proposal is repeated. */
 const AGAIN_US = 1_000_000;
-/** Above it no move begins: each one that is given up without a majority leaves an abort behind. */
+/** No move begins at this many pending commands: every move abandoned without a majority adds an abort. */
 const INSISTED_MAX = 256;
 
 export class NodeOwnership {
   readonly #options: NodeActorOptions;
   readonly #guests: GuestTable;
   readonly #sessions: SessionTable;
-  /** Commands that must come to be applied, however long it takes; one of a kind for each VM. */
+  /** Commands that are retried until applied, keyed by type and by VM or migration. */
   readonly #insisted = new Map<string, OwnershipCommand>();
-  /** Those of them that the log has not answered yet. */
+  /** The keys of `#insisted` whose proposal awaits an answer. */
   readonly #proposed = new Set<string>();
   /** Guests whose owner was asked for and not yet answered. */
   readonly #asked = new Set<Guest>();
-  /** What an operator asks of such a guest waits: it may stand still, and would until its migration ends. */
+  /** Moves postponed until the owner is confirmed. A stopped guest would otherwise stay stopped for the whole move. */
   readonly #waiting = new Map<string, MigrateCommand>();
   /** Guests that are older than the log and not in it yet. */
   readonly #unlogged: Set<string>;
@@ -65,7 +64,7 @@ export class NodeOwnership {
     });
   }
 
-  /** Null when a move may leave an abort behind. */
+  /** Null while there is room for the abort that a new move might leave. */
   refusalToMove(): DwcpError | null {
     if (this.#insisted.size < INSISTED_MAX) return null;
     const what = `${this.#insisted.size} aborts wait for a majority of the group`;
@@ -74,14 +73,14 @@ export class NodeOwnership {
     });
   }
 
-  /** Whose it is has been asked and not yet answered, or an earlier move of it is not over. Without a leader nobody knows. */
+  /** True while the guest's owner is being confirmed or an earlier move is still open. False without a leader. */
   isUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
     if (ownership.group().leader === null) return false;
     return this.#isAsked(guestName) || (ownership.get(guestName)?.migration ?? null) !== null;
   }
 
-  /** True when the move begins later, by {@link settledMove}: whose its guest is has been asked. */
+  /** True when the move must wait for its guest's owner to be confirmed. {@link settledMove} returns the move then. */
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
     if (!this.#isAsked(guestName) || this.#waiting.has(guestName)) return false;
@@ -129,7 +128,7 @@ export class NodeOwnership {
     if (now === null) return;
     const managed = this.#guests.get(vm);
     if (now.owner === this.#options.id) {
-      // By a claim, say. Epochs only grow, so old news changes nothing.
+      // A claim may have raised the epoch. Epochs only grow, so old news changes nothing.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
       this.#abortForgotten(now, context);
       return this.#giveUpBadName(now, context);
@@ -137,13 +136,13 @@ export class NodeOwnership {
     if (managed?.migrationId === null) this.confirm(managed.guest, context);
   }
 
-  /** Its session ended and it stayed: the log may have given it to another host meanwhile. */
+  /** Rechecks a guest that stayed, because the log may have changed its owner during the session. */
   stayed(name: string, context: NodeContext): void {
     const vm = this.#options.ownership.get(name);
     if (vm !== null) this.heard({ type: 'ownershipNews', vm: name, now: vm }, context);
   }
 
-  /** Whose is it? It goes on running as it is until this host has applied the answer. */
+  /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
   confirm(guest: Guest, context: NodeContext): void {
     if (this.#asked.has(guest)) return;
     this.#asked.add(guest);
@@ -169,7 +168,7 @@ export class NodeOwnership {
       this.#logged(name, context);
       return this.#abortForgotten(vm, context);
     }
-    // The log is full: nobody owns it, and it runs on.
+    // The log is full, so the guest has no owner and keeps running.
     if (vm === null) return;
     if (this.#unlogged.has(name)) {
       return reportFault(this.#options, namesake(name, vm.owner));
@@ -191,7 +190,7 @@ export class NodeOwnership {
     context.effect(() => storage.remove(unloggedKey(name), () => {}));
   }
 
-  /** A prepared migration from here that no session moves: of an earlier process, or given up. */
+  /** Aborts a prepared migration that has no session, because its agent restarted or gave up. */
   #abortForgotten({ vm, epoch, migration }: VmOwnership, context: NodeContext): void {
     if (migration === null) return;
     const { migrationId } = migration;
@@ -201,7 +200,7 @@ export class NodeOwnership {
     this.insist({ type: 'abort', vm, epoch, migrationId, host, reason }, context);
   }
 
-  /** Versions before refused such a name only once the log had it: no guest ever ran under it. */
+  /** Earlier versions registered an invalid name before refusing it. No guest ever ran under such a name. */
   #giveUpBadName({ vm, epoch }: VmOwnership, context: NodeContext): void {
     if (guestName.read(vm) !== null) return;
     this.insist({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
@@ -218,7 +217,7 @@ export class NodeOwnership {
   }
 }
 
-/** It was never in the log, so it is no copy of what the other host has: both run. */
+/** A guest that was never in the log is no copy of the other host's VM, so both keep running. */
 function namesake(name: string, owner: string): DwcpError {
   const what = `"${name}" runs here since before the group had a log, and "${owner}" has registered another VM of that name`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {

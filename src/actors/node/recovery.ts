@@ -1,6 +1,6 @@
 /**
- * What a node finds in its data directory before it speaks to anybody: its guests, and migrations
- * that an earlier process left unsettled. It wakes nobody: that is for the log to say.
+ * Recovery of guests and unsettled migrations from the data directory, before the node contacts any peer. Recovery
+ * wakes no guest, because only the log may decide that.
  */
 import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
@@ -40,7 +40,7 @@ export interface Recovery {
   readonly gone: readonly { readonly name: string; readonly epoch: number }[];
   /** Guests that did not answer: they may run. */
   readonly silent: readonly SilentGuest[];
-  /** Guests that run here since before there was a log of the group, until that has them. */
+  /** Guests that predate the group's log and are not registered yet. */
   readonly unlogged: ReadonlySet<string>;
   readonly faults: readonly DwcpError[];
 }
@@ -182,7 +182,7 @@ class RecoveryRun {
     });
   }
 
-  /** It has a record of its own by now, or arrived whole, or is gone: then this one says nothing any more. */
+  /** An incoming record is obsolete once its guest has arrived whole or is gone. */
   #findHalf(record: IncomingRecord, done: Completion<void>): void {
     const { reference, terms } = record;
     const { guests, arrivals } = this.#records;
@@ -192,7 +192,7 @@ class RecoveryRun {
     const forget = (): void => this.#storage.remove(`incoming/${terms.migrationId}`, done);
     if (isWhole) return forget();
     findGuest(this.#hypervisors, reference, (found) => {
-      // What lives and does not answer is an orphan, and killed as one.
+      // A partial guest that does not answer loses its record, and is then killed as an orphan.
       if (!found.ok) this.#faults.push(found.error);
       if (!found.ok || found.value === null) return forget();
       this.#incoming.push({ record, guest: found.value });
@@ -200,7 +200,7 @@ class RecoveryRun {
     });
   }
 
-  /** Past its fence, that record settles it; a guest that is gone moves no more. */
+  /** An outgoing record is obsolete once its guest has a fence record or is gone. */
   #findRounds(record: OutgoingRecord, done: Completion<void>): void {
     const { reference, terms } = record;
     const { guestName, migrationId } = terms;
@@ -233,7 +233,7 @@ class RecoveryRun {
     return own !== undefined && !isSameProcess(own.reference, reference);
   }
 
-  /** A namesake that was started since is none of them. */
+  /** The names of guests that predate the log. A newer process of the same name does not count. */
   #unlogged(): readonly string[] {
     const names = this.#records.unlogged.map(({ reference }) => reference);
     return names

@@ -1,6 +1,6 @@
 /**
- * Guests of this host whose processes live and did not answer when the node started. They may run, so
- * nobody else may have them and nothing is said of them; each is asked again until it answers or is gone.
+ * The search for guests whose processes live but did not answer when the node started. Such a guest may be running, so
+ * its name and ownership stay untouched. Each guest is asked again until it answers or is gone.
  */
 import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
 import type { ArrivalRecord, FenceRecord } from '../../protocols/migration/types.ts';
@@ -13,7 +13,7 @@ export type SilentGuest =
       readonly type: 'guest';
       readonly reference: GuestReference;
       readonly epoch: number;
-      /** Of the migration that stopped it, if one did. */
+      /** The fence of the migration that stopped the guest, if any. */
       readonly fence: FenceRecord | null;
     }
   | {
@@ -22,7 +22,7 @@ export type SilentGuest =
       readonly record: ArrivalRecord;
     };
 
-/** Null: its process is gone for certain. */
+/** Null when the guest's process is certainly gone. */
 export type Found = Guest | null;
 
 export interface Searched {
@@ -35,7 +35,7 @@ const AGAIN_US = 5_000_000;
 
 export class NodeSearch {
   readonly #hypervisors: Hypervisors;
-  /** Asked the host for it: its name is not to be taken meanwhile. */
+  /** The pids of silent guests by name. No new guest may take these names. */
   readonly #names: Map<string, number>;
 
   constructor(
@@ -54,7 +54,7 @@ export class NodeSearch {
     context.effect(() => findSilent(this.#hypervisors, silent, done));
   }
 
-  /** Undefined while it does not answer. */
+  /** Undefined while the guest stays silent. */
   found({ silent, outcome }: Searched, context: NodeContext): Found | undefined {
     if (!outcome.ok) {
       this.#later(silent, context);
@@ -71,7 +71,7 @@ export class NodeSearch {
   }
 }
 
-/** Fails where its process lives and does not answer. */
+/** Fails when the guest's process lives but does not answer. */
 export function findGuest(
   hypervisors: Hypervisors,
   reference: GuestReference,
@@ -88,7 +88,7 @@ export function findGuest(
   });
 }
 
-/** As {@link findGuest}; what was switched before its memory was here, and never ran, is ended. */
+/** Like {@link findGuest}, but kills a post-copy arrival that is not running. */
 export function findArrival(
   hypervisors: Hypervisors,
   { reference, postcopy }: ArrivalRecord,
@@ -96,7 +96,7 @@ export function findArrival(
 ): void {
   findGuest(hypervisors, reference, (found) => {
     if (!found.ok || found.value === null || !postcopy) return done(found);
-    // The stream over which its memory was to come ended with its agent.
+    // The stream for the guest's remaining memory ended with the earlier agent.
     const guest = found.value;
     guest.state((state) => {
       if (state.ok && state.value === 'running') return done(found);

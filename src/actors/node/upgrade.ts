@@ -1,12 +1,12 @@
 /**
- * A data directory of a version that had no log of the group. What its migrations left unsettled only
- * that version can settle; its guests are noted first, since the log knows nothing of them yet.
+ * The upgrade of a data directory from a version without the group's log. Only that version can settle its own open
+ * migrations. Its guests are marked, because the log does not know them yet.
  */
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 
-/** How the version before named what was not settled. */
+/** The record kinds of unsettled migrations in that version. */
 const UNSETTLED = ['fence', 'arrival', 'decision', 'claim'];
 const NAMED_MAX = 4;
 
@@ -15,7 +15,7 @@ export function unloggedKey(guestName: string): string {
   return `unlogged/${guestName}`;
 }
 
-/** Before anything else reads the directory. Changes nothing when it refuses. */
+/** Must run before any other read of the directory. A refusal (`ERR_DWCP_STORAGE`) changes nothing. */
 export function upgrade(storage: Storage, dataDir: string, done: Completion<void>): void {
   storage.list('owner/', (owner) => {
     if (!owner.ok) return done(owner);

@@ -1,4 +1,4 @@
-/** What the outside may read of a node at any time; written by the node's actors only. */
+/** The node's state for outside readers. Only the node's actors write the view. */
 import { Subject } from 'rxjs';
 import type { GroupView, GuestStatus, HostHealth, MigrationStatus, NodeEvent } from '../../api.ts';
 import type { HostRecord } from '../../ports/host-record.ts';
@@ -12,28 +12,28 @@ const MIGRATIONS_KEPT_MAX = 256;
 
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
-  /** Of guests, what must be equal on a host that receives them. */
+  /** For each guest, the machine facts that a destination must match. */
   readonly machines: Map<string, Readonly<Record<string, string>>> = new Map();
-  /** Processes by the names of guests that do not answer since this node started, and may run. */
+  /** The pids, by guest name, of guests that may run but have not answered since the node started. */
   readonly silent: Map<string, number> = new Map();
   readonly links: Map<string, BulkLink> = new Map();
   /** Why a link is down or carries no memory. */
   readonly problems: Map<string, DwcpError> = new Map();
   /** Bytes per second that each link lets through; 0 is unlimited. */
   readonly bandwidth: Map<string, number> = new Map();
-  /** Of links that said so; the others are in the mode that all begin in. */
+  /** The modes that links have reported. Any other link is in the initial mode. */
   readonly modes: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
   readonly flags: FlagChoices = new FlagChoices();
-  /** Of hosts that do not answer; all others are alive. */
+  /** The health of suspect and dead hosts. All other hosts are alive. */
   readonly unwell: Map<string, HostHealth> = new Map();
-  /** What a host last said of itself; null until that has come here. */
+  /** A host's latest self-report. Null until a report arrives. */
   recordOf: (host: string) => HostRecord | null = () => null;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;
 
-  /** Told where something changed that others act on; workload and memory are looked at. */
+  /** Emits an event only for changes that subscribers act on. Workload and memory figures must be polled. */
   showGuest(status: GuestStatus): void {
     const before = this.guests.get(status.name);
     this.guests.set(status.name, status);
@@ -55,7 +55,7 @@ export class NodeView {
     this.events$.next({ type: 'member', host, health });
   }
 
-  /** Of hosts that left nothing is told any more. */
+  /** Forgets the health of hosts that left the group. */
   membersAre(hosts: readonly string[]): void {
     for (const host of this.unwell.keys()) if (!hosts.includes(host)) this.unwell.delete(host);
   }
@@ -88,7 +88,7 @@ export class NodeView {
     this.events$.next({ type: 'migration', status });
   }
 
-  /** Of a node that stopped. */
+  /** Completes every stream when the node stops. */
   close(): void {
     for (const migrationId of [...this.#progress.keys()]) this.complete(migrationId);
     this.events$.complete();
