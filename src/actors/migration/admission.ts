@@ -64,7 +64,7 @@ export class Admission {
     return new DwcpError('ERR_DWCP_GUEST_STATE', what);
   }
 
-  /** Coming and going together. */
+  /** Incoming and outgoing moves count against the same limit. */
   isFull(): boolean {
     return this.#sessions.size >= this.#options.maxConcurrentMigrations;
   }
@@ -85,7 +85,7 @@ export function noMajority(guestName: string, problem: string): DwcpError {
   });
 }
 
-/** An older copy that stands still would be taken for this one when it answers, and woken. */
+/** The name stays blocked: a stopped older copy that answers later would be mistaken for the new guest and woken. */
 export function mayRun(guestName: string, host: string, pid: number): DwcpError {
   const what = `"${guestName}" may run on "${host}" already: process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {

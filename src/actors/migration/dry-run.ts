@@ -1,6 +1,6 @@
 /**
- * The source's end of `migrate --check`. Guest and destination are asked what a move would ask them, and nothing is
- * proposed to the log or sent.
+ * The source's end of `migrate --check`. Guest and destination run a real move's checks. Nothing is proposed to the
+ * log, and no memory is sent.
  */
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
@@ -26,7 +26,7 @@ interface DryRunCommand {
   readonly step: 'begin';
   readonly guestName: string;
   readonly options: MigrateOptions;
-  /** What the link was measured to carry; 0 when nobody knows. */
+  /** The link's measured rate. 0 when unknown. */
   readonly linkBytesPerSec: number;
   readonly done: Completion<MoveCheck>;
 }

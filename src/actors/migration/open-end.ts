@@ -9,7 +9,7 @@ export class OpenEnd {
   #end: End | null;
   #isDetached = false;
 
-  /** `inherited` is what an earlier process left to the session. */
+  /** `inherited` is the guest that an earlier agent left to the session. */
   constructor(inherited: End | null = null) {
     this.#end = inherited;
   }

@@ -1,6 +1,6 @@
 /**
- * Moves that were asked of this host, in the order in which they were asked. One begins as soon as this host and its
- * destination are in fewer moves than they may. Those that wait are durable, and go on waiting when the agent restarts.
+ * The queue of moves from this host, in request order. A move begins once both hosts are below their limit of
+ * concurrent moves. Waiting moves are durable and survive a restart of the agent.
  */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import { DwcpError, failed } from '../../util/errors.ts';
@@ -12,17 +12,17 @@ import { faultOf, NO_TRANSFER } from './progress.ts';
 import { encodeWaiting, type WaitingRecord, waitingKey } from './records.ts';
 import type { SessionTable } from './sessions.ts';
 
-/** More VMs than one host runs, and a bound. */
+/** The bound exceeds the number of VMs on any one host. */
 export const WAITING_MAX = 1_000;
-/** A destination that refused for being full is asked again; two hosts that fill each other do it at different times. */
+/** The delays before a full destination is asked again. The two differ, so that two hosts do not collide for ever. */
 const RETRY_US = 500_000;
 const RETRY_OTHER_US = 800_000;
-/** Links take their time after a restart, whatever the grace of a running move is. */
+/** A waiting move tolerates a cut for at least this long, because links are slow to return after a restart. */
 const CUT_MS_MIN = 15_000;
 /** A node that has just started waits for its group as long as `adopt` does. */
 const STARTING_US = 10_000_000;
 
-/** `running` has a session, or is about to; `refused` had one, which is about to end. */
+/** A `running` move has or is getting a session. A `refused` move's session is about to end. */
 type Stage = 'waiting' | 'running' | 'refused';
 
 interface QueuedMove {
@@ -30,11 +30,11 @@ interface QueuedMove {
   stage: Stage;
   /** Smaller numbers were asked for earlier. */
   readonly place: number;
-  /** From 1; one more when its destination refused for being full. */
+  /** The attempt number, from 1. Each refusal by a full destination adds 1. */
   attempt: number;
-  /** It had to wait, so the outside knows of it. */
+  /** The move had to wait, so its status was published and its record stored. */
   isShown: boolean;
-  /** Since when its destination or the group cannot be reached. */
+  /** The time at which the destination or the group became unreachable. */
   cutAtUs: number | null;
   /** The move was asked for before the node had reached its destination for the first time. */
   isEarly: boolean;
@@ -45,7 +45,7 @@ export interface MoveQueueParts {
   readonly startedAtUs: number;
   readonly admission: Admission;
   readonly sessions: SessionTable;
-  /** The log has yet to say whose its guest is, or that an earlier move of it is over. */
+  /** True until the log confirms the guest's owner and the end of any earlier move. */
   readonly isUnsettled: (guestName: string) => boolean;
   readonly begin: (command: MigrateCommand, context: NodeContext) => void;
 }
@@ -61,7 +61,7 @@ export class MoveQueue {
     this.#parts = parts;
   }
 
-  /** Begins it, lets it wait, or says why neither is possible. */
+  /** Begins the move, queues the move, or fails `command.done` with the reason. */
   take(command: MigrateCommand, context: NodeContext): void {
     const { migrationId, guestName, options } = command;
     const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
@@ -82,12 +82,12 @@ export class MoveQueue {
     context.effect(() => command.done(failed(error)));
   }
 
-  /** Of an earlier process, in the order in which they were asked for. */
+  /** Requeues the waiting moves of an earlier agent in their original order. */
   restore(records: readonly WaitingRecord[], context: NodeContext): void {
     const inOrder = [...records].sort((one, other) => one.place - other.place);
     for (const { place, attempt, ...wish } of inOrder) {
       this.#nextPlace = place;
-      // It had begun, and this record was about to go.
+      // The move had begun, and the agent died before removing this record.
       if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) continue;
       const move = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
       move.attempt = attempt;
@@ -95,7 +95,7 @@ export class MoveQueue {
     }
   }
 
-  /** Begins what may begin now, and ends what never will. */
+  /** Begins the moves that can start now, and fails the moves that never can. */
   advance(context: NodeContext): void {
     for (const move of this.#waiting()) {
       const { migrationId, guestName, options } = move.command;
@@ -116,13 +116,13 @@ export class MoveQueue {
     }
   }
 
-  /** As it is to be now, and the id of its session; null when it was cancelled meanwhile. */
+  /** The move's current command and its session id. Null when the move was cancelled meanwhile. */
   begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
     const move = this.#moves.get(migrationId);
     return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
   }
 
-  /** Its destination is in as many moves as it may: true when it waits for another try. */
+  /** Notes that the destination was full. True when the move will be retried. */
   refused(migrationId: string): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.command.mayWait !== true) return false;
@@ -131,7 +131,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** False when nothing more is to be heard of it. */
+  /** True when the move is waiting again. */
   sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.stage === 'refused') {
@@ -146,7 +146,7 @@ export class MoveQueue {
     return move?.stage === 'waiting';
   }
 
-  /** False when it is not the queue's: its session cancels it. */
+  /** False when the move is unknown or has a session, which must do the cancelling. */
   cancel(migrationId: string, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     const isRunning = move?.stage === 'running' && this.#parts.sessions.ofMove(migrationId);
@@ -156,7 +156,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** False when it waits no more. */
+  /** False when the move is not waiting. */
   limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.stage !== 'waiting') return false;
@@ -165,7 +165,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** It does not come to a session. */
+  /** Fails a move that has no session. */
   settle(migrationId: string, error: DwcpError, context: NodeContext): void {
     const move = this.#moves.get(migrationId);
     if (move === undefined) return;
@@ -197,7 +197,7 @@ export class MoveQueue {
     return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
   }
 
-  /** Null when no other move of its guest was asked for. */
+  /** The refusal for a guest that already has a move in the queue, else null. */
   #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
     const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
     if (earlier === undefined) return null;
@@ -206,7 +206,7 @@ export class MoveQueue {
     return new DwcpError(mayWait ? 'ERR_DWCP_GUEST_STATE' : 'ERR_DWCP_LIMIT', what, { hint });
   }
 
-  /** One that waited does not have to begin while the group has no leader. */
+  /** A move that has already waited is also held back while the group has no leader. */
   #refusal({ command, isShown }: QueuedMove): DwcpError | null {
     const { guestName, options } = command;
     const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
@@ -224,10 +224,10 @@ export class MoveQueue {
     this.#full.set(to, context.nowUs() + waitUs);
   }
 
-  /** What a running move would live through does not end one that waits. */
+  /** True when the refusal may be temporary. A waiting move survives any cut that a running move would survive. */
   #mayPass({ code }: DwcpError, move: QueuedMove, context: NodeContext): boolean {
     const { view, resumeGraceMs } = this.#parts.options;
-    // Its guest is in a move that something else asked for, or does not answer yet.
+    // The guest is in another move, or does not answer yet.
     if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
     if (move.isEarly) return this.#isStarting(context);

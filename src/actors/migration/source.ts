@@ -68,7 +68,7 @@ export interface SourceSessionOptions extends SessionParts {
 export interface SourceSessionResult {
   readonly result: SourceResult;
   readonly receipt: MigrationReceipt | null;
-  /** It stayed because its destination is in as many moves as it may, and is to try again. */
+  /** The guest stayed because the destination was full, and the move will be retried. */
   readonly isPeerFull: boolean;
 }
 
@@ -102,7 +102,7 @@ export class SourceSession {
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
   readonly #shell: MigrationShell<SourceMessage>;
-  /** Null while no outgoing migration is open: what comes then was said to the one before. */
+  /** Null while no outgoing migration is open. Bytes that arrive then belong to the previous attempt. */
   #returns: ReturnReader | null = null;
   readonly #end = new OpenEnd();
   readonly #goodput = new GoodputMeter();
@@ -110,7 +110,7 @@ export class SourceSession {
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
   #transfer: TransferProgress = NO_TRANSFER;
-  /** By outgoing migrations before this one, which an agent's death at the destination ended. */
+  /** The totals of earlier outgoing migrations, which ended when the destination's agent died. */
   #spent: TransferProgress = NO_TRANSFER;
   #goodputBytesPerSec = 0;
   #stoppedMs = 0;
@@ -161,7 +161,7 @@ export class SourceSession {
         this.#sampleTransfer(context);
         const { dirtyBytesPerSec } = this.#transfer;
         const { outcome } = message;
-        // The limit is of the wire; what it lets through of the guest's memory is more by what codecs gain.
+        // The limit counts wire bytes, so the codecs' gain converts the limit to guest bytes.
         const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
         const input = { type: 'roundDone', outcome, dirtyBytesPerSec, maxBytesPerSec } as const;
         return this.#step(input, context);
@@ -184,7 +184,7 @@ export class SourceSession {
   }
 
   #checked(outcome: Outcome<void>, context: ActorContext<SourceMessage>): void {
-    // Cancelled meanwhile: its end is under way.
+    // The move was cancelled during the preflight and is already ending.
     if (this.#machine.phase !== 'idle') return;
     if (outcome.ok) return this.#step({ type: 'start' }, context);
     this.#finish({ type: 'stayed', error: outcome.error }, context);
@@ -394,7 +394,7 @@ export class SourceSession {
     });
   }
 
-  /** Of what an earlier process began only QEMU itself knows how far it got. */
+  /** After an agent's restart only QEMU knows how far post-copy got. */
   #postcopy(done: Completion<void>): void {
     const { guest } = this.#options;
     if (this.#outgoing?.postcopy !== undefined) return this.#outgoing.postcopy(done);
@@ -430,7 +430,7 @@ export class SourceSession {
     context.stop(context.self);
   }
 
-  /** It waits for its turn then, which is no failure that anybody is to hear of. */
+  /** True when the move returns to the queue. Such a refusal is not published as a failure. */
   #triesAgain(error: DwcpError | null): boolean {
     const isRefusal = error?.code === 'ERR_DWCP_LIMIT';
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
@@ -507,7 +507,7 @@ export class SourceSession {
     context.effect(() => this.#options.publish(status));
   }
 
-  /** With what the group lacks, when that is what the guest stands still for. */
+  /** Appends the group's problem when the stopped guest is waiting for the group. */
   #reason(): string {
     const { reason, phase } = this.#machine;
     const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;

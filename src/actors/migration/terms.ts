@@ -1,4 +1,4 @@
-/** The terms of a move: what its operator asked for, what the guest is now, and the defaults of the host. */
+/** The terms of a move, from the operator's options, the guest's current description and the host's defaults. */
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
@@ -8,7 +8,7 @@ import type { NodeActorOptions } from '../node/options.ts';
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
-/** Asks a guest what it is now, for a move with these options. */
+/** Gets the guest's current description for a move with these options. */
 export function describeFor(
   guest: Guest,
   options: MigrateOptions,
