@@ -1,4 +1,4 @@
-/** Opens a host's content cache; what can be wrong with it is said here. */
+/** Opens a host's content cache, and turns each failure into an error with a hint. */
 import { readFileSync, statSync } from 'node:fs';
 import { NativeContentCache } from '../native.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';

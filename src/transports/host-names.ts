@@ -19,7 +19,7 @@ export function resolveHost(host: string, done: Completion<string>): void {
   });
 }
 
-/** At once: the last answer, or the name where there was none. The next caller gets what is true by then. */
+/** The cached address, or the name itself before the first answer. Each call refreshes the cache in the background. */
 export function lastAddressOf(host: string): string {
   if (isIP(host) !== 0) return host;
   resolveHost(host, () => {});

@@ -7,12 +7,12 @@ import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts
 import { uidBehind } from './socket-owners.ts';
 
 const OWNER_ONLY_UMASK = 0o177;
-/** NBD's replies and QEMU's requests for pages are small, and somebody waits for each. */
+/** Nagle's algorithm is off: NBD replies and QEMU's page requests are small and latency-bound. */
 const CARRIED = { allowHalfOpen: true, noDelay: true } as const;
 
 export interface LocalSocketsOptions {
   readonly cache: NativePageCache | null;
-  /** Who may connect besides root and this process's user. Unix sockets are given to this user. */
+  /** The user who may connect besides root and this process's user. Unix sockets are given to this user. */
   readonly uid: number | null;
   /** A TCP connection was refused. `uid` is null for another host. */
   readonly onStranger: (place: Place, uid: number | null) => void;

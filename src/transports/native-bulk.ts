@@ -49,7 +49,7 @@ import { lastAddressOf } from './host-names.ts';
 
 const JOIN_BYTES_MAX = 256;
 const CHUNK_BYTES_MIN = 4096;
-/** zstd's own. */
+/** The highest level of zstd. */
 const LEVEL_MAX = 22;
 const ENCODE_THREADS_USEFUL = 4;
 const ENCODE_THREADS_MAX = 64;
@@ -71,7 +71,7 @@ export interface NativeBulkOptions {
   readonly ioThreads?: number;
   /** Threads that encode pages, once a link has a policy that encodes; as many as cores, at most 4, by default. */
   readonly encodeThreads?: number;
-  /** Closed with the transport. Regions that were moved are kept in it. */
+  /** The cache that keeps the pages of moved regions. The transport closes the cache. */
   readonly contentCache?: NativeContentCache | null;
 }
 
@@ -172,7 +172,7 @@ class NativeBulkTransport implements BulkTransport {
     return this.#cache?.counters() ?? null;
   }
 
-  /** A listener that throws is a bug of its owner: it is raised, but costs nobody else their event. */
+  /** A listener's exception is rethrown later, so that the other listeners still get their events. */
   #dealSafely(event: EngineEvent): void {
     try {
       this.#deal(event);
@@ -504,12 +504,12 @@ class NativeBulkLink implements BulkLink {
     this.#engine.closeLink(this.id);
   }
 
-  /** In the background, whatever became of the move: contents are contents. */
+  /** Caches the region in the background. Pages are found by content, so even a failed move's pages are useful. */
   #keep(region: Region, moved: number): void {
     if (moved > 0) this.#cache?.keep(region);
   }
 
-  /** Whoever closes a link under its transfers has lost the peer, and that is what they are told. */
+  /** A link closes under open transfers only when the peer is lost, so the error names that cause. */
   #why(event: EngineEvent): DwcpError {
     const error = errorOf(event);
     if (error.code !== 'ERR_DWCP_CLOSED') return error;
@@ -556,7 +556,7 @@ const NO_COUNTERS: BulkLinkCounters = {
   stagingBytes: 0,
 };
 
-/** Of a link that is closed. */
+/** The values that a closed link reports. */
 const NO_TUNING: BulkTuning = {
   chunkBytes: 0,
   streams: 0,

@@ -1,7 +1,7 @@
 /** Whether this host could carry memory by RDMA. */
 import { rdmaPorts } from '../native.ts';
 
-/** Null where it could; else what is missing. */
+/** The reason why RDMA is unavailable, or null when a port is ready. */
 export function rdmaAbsent(): string | null {
   const { ports, why } = rdmaPorts();
   if (ports.length === 0) return why;
@@ -12,7 +12,7 @@ export function rdmaAbsent(): string | null {
   return `no RDMA device of this machine is ready: ${each.join('; ')}`;
 }
 
-/** The first that a peer could call by RDMA, or null. */
+/** The first IPv4 address of an active RDMA port, or null. */
 export function rdmaAddress(): string | null {
   const usable = rdmaPorts().ports.filter(({ state }) => state === 'active');
   return usable.flatMap(({ addresses }) => addresses).find((each) => each.includes('.')) ?? null;

@@ -11,7 +11,7 @@ interface Gathered {
 /** Tells the first refusal of a code at once and gathers those that follow, so that a flood is one line a second. */
 export class Refusals {
   readonly #tell: (refused: RefusedConnections) => void;
-  /** By code, while nothing more of it is told; null until another one came. */
+  /** The refusals of the current second, by code. Null when none has followed the last report. */
   readonly #gathered = new Map<string, Gathered | null>();
 
   constructor(tell: (refused: RefusedConnections) => void) {

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import type { Place } from '../ports/local-sockets.ts';
 
-/** Whom libvirt runs QEMU as: on Debian and Ubuntu, and elsewhere. */
+/** The users that libvirt runs QEMU as: first Debian's and Ubuntu's, then that of other distributions. */
 export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
 
 const MAPPED_IPV4 = /\b0{16}FFFF0000/g;

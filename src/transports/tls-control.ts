@@ -23,11 +23,11 @@ import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
 import { Refusals } from './refusals.ts';
 
 export interface TlsControlOptions {
-  /** Credentials may change; whoever has them reloads them. */
+  /** The transport follows changes of `Credentials`. Reloading them is the caller's job. */
   readonly identity: NodeIdentity | Credentials;
   /** A longer frame closes the channel. */
   readonly maxFrameBytes?: number;
-  /** What may wait in one socket before `send` answers `full`. */
+  /** The bytes that may queue in one socket before `send` answers `full`. */
   readonly maxBufferedBytes?: number;
   /** From the connection to the verified certificate. */
   readonly handshakeTimeoutMs?: number;
@@ -37,7 +37,7 @@ export interface TlsControlOptions {
 
 const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
 const SECRET_BYTES = 32;
-/** What OpenSSL calls it, and what it means here. */
+/** Plain messages for OpenSSL's verification codes. */
 const VERDICTS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'its certificate is out of date',
   CRL_HAS_EXPIRED: 'our list of revoked certificates, identity.crlFile, is out of date',
@@ -45,7 +45,7 @@ const VERDICTS: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: 'its certificate is of another authority',
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is of another authority',
 };
-/** What was sent before a close may still go out for this long. */
+/** The time that a closed channel gets to flush its queued frames. */
 const LINGER_MS = 2000;
 
 export function createTlsControlTransport(options: TlsControlOptions): ControlTransport {
@@ -66,7 +66,7 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   };
 }
 
-/** What stands, so that a peer that is revoked later does not keep it. */
+/** The open channels, tracked so that a later revocation closes its peer's channel. */
 class Channels {
   readonly #open = new Map<TlsChannel, X509Certificate>();
 
@@ -86,7 +86,7 @@ class Channels {
   }
 }
 
-/** As of now: a handshake that begins later asks again. */
+/** A snapshot of the credentials, to be taken again after every change. */
 function tlsOptions({ identity, revocationList }: Credentials): TlsOptions {
   return {
     ...(revocationList === null ? {} : { crl: revocationList.pem }),
@@ -138,7 +138,7 @@ function listen(options: ListenOptions): void {
   const refusals = new Refusals(options.onRefused);
   const server = createServer({
     ...tlsOptions(credentials),
-    // Who is not authorized is refused below, where there is a reason to tell.
+    // Unauthorized peers are refused in `secureConnection`, where the reason can be reported.
     requestCert: true,
     rejectUnauthorized: false,
     handshakeTimeout,
@@ -149,7 +149,7 @@ function listen(options: ListenOptions): void {
     const name = remoteOf(socket);
     const [oldest] = pending.size < limits.maxPendingHandshakes ? [] : pending;
     if (oldest !== undefined) {
-      // It had the most time; refusing the new one would lock everybody out instead.
+      // The oldest handshake is dropped, because refusing new connections would let idle sockets lock peers out.
       pending.delete(oldest[0]);
       oldest[1].destroy();
       refusals.add(refusedError('ERR_DWCP_LIMIT', oldest[0], 'too many handshakes at one time'));
@@ -163,7 +163,7 @@ function listen(options: ListenOptions): void {
   });
   server.on('tlsClientError', (cause: NodeJS.ErrnoException, socket) => {
     const name = remoteOf(socket);
-    // One that was pushed out is told already, one that left is told by its close.
+    // An evicted socket was already reported, and a reset is reported by the `close` handler.
     const isNews = cause.code !== 'ECONNRESET' && pending.delete(name);
     if (isNews) refusals.add(handshakeError(name, cause));
     socket.destroy();
@@ -297,7 +297,7 @@ class TlsChannel implements ControlChannel {
     this.#socket.once('close', () => clearTimeout(timer));
   }
 
-  /** Ends it at once, with a reason of ours. */
+  /** Closes the channel at once, and reports `error` to the listener. */
   fail(error: DwcpError): void {
     this.#error ??= error;
     this.#closed = true;
@@ -368,7 +368,7 @@ function dialError(
   cause: NodeJS.ErrnoException,
 ): DwcpError {
   if (cause instanceof DwcpError) return cause;
-  // A system call failed, or TLS did: only the latter is about who they are.
+  // Only a TLS failure concerns the peer's identity. A failed system call means unreachable.
   if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
     return unreachable(address, cause);
   if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);

@@ -16,7 +16,7 @@ export function paddedBytes({ storedBytes }: StateChunk): number {
   return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
 }
 
-/** For lists from a peer or from the disk: a hash becomes the name of a file. */
+/** Validates a chunk list from a peer or the disk, because each hash becomes a file name. */
 export function areChunks(value: unknown): value is readonly StateChunk[] {
   return Array.isArray(value) && value.length <= STATE_LIMITS.chunks && value.every(isChunk);
 }

@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { areChunks, pack, paddedBytes, unpack, verified, withFile } from './chunk-file.ts';
 
 const MANIFEST = 'manifest.json';
-/** libuv has four threads, and the group's log must not wait long for one. */
+/** libuv has four threads, and one thread must stay free for the group's log. */
 const AT_ONCE = 3;
 
 export class StateFolder {
@@ -32,7 +32,7 @@ export class StateFolder {
     throw this.#damaged(MANIFEST);
   }
 
-  /** Drops what earlier attempts left, and resolves with the hashes of the chunks that are there. */
+  /** Removes the leftovers of earlier attempts, and resolves with the hashes of the chunks already stored. */
   async begin(chunks: readonly StateChunk[]): Promise<readonly string[]> {
     const whole = await this.chunks().catch(() => null);
     const names = await this.#keepOnly([...(whole ?? []), ...chunks]);
