@@ -1,6 +1,6 @@
 /**
- * Whose key signs in a group: an Ed25519 key that a host made for this group alone, under its certificate.
- * So a vote is the word of a node of the authority, for anybody who has the authority's certificate.
+ * A voter card binds a host's Ed25519 key for one group to the host's certificate. The authority's certificate is then
+ * enough to trace a vote to a node.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
 import type { VoterCard } from '../ports/signatures.ts';
@@ -21,7 +21,7 @@ export function issueCard(identity: NodeIdentity, group: string, publicKey: stri
   return { ...claim, certificatePem, signature };
 }
 
-/** Throws `ERR_DWCP_IDENTITY` unless the authority knows the node, and the node this key. */
+/** Throws `ERR_DWCP_IDENTITY` unless the authority signed the node's certificate and the node signed the key. */
 export function checkCard(card: VoterCard, authorityPem: string): void {
   const why = problemOf(card, authorityPem);
   if (why === null) return;
@@ -34,7 +34,7 @@ function problemOf(card: VoterCard, authorityPem: string): string | null {
   try {
     const certificate = new X509Certificate(card.certificatePem);
     if (!/^[0-9a-f]{64}$/.test(card.publicKey)) return 'no Ed25519 key';
-    // Not by its dates: what was signed while it was good stays signed.
+    // The dates are not checked, because old signatures must stay verifiable after expiry.
     if (!certificate.verify(createPublicKey(authorityPem))) return 'not of this authority';
     if (nodeIdOf(certificate) !== card.nodeId) return 'the certificate is of another node';
     const signature = Buffer.from(card.signature, 'base64');
