@@ -1,4 +1,4 @@
-/** What the command line holds of an agent. Every refusal arrives as the agent's own coded error. */
+/** The command line's client for the admin service. A refusal arrives as the agent's own `DwcpError`. */
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';

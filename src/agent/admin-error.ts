@@ -31,7 +31,7 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
     return new DwcpError(code, message, hint === null ? { cause: error } : { hint, cause: error });
   }
   if (error.code === status.UNAVAILABLE) {
-    // gRPC ends with the title of a note even where it has none.
+    // gRPC appends "Resolution note:" even when the note is empty.
     const details = error.details.replace(/ Resolution note: *$/, '');
     return new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',

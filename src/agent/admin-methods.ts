@@ -1,13 +1,13 @@
 /** The Admin service of `proto/admin.proto` as gRPC wants it described; both ends share it. */
 import { dwcp } from '#wire';
 
-/** What the generated static classes have in common. */
+/** The interface that the generated message classes share. */
 interface MessageClass {
   encode(message: never): { finish(): Uint8Array };
   decode(bytes: Uint8Array): object;
 }
 
-/** A call bound to its messages: what a sender may give, and what a reader gets. */
+/** One gRPC method with the codecs of its request and response. */
 export interface AdminMethod<Q extends MessageClass, A extends MessageClass> {
   readonly path: string;
   readonly requestStream: false;

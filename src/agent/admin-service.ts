@@ -39,10 +39,10 @@ const REQUEST_BYTES_MAX = 128 * 1024;
 export interface AdminServiceOptions {
   readonly node: DwcpNode;
   readonly listen: HostPort;
-  /** They may change; whoever has them reloads them. */
+  /** The service follows changes of the credentials. Reloading them is the caller's job. */
   readonly credentials: Credentials;
   readonly operators: readonly string[];
-  /** From a request's kind, name and options to what `node.adopt` takes. */
+  /** Builds the handle for `node.adopt` from a request. */
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   /** A link to the page for this operator; absent where there is no page. */
   readonly openPage?: (operator: string) => string;
@@ -231,7 +231,7 @@ function authorize(
   assert(certificate?.raw !== undefined, 'the TLS layer demanded a client certificate');
   const parsed = new X509Certificate(certificate.raw);
   const name = nodeIdOf(parsed);
-  // At every call: a connection may have stood before.
+  // Revocation is checked on every call, because the connection may predate the revocation.
   if (options.credentials.isRevoked(parsed)) {
     throw new DwcpError('ERR_DWCP_IDENTITY', `the certificate of "${name}" was revoked`, {
       hint: `Issue another: dwcp keys issue ${name}`,
@@ -284,7 +284,7 @@ function streamMigration(
   }
 }
 
-/** As they were said: the node takes what it knows, and refuses the rest. */
+/** Drops unset fields. The node validates the values. */
 function migrateOptions(request: dwcp.AdminMigrateRequest): MigrateOptions {
   const { to, maxDowntimeMs, maxDowntimeCeilingMs, throttlePercentMax } = request;
   const { maxBandwidth, verify, profile, allowPostcopy, disks, diskChoices, overwriteDisks } =

@@ -1,4 +1,4 @@
-/** The certificates of the admin service: what its next handshake uses follows what the agent has read last. */
+/** The TLS credentials of the admin service. Each new handshake uses the most recently loaded certificates. */
 import type { SecureContextOptions } from 'node:tls';
 import { ServerCredentials } from '@grpc/grpc-js';
 import type { Credentials } from '../identity/credentials.ts';

@@ -21,7 +21,7 @@ import type { BulkRdmaCounters } from '../ports/rdma.ts';
 import type { PageClasses } from '../ports/transport.ts';
 import { consensusFromWire, consensusToWire } from './admin-group.ts';
 
-/** What `Status` answers. */
+/** The response of the `Status` call. */
 export interface AgentStatus {
   readonly node: string;
   readonly controlPort: number;
@@ -31,13 +31,13 @@ export interface AgentStatus {
   readonly peers: readonly PeerStatus[];
   readonly group: GroupView;
   readonly owners: readonly VmOwner[];
-  /** Null where it has none. */
+  /** Null when the agent has no content cache. */
   readonly contentCache: ContentCacheCounters | null;
   /** How pages that memory guests wrote are found on this host. */
   readonly dirtyTracking: DirtyTrackingBackend;
-  /** What an operator has to do soon, in sentences. */
+  /** Sentences about problems that an operator must fix soon. */
   readonly warnings: readonly string[];
-  /** For their turn. */
+  /** The number of queued moves. */
   readonly waitingMoves: number;
 }
 

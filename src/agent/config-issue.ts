@@ -1,4 +1,4 @@
-/** Turns what zod found into the key's path, what stood there, and what would be allowed. */
+/** Turns a zod issue into a message with the key's path, the wrong value and the allowed values. */
 import { z } from 'zod';
 import { shown } from '../util/input/form.ts';
 
@@ -57,7 +57,7 @@ function allowedKeys(schema: z.ZodType, path: readonly PropertyKey[]): string {
   return level instanceof z.ZodObject ? Object.keys(level.shape).join(', ') : 'nothing';
 }
 
-/** Without its default. */
+/** Strips the default-value wrappers from a schema. */
 export function unwrap(schema: unknown): unknown {
   let level = schema;
   while (level instanceof z.ZodDefault || level instanceof z.ZodPrefault) level = level.unwrap();

@@ -5,7 +5,7 @@ import { DwcpError } from '../util/errors.ts';
 export function decodeConfigText(bytes: Uint8Array, source: string): string {
   const encoding = encodingOf(bytes);
   try {
-    // A byte-order mark goes with the decoding.
+    // The decoder strips a byte-order mark.
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch (cause) {
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: ${whereItBreaks(bytes)}`, {
@@ -29,7 +29,7 @@ function whereItBreaks(bytes: Uint8Array): string {
   return `line ${valid.split('\n').length} has a letter that is not UTF-8`;
 }
 
-/** A section whose keys are all commented out says nothing, and so do keys without a value. */
+/** Drops null values. YAML yields null for a bare key, such as a section whose keys are all commented out. */
 export function withoutEmpty(document: Record<string, unknown>): Record<string, unknown> {
   const said = Object.entries(document).filter(([, value]) => value !== null);
   return Object.fromEntries(

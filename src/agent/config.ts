@@ -1,6 +1,6 @@
 /**
- * The agent's configuration: a YAML file against a strict schema, then `DWCP_<PATH>` variables over it
- * (`DWCP_LINK_STREAMS=8` is `link.streams`). What is refused is refused with the key's path and what is allowed.
+ * The agent's configuration: a YAML file with a strict schema. `DWCP_<PATH>` variables override the file
+ * (`DWCP_LINK_STREAMS=8` sets `link.streams`). An `ERR_DWCP_CONFIG` names the key's path and the allowed values.
  */
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
@@ -134,7 +134,7 @@ function refuseTwins(config: AgentConfig, source: string): void {
   });
 }
 
-/** A voter must be one whom this agent can reach. An agent that is not among them joins their group. */
+/** Every voter must be this agent or a configured peer. An agent that is not a voter joins the voters' group. */
 function refuseStrangers(config: AgentConfig, source: string): void {
   const { voters } = config.group;
   const hosts = [config.id, ...config.peers.map(({ id }) => id)];

@@ -1,7 +1,7 @@
 /** The agent's log as people read it: a sentence a line, made of the JSON that pino writes. */
 import { levels } from 'pino';
 
-/** Who writes the line, and when, stands at its beginning; the process is of no use to a reader. */
+/** Fields left out of the parentheses: they open the line or, like pid and hostname, are of no use to a reader. */
 const TOLD_FIRST: ReadonlySet<string> = new Set([
   'level',
   'time',
@@ -19,7 +19,7 @@ interface LoggedError {
   readonly stack?: unknown;
 }
 
-/** What is no line of pino's, such as the last words of a process that dies, stays as it is. */
+/** A line that pino did not write, such as a crash message, only has its control characters escaped. */
 export function logLineForPeople(line: string): string {
   const record = parse(line);
   if (record === null) return printable(line);
@@ -46,7 +46,7 @@ function parse(line: string): Record<string, unknown> | null {
   }
 }
 
-/** A coded error says what to do; of any other, where the code came from is the only help. */
+/** A coded error is shown with its hint. Any other error is shown with its stack. */
 function describeError({ code, message, hint, stack }: LoggedError): string {
   if (typeof code !== 'string') return `: ${plain(stack ?? message)}`;
   return `: ${code}: ${plain(message)}${hint ? `\n  ${plain(hint)}` : ''}`;

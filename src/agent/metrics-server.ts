@@ -18,7 +18,7 @@ export interface MetricsServer {
   close(): Promise<void>;
 }
 
-/** Once `hosts` has a name, scrapers pass the page's Host check too. */
+/** A non-empty `hosts` also applies the page's Host check to scrapers. */
 export interface MetricsOptions extends PageOptions {
   /** URL of an OpenTelemetry collector; absent: no spans are made. */
   readonly tracesEndpoint?: string | undefined;
@@ -36,7 +36,7 @@ export async function startMetricsServer(
   const isRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
-    // Scrapers of a release before the check go on.
+    // Without `hosts` a foreign name only warns, so that scrapers set up before this check keep working.
     if (!isWarned) logger?.warn({ host: headers.host }, 'metrics are read under a foreign name');
     isWarned = true;
     return false;

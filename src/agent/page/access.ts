@@ -1,6 +1,6 @@
 /**
- * Who may read the page: an operator's certificate opens the admin service, which gives a link that works once; the browser
- * that follows the link keeps a cookie. Only digests are kept, so that nothing in memory opens the page.
+ * Access to the page. The admin service gives an operator a single-use link, which the browser exchanges for a cookie.
+ * Only digests are stored, so the tables hold no usable secret.
  */
 import { createHash, randomBytes } from 'node:crypto';
 
@@ -35,7 +35,7 @@ export class PageAccess {
     return operator === null ? null : this.#grant(this.#sessions, operator, SESSION_LASTS_MS);
   }
 
-  /** Who asked for the link that began the session; null when there is no such session. */
+  /** The operator whose link began the session. Null for an unknown or expired session. */
   operatorOf(session: string): string | null {
     return this.#find(this.#sessions, session);
   }

@@ -1,4 +1,4 @@
-/** What an operator may do from the page. An answer says that work has begun; the views tell how the work ends. */
+/** The operator's actions on the page. A response means that the work has begun. The views show the result. */
 import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';

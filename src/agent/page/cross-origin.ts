@@ -1,4 +1,4 @@
-/** Whether another web site makes a browser write here. Clients that are no browsers say neither of the two headers. */
+/** True when a browser sends the request for another site. Other clients send neither header, and pass. */
 import type { IncomingHttpHeaders } from 'node:http';
 
 export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {

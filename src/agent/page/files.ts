@@ -11,10 +11,10 @@ export interface PageFile {
 }
 
 const TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
-/** Seen from dist/src/agent/page: the compiler leaves them where they are. */
+/** The path is relative to dist/src/agent/page, because the compiler does not copy static files. */
 const OWN = fileURLToPath(new URL('../../../../src/agent/page/static/', import.meta.url));
 
-/** By the path of their address. */
+/** The gzipped files, keyed by URL path. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const packageFile = (name: string, file: string): string =>
     join(dirname(createRequire(import.meta.url).resolve(name)), file);

@@ -11,7 +11,7 @@ export interface HistoryColumns {
   readonly at: readonly number[];
   readonly sentBytesPerSec: readonly number[];
   readonly receivedBytesPerSec: readonly number[];
-  /** Of all guests that move away from here. */
+  /** The sum over all guests that are leaving this host. */
   readonly dirtyBytesPerSec: readonly number[];
   readonly moves: readonly number[];
 }

@@ -1,6 +1,6 @@
 /**
- * Who is asked. A foreign web site can point a name of its own at this address: the browser then takes site and agent for
- * one origin, and only the Host header still says whose page is open.
+ * The defence against DNS rebinding. A foreign site can point its own name at this address, and the browser then treats
+ * site and agent as one origin. Only the Host header reveals the foreign name.
  */
 
 /** True for `localhost`, the address that the connection came to, and the names that the operator gave. */
@@ -15,7 +15,7 @@ export function isOwnHost(
   return host === 'localhost' || host === address || names.some((name) => hostOf(name) === host);
 }
 
-/** Without port, brackets and the dot that ends a full name. */
+/** The host name without port, brackets or trailing dot. */
 function hostOf(header: string): string {
   const match = /^(?:\[([^\]]+)\]|([^:]+))(?::\d*)?$/.exec(header.trim().toLowerCase());
   return (match?.[1] ?? match?.[2] ?? '').replace(/\.$/, '');

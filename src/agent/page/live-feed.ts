@@ -1,6 +1,6 @@
 /**
- * Server-Sent Events: each reader gets all documents once, then what changed, at most four times a second. A reader that
- * is slow, or was away, gets all of them again instead of a queue that grows.
+ * Server-Sent Events: each reader gets a snapshot, then patches at most four times a second. A reader that falls behind
+ * gets a new snapshot, so that no queue grows.
  */
 import type { ServerResponse } from 'node:http';
 import type { Documents } from './views.ts';
@@ -16,7 +16,7 @@ interface Patch {
 }
 
 export class LiveFeed {
-  /** Another process begins another count of revisions. */
+  /** Identifies this process in event ids, because revisions restart with each process. */
   readonly #life: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
   readonly #read: () => Documents;
   /** A reader that is behind waits for its connection to drain. */
@@ -31,7 +31,7 @@ export class LiveFeed {
     this.#read = read;
   }
 
-  /** False when there are too many readers. `lastId` is what a browser that comes back heard last. */
+  /** False when there are too many readers. `lastId` is a reconnecting browser's `Last-Event-ID`. */
   connect(response: ServerResponse, lastId: string | undefined): boolean {
     if (this.#readers.size >= READERS_MAX) return false;
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
@@ -53,7 +53,6 @@ export class LiveFeed {
     if (this.#readers.size === 0) this.#stop();
   }
 
-  /** Without readers nothing needs looking at. */
   #stop(): void {
     if (this.#timer !== null) clearInterval(this.#timer);
     this.#timer = null;
@@ -73,7 +72,7 @@ export class LiveFeed {
     }
   }
 
-  /** What changed since the last look, as an event; null when nothing did. */
+  /** A patch event with the changes since the last call. Null when nothing changed. */
   #look(): string | null {
     const texts = new Map([...this.#read()].map(([name, value]) => [name, JSON.stringify(value)]));
     const changed = [...texts].filter(([name, text]) => this.#texts.get(name) !== text);

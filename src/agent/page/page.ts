@@ -22,9 +22,9 @@ const HEADERS = {
 export interface PageOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
   readonly hosts?: readonly string[];
-  /** Who may open the page; absent: nobody. */
+  /** The links and sessions that open the page. When absent, no browser can log in. */
   readonly access?: PageAccess;
-  /** Absent: the page only shows. */
+  /** The allowed actions. When absent, the page is read-only. */
   readonly actions?: readonly PageAction[] | undefined;
   readonly logger?: Logger;
 }

@@ -1,4 +1,4 @@
-/** What the page shows, as documents: each view has a list of them, and each document a name that stays. */
+/** The page's data. Each view is a list of documents with stable names. */
 import type { DwcpNode, MigrationStatus } from '../../api.ts';
 import type { PageAction } from './actions.ts';
 import { type MoveStory, MoveTeller } from './move-story.ts';
@@ -119,7 +119,7 @@ function moveDocument(move: MigrationStatus, story: MoveStory): object {
   };
 }
 
-/** Null of a VM on another host: only that host's agent sees into it. */
+/** All fields are null for a VM on another host, because only that host's agent can inspect the VM. */
 function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): object {
   const { state = null, kind = null, memoryBytes = null, workload = null } = guest ?? {};
   return { state, kind, memoryBytes, longestGapMs: workload?.longestGapMs ?? null };

@@ -1,4 +1,4 @@
-/** The flags file. Polling also sees a file that was replaced, or that lies behind a link which was. */
+/** The flags file. Polling also notices when the file, or a symlink to the file, is replaced. */
 import { readFileSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { parse as parseYaml } from 'yaml';
@@ -8,8 +8,8 @@ import { DwcpError } from '../../util/errors.ts';
 const READ_EVERY_MS = 1000;
 
 /**
- * Throws `ERR_DWCP_CONFIG` when the file is wrong now. A later mistake is logged once and changes nothing; an empty file is
- * such a mistake, since editors empty a file before they write. Returns what ends the polling.
+ * Throws `ERR_DWCP_CONFIG` when the file is invalid now. A later mistake is logged once and changes nothing. An empty
+ * file is a mistake, because editors truncate before they write. Returns a function that stops the polling.
  */
 export function followFlagsFile(
   file: string,

@@ -2,7 +2,7 @@
 import type { Flags, RolloutOrder } from '../../ports/rollout.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-/** An empty order only asks. The node checks what the order says. */
+/** An empty `orderJson` only lists the flags. The node validates an order. */
 export async function answerRollout(
   flags: Flags,
   orderJson: string,

@@ -1,4 +1,4 @@
-/** Anomalies: moves to a peer, and the link that carries them, beside what is usual for that peer. */
+/** Anomalies: moves and link rates that are far from the baseline of their peer. */
 import type { Logger } from 'pino';
 import { Counter, type Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';

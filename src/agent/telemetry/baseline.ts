@@ -1,6 +1,6 @@
 /**
- * What is usual for one signal. Median and median deviation ignore the outliers that they are to find. Logarithms make half
- * as unusual as double.
+ * The usual range of one signal. Median and median deviation are not skewed by the outliers being sought. Logarithms
+ * make half as unusual as double.
  */
 import { median } from '../../util/median.ts';
 

@@ -10,7 +10,7 @@ const LINK = '#t=';
 
 /** Documents by `view/name`, as /events gives them. */
 let documents = new Map();
-/** The document of a view that is asked for, and of which address. */
+/** The last document fetched on demand, and its URL. */
 let asked = { address: '', document: null };
 let heardAt = 0;
 let refusal = '';
@@ -34,7 +34,7 @@ function go(address, isNew) {
   ask();
 }
 
-/** Fetches a view that is too dear to be sent all the time. */
+/** Fetches a view that is too expensive for the live feed. */
 async function ask() {
   const { view } = place();
   const address = `/${view}.json${location.search}`;
@@ -60,7 +60,7 @@ async function act(wish) {
   go(wish.type === 'move' ? '/moves' : location.href, wish.type === 'move');
 }
 
-/** What views need to offer actions. Rows shift under the pointer, so a button in a row asks a `question` first. */
+/** The helpers with which views offer actions. Rows shift under the pointer, so a row's button confirms first. */
 function controls(vm) {
   const { node, actions } = documents.get('group/group');
   const button = (needed, label, wish, question) => {
@@ -135,7 +135,7 @@ function listen() {
     }
   });
   hear('alive', () => {});
-  // A browser gives up after a refusal, and does not say which.
+  // EventSource gives up after a refusal and hides the status, so a plain request fetches the reason.
   stream.addEventListener('error', async () => {
     if (stream.readyState !== EventSource.CLOSED) return;
     const answer = await fetch('/group.json');
@@ -154,7 +154,7 @@ async function enter() {
   if (!answer.ok) refusal = await answer.text();
 }
 
-/** A browser keeps six streams to a host, over all tabs: those that nobody sees give theirs back. */
+/** A browser allows six connections per host over all tabs, so a hidden tab closes its stream. */
 document.addEventListener('visibilitychange', () => {
   stream?.close();
   if (!document.hidden && refusal === '') listen();

@@ -4,7 +4,7 @@ import { h } from '/page/preact.js';
 
 export const html = htm.bind(h);
 
-/** `columns` are a heading and how a document fills the cell; a heading that ends in # is of figures. */
+/** Each column is `[heading, fill, cssClass?]`. A heading that ends in # marks a column of numbers. */
 export function table(rows, columns, empty) {
   if (rows.length === 0) return html`<p class="quiet">${empty}</p>`;
   const heads = columns.map(([title]) => {

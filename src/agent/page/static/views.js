@@ -1,4 +1,4 @@
-/** What each view shows of the documents that the agent sent. */
+/** The rendering of each view from the agent's documents. */
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
 import { drawFlags, drawPlans } from '/page/steering.js';
