@@ -1,4 +1,4 @@
-/** A running benchmark on stderr: its lines, and on a terminal a bar below them for what takes minutes. */
+/** A running benchmark on stderr: its lines, and on a terminal a progress bar for long steps. */
 import { Presets, SingleBar } from 'cli-progress';
 
 export interface BenchDisplay {

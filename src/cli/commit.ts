@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 
 const checkout = fileURLToPath(new URL('../../..', import.meta.url));
 
-/** What figures and replay files belong to; `-dirty` when they belong to no commit. */
+/** The commit hash for figures and replay files, with `-dirty` for local changes. `unknown` without git. */
 export function currentCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', args, {

@@ -1,4 +1,4 @@
-/** The disks of a move on the command line: what is asked for, and what came of it. */
+/** The disk options of a move on the command line, and the line that reports each disk. */
 import { type Command, Option } from 'commander';
 import type { MovedDisk } from '../api.ts';
 import { DISK_POLICIES, type DiskPolicy, type DiskWishes } from '../ports/hypervisor.ts';

@@ -1,4 +1,4 @@
-/** Runs a plan that was shown, and tells each step until the last is over. Hanging up does not stop it. */
+/** Runs a proposed plan and prints each step. The plan continues if the command is interrupted. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
@@ -10,7 +10,7 @@ const LOOK_EVERY_MS = 200;
 /** An agent that restarts goes on with its plans. */
 const RESTART_WITHIN_MS = 60_000;
 
-/** Throws `ERR_DWCP_PLACEMENT` when VMs are left that were to go. */
+/** Throws `ERR_DWCP_PLACEMENT` when the plan ends with VMs that should have moved. */
 export async function runAndFollow(
   client: AdminClient,
   options: JsonOption,

@@ -44,7 +44,7 @@ export async function runInForeground(
   process.exit(0);
 }
 
-/** Who watches a terminal; whoever pipes the log, or asks for JSON, gets it. */
+/** The readable log for a terminal. A piped log, or `--json`, stays JSON. */
 const people: DestinationStream = {
   write: (line) => void process.stderr.write(`${logLineForPeople(line.trimEnd())}\n`),
 };
@@ -59,7 +59,7 @@ function reloadIdentity(node: DwcpNode, logger: Logger): void {
   }
 }
 
-/** Why the node may not go on, once that is so. */
+/** Resolves with the reason when the node halts. */
 function halted(node: DwcpNode): Promise<DwcpError> {
   return new Promise((resolve) => {
     node.events$.subscribe((event) => {

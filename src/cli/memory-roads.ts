@@ -1,4 +1,4 @@
-/** Of guests that would move more slowly than they could: why, and what would change it. */
+/** One line for each guest that cannot take the direct road, with the reason. */
 import type { GuestStatus } from '../api.ts';
 
 export function describeSlowRoads(guests: readonly GuestStatus[]): readonly string[] {

@@ -43,7 +43,7 @@ function showLines(): MigrationDisplay {
   };
 }
 
-/** Of what is left of the guest's memory, so that a guest that dirties fast walks backwards honestly. */
+/** Progress derives from the remaining bytes, so the bar moves backwards when the guest outwrites the link. */
 function percentDone(progress: MigrationProgress): number {
   if (progress.totalBytes === 0) return 0;
   const left = Math.min(progress.remainingBytes, progress.totalBytes);

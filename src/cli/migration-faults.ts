@@ -1,4 +1,4 @@
-/** What went wrong with migrations, below the table that lists them: a code in a column helps nobody. */
+/** Appends each migration's error message and hint to the table, which has room only for the code. */
 import type { MigrationStatus } from '../api.ts';
 
 export function withFaults(table: string, migrations: readonly MigrationStatus[]): string {

@@ -1,4 +1,4 @@
-/** What every command prints the same way: results to stdout, failures to stderr, JSON on request. */
+/** The output rules of every command: results to stdout, failures to stderr, JSON on request. */
 import type { Command } from 'commander';
 import { DwcpError } from '../util/errors.ts';
 

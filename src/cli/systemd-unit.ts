@@ -1,7 +1,7 @@
 /** The unit that keeps an agent running under systemd, for the programs and files of this host. */
 
 export interface ServiceFiles {
-  /** Absolute, as all of them. */
+  /** All three paths are absolute. */
   readonly node: string;
   readonly program: string;
   readonly config: string;

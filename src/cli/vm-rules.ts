@@ -1,4 +1,4 @@
-/** Rules of a VM as they are typed, and as they are read. */
+/** The parsing and printing of a VM's placement rules. */
 import { NO_RULES, type VmRules, type VmTie } from '../ports/placement.ts';
 import { tieName } from '../protocols/placement/ties.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -15,7 +15,7 @@ export interface RuleOptions {
   readonly priority?: VmRules['priority'];
 }
 
-/** What is named takes the place of what was said of the same kind before. */
+/** Each given option replaces the earlier rules of its kind. */
 export function changedRules(before: VmRules, options: RuleOptions): VmRules {
   const rules = options.clear === true ? NO_RULES : before;
   const { require, near, pinned, maxDowntime } = options;

@@ -1,4 +1,4 @@
-/** `dwcp doctor`: what this machine can do, found by trying it, and what gets the missing rest. */
+/** `dwcp doctor`: probes this machine's abilities and names the fix for each gap. */
 import type { Command } from 'commander';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 

@@ -1,4 +1,4 @@
-/** `dwcp host`: a host comes into a group with one address, and leaves it; who is there. */
+/** `dwcp host`: join a group by one address, leave the group, or list its hosts. */
 import type { Command } from 'commander';
 import type { GroupMember } from '../../api.ts';
 import { address } from '../../util/input/address.ts';

@@ -1,4 +1,4 @@
-/** `dwcp keys`: the cluster's own certificate authority, what it issues and what it takes back. */
+/** `dwcp keys`: the cluster's certificate authority, which issues and revokes certificates. */
 
 import { join } from 'node:path';
 import type { Command } from 'commander';

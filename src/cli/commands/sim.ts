@@ -197,7 +197,7 @@ function addCheckCommand(sim: Command): void {
     });
 }
 
-/** Code that changed since the recording draws other chances: this line counts them. */
+/** Counts the random draws that do not match the recording because the code has changed. */
 function misfit(fit: ReplayFit | null): readonly string[] {
   if (fit === null || fit.missing + fit.unused + fit.newLabels.length === 0) return [];
   const { missing, unused, newLabels } = fit;

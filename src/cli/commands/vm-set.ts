@@ -1,4 +1,4 @@
-/** `dwcp vm set`: what an operator says of a VM, for all plans. */
+/** `dwcp vm set`: a VM's placement rules, which every plan obeys. */
 import type { Command } from 'commander';
 import { NO_RULES } from '../../ports/placement.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';

@@ -1,4 +1,4 @@
-/** What becomes of a liar in the demo: the proof against it, kept where it outlives the agents. */
+/** The demo's evidence against its lying host, saved in a folder that outlives the agents. */
 import { copyFileSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -31,7 +31,7 @@ export const WITH_LIAR: Pick<DemoClusterOptions, 'nodes' | 'program'> = {
   program: (node) => (node === LIAR ? LYING_AGENT : null),
 };
 
-/** What an honest host keeps against the liar, checked as anybody would check it. */
+/** Waits for an honest host's evidence, and verifies the evidence as `dwcp evidence check` would. */
 export async function accusationIn({ directory, dataDirs }: DemoCluster): Promise<Accusation> {
   const [dataDir = ''] = dataDirs;
   const authorityFile = join(directory, 'a', 'ca.pem');

@@ -27,33 +27,33 @@ const NODES = ['a', 'b', 'c'] as const;
 
 export interface DemoCluster {
   readonly directory: string;
-  /** Of the nodes, in their order. */
+  /** The data directories, in the order of `nodes`. */
   readonly dataDirs: readonly string[];
   readonly clients: ReadonlyMap<string, AdminClient>;
-  /** Of the agent that was started last. */
+  /** The pid of the node's most recently started agent. */
   pid(node: string): number;
-  /** `kill -9`, as a fault test wants it: the guests stay. */
+  /** Kills the agent with SIGKILL. Its guests keep running. */
   crash(node: string): Promise<void>;
-  /** Resolves when the agent's process is gone, by whatever hand. */
+  /** Resolves when the agent's process has exited, for any reason. */
   exited(node: string): Promise<void>;
-  /** Starts a crashed agent again on what it left in its data directory. */
+  /** Restarts a crashed agent on its existing data directory. */
   restart(node: string): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** What the scenario asks of an agent. */
+/** The part of the admin client that the scenario uses. */
 export type DemoClient = Pick<AdminClient, 'status' | 'guests' | 'startGuest' | 'migrate'>;
 
 export interface DemoClusterOptions {
   /** Settings of every agent's configuration besides those the cluster needs. */
   readonly settings?: Readonly<Record<string, unknown>>;
-  /** Of one of them: what no two agents may share. `directory` is that of the cluster. */
+  /** Settings that must differ between agents. `directory` is the cluster's. */
   readonly settingsOf?: (directory: string, node: string) => Readonly<Record<string, unknown>>;
   /** Default a, b and c. */
   readonly nodes?: readonly string[];
   /** Those of `nodes` that have no peers and are nobody's peer: they join by an address. */
   readonly joining?: readonly string[];
-  /** What runs as an agent, a JavaScript file; default `dwcp` itself. */
+  /** The JavaScript file to run as an agent. Default: `dwcp` itself. */
   readonly program?: string | ((node: string) => string | null);
   /** Address of the host of each agent; default 127.0.0.1. */
   readonly hosts?: Readonly<Record<string, string>>;
@@ -61,9 +61,9 @@ export interface DemoClusterOptions {
   readonly prefix?: (node: string) => readonly string[];
   /** Words after the command of an agent, for a program of a test. */
   readonly flags?: (directory: string, node: string) => readonly string[];
-  /** Over the environment of the agent of `node`. */
+  /** Variables that override the environment of the agent of `node`. */
   readonly environment?: (directory: string, node: string) => Readonly<Record<string, string>>;
-  /** Aborted while the cluster starts: the start fails, and nothing of it is left. */
+  /** An abort during the start fails the start and cleans up. */
   readonly signal?: AbortSignal;
 }
 
@@ -111,7 +111,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     isStopping = true;
     for (const client of clients.values()) client.close();
     await Promise.all([...agents.values()].map(stopAgent));
-    // What was under way may have written a file or two more; it starts no agent any more.
+    // A start in progress may still write files, so the directory is removed afterwards.
     await starting;
     killLeftovers(directory);
     rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
@@ -207,7 +207,7 @@ interface Spawn {
 }
 
 function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Agent {
-  // Only ours: an operator's DWCP_ variables would override what the demo just wrote.
+  // The operator's DWCP_ variables are dropped, because they would override the demo's configuration.
   const clean = Object.entries(process.env).filter(([name]) => !name.startsWith('DWCP_'));
   const words = ['agent', '--json', '--config', config, ...flags];
   const command = [...prefix, process.execPath, program, ...words];
@@ -241,7 +241,7 @@ function agentReady(id: string, agent: Agent): Promise<void> {
       clearTimeout(timer);
       refuse(`ended with ${signal ?? code}`);
     });
-    // A refused start also prints a document; only this one means ready, the exit tells the rest.
+    // A failed start prints a JSON document too, and is handled by the exit listener.
     createInterface({ input: agent.process.stdout ?? process.stdin }).on('line', (line) => {
       if (!line.startsWith('{"type":"ready"')) return;
       clearTimeout(timer);
@@ -272,7 +272,7 @@ function killLeftovers(directory: string): void {
       const words = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
       if (words.includes(`${directory}/`)) process.kill(pid, 'SIGKILL');
     } catch {
-      // It ended meanwhile, or is not ours to look at.
+      // The process has ended or cannot be inspected.
     }
   }
 }

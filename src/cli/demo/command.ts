@@ -1,4 +1,4 @@
-/** What `dwcp demo` was asked for, checked; the demo itself; and its result for people. */
+/** The body of `dwcp demo`: option checks, the run, and the printed result. */
 import { freemem } from 'node:os';
 import { ELECTION_MS, type MovedDisk } from '../../api.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
@@ -38,7 +38,7 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
   await demoOver(path, wanted, options, say);
 }
 
-/** The same demo again. */
+/** The arguments that repeat this demo inside the WAN's namespace. */
 function wordsOf(
   { transport, allowPostcopy, disk, electionMs, isTrusting, ...wanted }: Wanted,
   { json, requireTransport }: DemoCommandOptions,
@@ -72,8 +72,8 @@ async function demoOver(
   let watch: TickWatch | null = null;
   const interruption = new AbortController();
   const { signal } = interruption;
-  // Whatever is under way now fails, on a closed agent or by itself, and the `finally` below cleans
-  // up; an impatient second signal must not cut that short.
+  // A signal makes the current step fail, and the `finally` below cleans up. The handler stays installed, so that a
+  // second signal cannot cut the cleanup short.
   const onSignal = () => {
     interruption.abort();
     void cluster?.stop();
@@ -83,7 +83,7 @@ async function demoOver(
   try {
     const { guest, memoryBytes, dirtyBytesPerSec } = wanted;
     let guestOptions: object = { memoryBytes, dirtyBytesPerSec };
-    // A datacenter's network, here loopback, counts as trusted: its figures are those of the checksum.
+    // Loopback stands for a trusted datacenter network, so frames are checksummed and not encrypted.
     const { transport, requireTransport, electionMs, isTrusting } = wanted;
     const encryption = isTrusting && wanted.mode === 'datacenter' ? 'off' : 'on';
     let qemuArguments: readonly string[] = [];
@@ -143,7 +143,7 @@ type Wanted = Pick<
   readonly isTrusting: boolean;
 };
 
-/** On one machine; where RDMA is asked for, at an address of its device, which is not that of loopback. */
+/** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
 function nearPath({ transport, requireTransport }: Wanted): DemoPath {
   if (transport !== 'rdma') return LOOPBACK;
   const absent = rdmaAbsent();
@@ -158,8 +158,8 @@ function nearPath({ transport, requireTransport }: Wanted): DemoPath {
 }
 
 /**
- * So that the demo takes seconds. An emulated VM is slower than the embedded guest, and so is asked for less; so is
- * whoever has a wire of 12 MB/s, over which a move among 16 MiB/s of writes never ends.
+ * The defaults keep the demo to seconds. An emulated VM writes less, being slower than the embedded guest. Internet
+ * mode writes least, because a 12 MB/s link never catches up with 16 MiB/s.
  */
 const DEFAULTS = {
   memory: { size: '128MiB', dirtyRate: '100MiB/s' },
@@ -183,7 +183,7 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   const memoryBytes = parseBytes(size);
   const leastBytes = guest === 'qemu' ? 128 * 2 ** 20 : 2 ** 20;
   if (memoryBytes < leastBytes) throw wrong('--size', size, `${formatBytes(leastBytes)} or more`);
-  // Both hosts are this machine, and pages that travel apart from QEMU's stream are beside it at both.
+  // This machine holds both copies of the guest. Pages sent apart from QEMU's stream add a copy at each end.
   const mostBytes = freemem() / (guest === 'qemu' && mode !== 'datacenter' ? 4 : 2);
   if (memoryBytes > mostBytes) {
     throw wrong(

@@ -5,13 +5,13 @@ import { join } from 'node:path';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 256 * MIB;
-/** Random, so that nothing but the way back can spare them. */
+/** The used bytes are random, so compression cannot shrink them and only the move back can skip them. */
 const USED_BYTES = 64 * MIB;
 
-/** Of the guest's kernel: how much of the disk to write and check, and how much to keep in the page cache. */
+/** Kernel arguments: the bytes of disk to write and check, and the bytes to keep in the page cache. */
 export const DISK_WORKLOAD: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
-/** Makes the image, and tells QEMU of it. */
+/** Creates the image, and returns the QEMU arguments that attach it. */
 export function diskArguments(folder: string): readonly string[] {
   const filename = join(folder, 'disk.raw');
   writeFileSync(filename, randomBytes(USED_BYTES), { flag: 'wx', mode: 0o600 });

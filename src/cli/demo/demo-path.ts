@@ -1,7 +1,7 @@
 /**
- * What lies between the hosts of the demo. In internet mode, as root, a WAN of the lab: host a (with c) in one
- * network namespace and b in the other. Only a process inside reaches them, so the demo runs itself again in
- * there. Elsewhere, and where no WAN can be made, all is on loopback.
+ * The network between the demo's hosts. Internet mode as root uses the lab's WAN, with hosts a and c in one network
+ * namespace and b in the other. Only a process inside can reach them, so the demo reruns itself there. All other cases
+ * use loopback.
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
@@ -11,7 +11,7 @@ import { DwcpError } from '../../util/errors.ts';
 import type { DemoClusterOptions } from './cluster.ts';
 
 export interface DemoPath {
-  /** For people and for the document. */
+  /** The description in the printed result and the JSON document. */
   readonly describe: string;
   readonly cluster: Pick<DemoClusterOptions, 'hosts' | 'prefix'>;
 }
@@ -23,7 +23,7 @@ export function pathAt(address: string): DemoPath {
   return { describe: address, cluster: { hosts: { a: address, b: address, c: address } } };
 }
 
-/** What the process inside is told, as JSON. */
+/** The JSON value of `--inside`. */
 interface Inside {
   readonly describe: string;
   readonly addresses: { readonly a: string; readonly b: string };
@@ -32,7 +32,7 @@ interface Inside {
 
 const PROFILE = 'wan';
 const MBIT = 1e6;
-/** A shell's way of telling of a signal. */
+/** Shells report death by a signal as 128 plus the signal's number. */
 const EXIT_SIGNALLED = 128;
 
 export function pathInside(json: string): DemoPath {
@@ -46,7 +46,7 @@ export function pathInside(json: string): DemoPath {
   };
 }
 
-/** The exit code of the demo that ran in there, or the reason why it did not. */
+/** Reruns the demo inside a WAN. Resolves with the exit code, or with the reason why no WAN could be made. */
 export async function demoOnWan(
   words: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {

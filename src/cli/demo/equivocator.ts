@@ -1,4 +1,4 @@
-/** A host that tells every other peer that nothing happened where the rest hear of requests. */
+/** A lying host: some peers get its real votes, and the others get votes for an empty batch. */
 import { sign } from 'node:crypto';
 import type { Tamper } from '../../actors/pbft/open.ts';
 import { decodeMessage, encodeMessage } from '../../actors/pbft/wire.ts';
@@ -7,7 +7,7 @@ import { decodeStatement, domainIn, encodeStatement } from '../../protocols/pbft
 import type { MemberId } from '../../protocols/pbft/types.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 
-/** `deceived` are the peers that hear the other story. */
+/** `deceived` are the peers that get the false votes. */
 export function equivocator(group: string, self: MemberId, deceived: readonly string[]): Tamper {
   const digest = sha256Hex(NULL_BATCH);
   return (privateKey) => (peer, body) => {

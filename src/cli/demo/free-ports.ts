@@ -1,17 +1,16 @@
 /**
- * Ports of loopback for processes that may be killed and started again on them. They lie below those
- * that the kernel gives to outgoing connections, one of which would else take the port of an agent
- * that is away for a moment.
+ * Loopback ports for processes that may be killed and restarted. The ports lie below the ephemeral range, so an
+ * outgoing connection cannot take the port of a restarting agent.
  */
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';
 
 const FIRST_PORT = 10_240;
-/** `net.ipv4.ip_local_port_range` begins there unless somebody changed it. */
+/** The default start of `net.ipv4.ip_local_port_range`. */
 const END_PORT = 32_768;
 const TRIES_PER_PORT = 100;
 
-/** Nobody listened on any of them a moment ago. */
+/** Distinct ports that were free a moment ago. The ports are not reserved. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   // All held at once, so that no two are the same.
   const servers = await Promise.all(Array.from({ length: count }, () => holdOne(TRIES_PER_PORT)));

@@ -22,13 +22,13 @@ export interface LinuxGuestOptions {
   readonly dirtyBytesPerSec: number;
   /** The share of its memory that the guest fills. */
   readonly fillPercent?: number;
-  /** The guest works on a disk, too, which `args` lack. */
+  /** The workload also uses a disk, which the caller must add to `args`. */
   readonly disk?: boolean;
 }
 
-/** Fetches what is missing once; `args` are for StartGuest. */
+/** Downloads missing parts on first use. The resulting `args` are for StartGuest. */
 export async function linuxGuest(options: LinuxGuestOptions): Promise<LinuxGuest> {
-  // Beside a disk the kernel needs memory that it does not tell of.
+  // A guest with a disk fills less, because its kernel needs extra memory.
   const { fillPercent = options.disk ? 10 : 80 } = options;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
   if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload);

@@ -1,4 +1,4 @@
-/** `dwcp agent` as a liar runs it: its votes say one thing here and another there, and it claims VMs of others. */
+/** A dishonest `dwcp agent`, which sends conflicting votes and claims other hosts' VMs. */
 import { Command } from 'commander';
 import { groupOf } from '../../actors/consensus/engine.ts';
 import { votersOf } from '../../actors/consensus/voters.ts';
@@ -13,7 +13,7 @@ import { addAgentCommand } from '../commands/agent.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { equivocator } from './equivocator.ts';
 
-/** Who hears the other story. */
+/** The host that gets the false votes. */
 const DECEIVED = 'b';
 const CLAIM_EVERY_MS = 300;
 
@@ -41,7 +41,7 @@ async function lyingLibrary(): Promise<Library> {
   };
 }
 
-/** Says of every VM of others that its host is dead and that it is ours now. */
+/** Keeps claiming every other host's VM, as if that host were dead. */
 function claimAll(node: DwcpNode): void {
   const timer = setInterval(() => {
     for (const { vm, owner } of node.owners()) {

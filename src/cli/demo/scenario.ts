@@ -1,4 +1,4 @@
-/** What the demo does with its three agents, and the document that it ends with. */
+/** The demo's steps, and the document that reports the result. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type {
   GuestStatus,
@@ -21,7 +21,7 @@ interface DemoClients {
 const GUEST = 'demo';
 const LINK_WITHIN_MS = 120_000;
 const POLL_MS = 50;
-/** A follower hears of a commit with the next heartbeat; an emulated one that is kept waiting, later. */
+/** A follower learns of a commit with the next heartbeat, or much later on a busy emulated machine. */
 const APPLIED_WITHIN_MS = 60_000;
 /** How long the guest works before and after its move. */
 const WORK_MS = 1_000;
@@ -35,15 +35,15 @@ export interface DemoOptions {
   readonly mode: LinkMode;
   readonly profile: TransferProfile;
   readonly allowPostcopy?: boolean;
-  /** It has a disk that only its first host has, which moves along. */
+  /** The guest has a local disk that moves along. */
   readonly disk?: boolean;
-  /** The kind's own, for StartGuest. */
+  /** The kind-specific options for StartGuest. */
   readonly guestOptions: object;
   /** Tells of the workload where the agent cannot look into the guest. */
   readonly watch: WorkloadWatch | null;
   readonly say: (line: string) => void;
   readonly onProgress: (progress: MigrationProgress) => void;
-  /** By when both sides of the move must have applied it; default a minute. */
+  /** The time in which both hosts must apply the new owner. Default one minute. */
   readonly appliedWithinMs?: number;
 }
 
@@ -80,21 +80,21 @@ export interface DemoDocument {
     /** Null where the guest cannot tell. */
     readonly invariantHeld: boolean | null;
   };
-  /** What carried the memory, and why it was not RDMA although that was asked for. */
+  /** The transport that carried the memory, and the reason for any fallback from RDMA. */
   readonly transport: MigrationReceipt['transport'];
   readonly transportFallback: string | null;
   /** How the memory went: by our engine, or within QEMU's stream and why. */
   readonly memory: MigrationReceipt['memory'];
   readonly memoryReason: string | null;
-  /** Of the source's queue pairs. */
+  /** The counters of the source's queue pairs. */
   readonly rdma: Omit<BulkRdmaCounters, 'fallback'>;
   readonly owner: { readonly before: string; readonly after: string; readonly epoch: number };
   readonly verified: boolean;
-  /** It did not converge, and ran at its destination before its memory was there: nothing was compared. */
+  /** The move did not converge and ended in post-copy, so nothing was compared. */
   readonly postcopy: boolean;
-  /** Those that moved along. */
+  /** The disks that moved along. */
   readonly disks: MigrationReceipt['disks'];
-  /** With disks the guest moves back as well: only what it wrote since has to go with it. */
+  /** The move back, made only with disks. That move sends only the blocks written since the first move. */
   readonly back: Pick<MigrationReceipt, 'totalMs' | 'wireBytes' | 'verified' | 'disks'> | null;
 }
 
@@ -154,14 +154,14 @@ async function withWayBack(
   return { ...document, workload, back: { totalMs, wireBytes, verified, disks } };
 }
 
-/** Digests take a round trip or two: on a long way the guest does not stand still for them. */
+/** Digests cost a round trip or two, so on a long path the comparison follows the resume. */
 function verification(guest: string, mode: string): { readonly verify?: 'after' } {
   return guest === 'qemu' && mode === 'internet' ? { verify: 'after' } : {};
 }
 
 /**
- * Asked until all know a leader, since a first call takes long on a slow machine, and unlike a guest's start this one
- * may be made twice. Where none comes about, that start tells what is missing.
+ * Waits until every agent knows a leader. A first call may time out on a slow machine, and `status` is safe to repeat,
+ * unlike `startGuest`. Without a leader the later start reports the cause.
  */
 async function grouped({ clients }: DemoClients): Promise<void> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
@@ -179,7 +179,7 @@ async function knowsLeader(client: DemoClient): Promise<boolean> {
   }
 }
 
-/** A leader may be lost again. */
+/** Retries the start, because the group may lose its leader again. */
 async function started(source: DemoClient, { guest, guestOptions }: DemoOptions): Promise<void> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
   for (;;) {
@@ -194,7 +194,7 @@ async function started(source: DemoClient, { guest, guestOptions }: DemoOptions)
   }
 }
 
-/** As both sides of the move have applied it; the guest must run where the log says. */
+/** Waits until both hosts have applied `runsOn` as the owner. Throws `ERR_DWCP_GUEST_STATE` on a time-out. */
 async function ownerInLog(
   cluster: DemoClients,
   runsOn: string,
@@ -267,7 +267,7 @@ function describe(
     memoryBytes: after.guest.memoryBytes,
     rounds: receipt.rounds,
     totalMs: receipt.totalMs,
-    // As the workload saw it, where it can tell.
+    // The workload's own measurement is preferred.
     downtimeMs: workload?.longestGapMs ?? receipt.stoppedMs,
     wireBytes: receipt.wireBytes,
     rawBytes: receipt.rawBytes,

@@ -1,7 +1,6 @@
 /**
- * Watches a guest that counts on its serial port, across its move: QEMU at the source writes one file,
- * QEMU at the destination the next, and together they must be one text in which no count is missing,
- * repeated or cut. When a line arrives says how long the guest stood still.
+ * Watches a guest that counts on its serial port during a move. The source's and the destination's serial files must
+ * join into one text with no count missing, repeated or cut. The gaps between lines measure the downtime.
  */
 import { closeSync, type FSWatcher, openSync, readdirSync, readSync, watch } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +20,7 @@ const TICK = /^tick ([0-9a-f]{8})(?: \d+)?$/;
 const SEARCH_INTERVAL_MS = 10;
 const READY_WITHIN_MS = 120_000;
 const READ_BYTES = 64 * 1024;
-/** A kernel's panic has room in so many. */
+/** Enough bytes to hold a kernel panic. */
 const LAST_WORDS_BYTES = 3000;
 const LINE_BYTES_MAX = 4096;
 
@@ -70,7 +69,7 @@ export class TickWatch {
     };
   }
 
-  /** What broke the invariant, for the one who reads the failure. */
+  /** The first violation of the invariant, or null. */
   get fault(): string | null {
     return this.#fault;
   }
@@ -88,7 +87,7 @@ export class TickWatch {
     this.#readAll();
   }
 
-  /** In the order of the visits: the source said all it had to say before the destination ran. */
+  /** The files are read in visiting order, because the source's output ends before the destination's begins. */
   #readAll(): void {
     for (const reader of this.#readers.values()) reader.read((text) => this.#read(text));
   }

@@ -1,4 +1,4 @@
-/** Where an agent keeps what must outlive it: fences, decisions, the names of its guests. */
+/** The probe of the data directory, which holds an agent's durable records. */
 import { dirname, resolve } from 'node:path';
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';

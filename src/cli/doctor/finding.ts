@@ -3,9 +3,9 @@ export interface Finding {
   readonly name: string;
   readonly status: 'ok' | 'warn' | 'missing';
   readonly value: string;
-  /** What improves it, as a command line where there is one; null when nothing is to be done. */
+  /** The remedy, as a command line where possible. Null when nothing needs fixing. */
   readonly fix: string | null;
-  /** Without it dwcp does not work at all: the doctor exits 1. */
+  /** dwcp cannot work without this item, so the doctor exits 1 when the item is missing. */
   readonly required: boolean;
 }
 

@@ -6,7 +6,7 @@ import type { DoctorHost } from './host.ts';
 
 const SCRIPT = fileURLToPath(new URL('../../../../scripts/qemu.mjs', import.meta.url));
 const FETCH = `node ${SCRIPT}`;
-/** Older ones lose guests that they migrate under emulation. */
+/** Older QEMU releases lose guests that they migrate under emulation. */
 const TCG_MAJOR_MIN = 8;
 
 interface Qemu extends QemuBinary {
@@ -19,13 +19,13 @@ export function probeGuests(host: DoctorHost): readonly Finding[] {
   return [kvm, probeQemu(qemu, kvm.status === 'ok')];
 }
 
-/** The one that the demo and the tests would take, without fetching any. */
+/** The QEMU that the demo and the tests would use. Nothing is downloaded. */
 function findQemu(host: DoctorHost): Qemu | null {
   const found = host.run({ command: process.execPath, args: [SCRIPT, '--present'] });
   return found.succeeded ? (JSON.parse(found.output) as Qemu | null) : null;
 }
 
-/** That /dev/kvm opens says little inside a VM: a virtual CPU is made, as a guest would have it. */
+/** The probe creates a virtual CPU, because inside a VM /dev/kvm may open and still not work. */
 function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
   const access = host.access('/dev/kvm');
   if (access === 'absent') {
@@ -64,7 +64,7 @@ function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
   if (qemu === null) {
     return missing('qemu', 'none on this machine; the memory guest needs none', FETCH);
   }
-  // Unpacked beside the system it needs its libraries named; the demo does so, an agent is told.
+  // A QEMU unpacked outside the system needs its paths set in the agent's configuration.
   const how =
     qemu.args.length === 0
       ? ''

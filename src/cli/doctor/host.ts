@@ -1,7 +1,4 @@
-/**
- * What the doctor asks of a machine. Its probes see nothing else, so that a test can give them any
- * machine it likes.
- */
+/** The doctor's interface to a machine. Probes use nothing else, so a test can fake any machine. */
 import { spawnSync } from 'node:child_process';
 import {
   accessSync,
@@ -27,18 +24,18 @@ export interface DoctorHost {
   readonly cpuModels: readonly string[];
   /** Trimmed; null where there is no such file or it may not be read. */
   readText(path: string): string | null;
-  /** Entries of a folder, none where there is none. */
+  /** The entries of a folder. Empty when the folder is missing. */
   names(path: string): readonly string[];
-  /** For reading and writing. */
+  /** Checks for both read and write access. */
   access(path: string): 'usable' | 'denied' | 'absent';
   run(program: Program): ProgramEnd;
   /** Free bytes and the kind of the file system that holds `path`; null where there is no such path. */
   fileSystem(path: string): FileSystem | null;
-  /** Throws what the kernel refused. */
+  /** Throws the kernel's error when the backend does not work. */
   tryWriteTracking(backend: KernelTracking | 'outside'): void;
-  /** What the libraries see, which is not all that the kernel has. */
+  /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
-  /** Makes a group below `parent`, freezes it and removes it: null, or the code of what was refused. */
+  /** Creates, freezes and removes a group below `parent`. Returns null, or the errno name of the failure. */
   tryFreezer(parent: string): string | null;
 }
 
@@ -50,7 +47,7 @@ export interface Program {
 }
 
 export interface ProgramEnd {
-  /** Ended by itself with 0. */
+  /** The program exited in time with status 0. */
   readonly succeeded: boolean;
   readonly output: string;
   readonly errors: string;

@@ -1,4 +1,4 @@
-/** What libvirt's migrations need of this host to ride on a relay. */
+/** The probes of the host settings that libvirt needs to migrate through a relay. */
 import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';

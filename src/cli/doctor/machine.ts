@@ -6,7 +6,7 @@ import type { DoctorHost } from './host.ts';
 const WANTED_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
 /** 512 streams to each of a few peers, and what Node itself holds. */
 const OPEN_FILES_WANTED = 4096;
-/** Read without leaving the process; others cost a device access for each reading. */
+/** Clock sources that are read in user space. The others cost a device access per reading. */
 const FAST_CLOCKS: ReadonlySet<string> = new Set([
   'tsc',
   'kvm-clock',
@@ -85,7 +85,7 @@ function probeOpenFiles(host: DoctorHost): Finding {
     : warning('open files', files, `ulimit -n ${OPEN_FILES_WANTED}`);
 }
 
-/** Fencing prefers the freezer to SIGSTOP; only making and freezing a real group shows that it works. */
+/** The probe creates and freezes a real group, because nothing less shows that the freezer works. */
 function probeFreezer(host: DoctorHost): Finding {
   const name = 'cgroup v2 freezer';
   const fix =

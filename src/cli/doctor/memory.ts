@@ -40,7 +40,7 @@ function probeDirtyTracking(host: DoctorHost): Finding {
       );
 }
 
-/** Tried on a process of our own, as it will be on QEMU. */
+/** The probe tracks a helper process in the same way as a move tracks QEMU. */
 function probeDirectRoad(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const refusal = refusalOf(host, 'outside');

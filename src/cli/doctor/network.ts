@@ -5,7 +5,7 @@ import type { DoctorHost } from './host.ts';
 
 const TCP = '/proc/sys/net/ipv4';
 const INFINIBAND = '/sys/class/infiniband';
-/** Of links inside a datacenter, and of those that lose packets. */
+/** cubic serves datacenter links, and bbr serves lossy links. */
 const CONGESTION_CONTROLS = ['cubic', 'bbr'] as const;
 /** One stream's window on a link of 10 Gbit/s and 3 ms. */
 const BUFFER_WANTED_BYTES = 4 * 2 ** 20;
@@ -21,7 +21,7 @@ export function probeNetwork(host: DoctorHost): readonly Finding[] {
   ];
 }
 
-/** Without root only the allowed ones can be set, whatever is loaded. */
+/** A user other than root can set only the allowed algorithms, even when more are loaded. */
 function probeCongestionControl(host: DoctorHost): Finding {
   const name = 'congestion control';
   const available = words(host.readText(`${TCP}/tcp_available_congestion_control`));
@@ -57,7 +57,7 @@ function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: stri
       );
 }
 
-/** Nothing here needs it: a link has many streams of its own. Said because hosts with two networks ask. */
+/** dwcp does not need MPTCP, since a link has many streams. The finding is for hosts with two networks. */
 function probeMptcp(host: DoctorHost): Finding {
   const enabled = host.readText('/proc/sys/net/mptcp/enabled');
   if (enabled === '1') return fine('MPTCP', 'enabled');
@@ -98,7 +98,7 @@ function probeRdma(host: DoctorHost): Finding {
   );
 }
 
-/** What is missing of libraries or of our own build says itself what gets it. */
+/** Extracts the install command that the addon's error message contains, if any. */
 function installLine(why: string): string | null {
   return /apt-get install [^:,]*/.exec(why)?.[0] ?? null;
 }

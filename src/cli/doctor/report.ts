@@ -12,7 +12,7 @@ const MARKS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
 const NAME_WIDTH = 20;
 
 export interface DoctorReport {
-  /** Nothing that dwcp cannot do without is missing. */
+  /** No required item is missing. */
   readonly ok: boolean;
   readonly findings: readonly Finding[];
 }
