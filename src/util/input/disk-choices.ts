@@ -1,4 +1,4 @@
-/** What an operator says of single disks of a move. */
+/** The operator's per-disk choices for a move, keyed by disk name. */
 import { type Form, record } from './form.ts';
 import { path } from './name.ts';
 
