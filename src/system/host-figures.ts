@@ -1,4 +1,4 @@
-/** What the kernel and the installation tell of this host. */
+/** This host's figures, from the kernel and the installed package. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
 import type { HostFigures } from '../ports/host-record.ts';
