@@ -24,7 +24,7 @@ export interface ModeDecision {
   readonly sinceUs: number | null;
 }
 
-/** What one side of a link wants. */
+/** One side's policy and measured verdict. */
 export interface ModeView {
   readonly policy: ModePolicy;
   readonly verdict: Pick<Verdict, 'mode' | 'reason' | 'sinceUs'> | null;
