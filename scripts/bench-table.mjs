@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Writes the README's table of moves over a WAN from what the benches printed: `node scripts/bench-table.mjs`.
-// With --check it only says whether the README has what it would write.
+// Writes the README's table of WAN moves from the benchmark results: `node scripts/bench-table.mjs`. With --check the
+// script only reports whether the README is up to date.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,10 +12,10 @@ const BEGIN =
   '<!-- bench-table: from bench/results/wan-migration*.json by scripts/bench-table.mjs -->';
 const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
-/** Ours as it is: what the others are divided into. */
+/** The label of the row that all ratios refer to. */
 const OURS = 'dwcp';
 
-/** What `dwcp bench wan-migration --json` printed, in the order of the files' names. */
+/** The saved outputs of `dwcp bench wan-migration --json`, sorted by file name. */
 function documents() {
   return readdirSync(RESULTS)
     .filter((name) => /^wan-migration.*\.json$/.test(name))

@@ -1,5 +1,5 @@
-// Everything a reviewer would otherwise have to say: lint and format, types, C++ format, the tidy rules, which are tests:
-// `--no-tests` leaves them to whoever runs them all.
+// The static checks: lint and format, types, C++ format, and the tidy rules. The tidy rules are tests, so `--no-tests`
+// skips them for a caller that runs the whole suite anyway.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';

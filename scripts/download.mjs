@@ -1,12 +1,12 @@
-// Runs a command that downloads, and runs it again when the network was what failed: a registry resets connections,
-// and npm gives up on a package whose body broke off.
+// Runs a download command and retries after network failures. Registries reset connections, and npm does not retry a
+// truncated package.
 import { spawnSync } from 'node:child_process';
 
 const PAUSES_SECONDS = [2, 10, 30, 60];
 const NETWORK_FAILED =
   /ECONNRE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|EINTEGRITY|ERR_SOCKET|Failed to fetch|Could not (resolve|connect)/;
 
-/** What `spawnSync` returns for the last try, its output as text. `pausesSeconds` between the tries. */
+/** Returns the last try's `spawnSync` result, with text output. `pausesSeconds` are the waits between tries. */
 export function download(command, args, options = {}, pausesSeconds = PAUSES_SECONDS) {
   const result = spawnSync(command, args, { ...options, encoding: 'utf8', maxBuffer: 1 << 26 });
   const said = `${result.stdout ?? ''}${result.stderr ?? ''}`;

@@ -55,7 +55,7 @@ function freshRoot() {
       join(folder, prefix, 'bin', name),
     ]);
   }
-  // How this machine reaches the network, and whom it trusts there.
+  // The new root needs this machine's name resolution and trusted certificates.
   for (const path of ['/etc/resolv.conf', '/etc/hosts', '/etc/ssl/certs/ca-certificates.crt']) {
     if (existsSync(path)) cpSync(realpathSync(path), join(folder, path));
   }

@@ -62,7 +62,7 @@ function header(text, key) {
   process.exit(1);
 }
 
-/** With its builds, so that only what the patch touches is built again. */
+/** The copy includes the build output, so that only patched files are rebuilt. */
 function copyCheckout(copy) {
   for (const name of readdirSync(root)) {
     if (['.git', 'node_modules', '.cache'].includes(name)) continue;
@@ -76,7 +76,7 @@ function copyCheckout(copy) {
   mkdirSync(join(copy, 'node_modules'));
   for (const name of readdirSync(packages)) {
     const [from, to] = [join(packages, name), join(copy, 'node_modules', name)];
-    // Its headers are on the compiler's command line, by their real place: with another one all is compiled anew.
+    // node-addon-api is copied: a symlink would change the compiler's include path and force a full rebuild.
     if (name === 'node-addon-api') cpSync(from, to, { recursive: true, preserveTimestamps: true });
     else symlinkSync(from, to);
   }

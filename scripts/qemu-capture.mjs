@@ -31,7 +31,7 @@ const VIRTIO_MEM = [
 const SHARED = ['-object', 'memory-backend-memfd,id=ram0,size=16M,share=on'];
 const MULTIFD = { multifd: true };
 
-/** What a capture is of; `reads`: our parser knows all of it up to the devices. */
+/** The QEMU setup of each capture. `reads` means that dwcp's parser understands the stream up to the devices. */
 export const CAPTURES = {
   'q35-plain': { machine: 'q35', reads: true },
   'q35-return-path': { machine: 'q35', capabilities: { 'return-path': true }, reads: true },
@@ -61,10 +61,10 @@ export const CAPTURES = {
   },
 };
 
-/** Under a return path nothing more comes once it was quiet for so long. */
+/** A stream with a return path counts as complete after this much silence. */
 const QUIET_MS = 300;
 const GIVE_UP_MS = 30_000;
-/** SHUT with 0: "I loaded it". */
+/** SHUT(0), the destination's "loaded" message. */
 const SHUT = Buffer.from([0, 1, 0, 4, 0, 0, 0, 0]);
 
 /** The bytes of every connection, the main one first. */
@@ -135,7 +135,7 @@ async function ended(qmp, connections, isQuiet) {
     if (status === 'completed') return;
     if (status === 'failed') throw new Error(`QEMU's migration failed: ${why}`);
     const { status: runState } = await qmp.ask('query-status');
-    // A stopped guest and silence: what follows is up to the other side.
+    // A stopped guest and a silent stream mean that QEMU awaits the destination's answer.
     if (!isAnswered && isQuiet() && /migrate/.test(runState)) {
       isAnswered = true;
       for (const { socket } of connections) socket.write(SHUT);

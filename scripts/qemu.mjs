@@ -40,7 +40,7 @@ function fetchedQemu(name, suite) {
   return unpackedQemu(fetched(name, 'qemu-system-x86', needed, QEMU_HINT, suite));
 }
 
-/** The best that is here already, `null` when none is: what DWCP_QEMU names, a recent one, then any. */
+/** The best QEMU available without a download, or null: DWCP_QEMU first, then a recent release, then any. */
 export function presentQemu() {
   if (process.env.DWCP_QEMU) return described(process.env.DWCP_QEMU, {}, []);
   const onPath = spawnSync('sh', ['-c', 'command -v qemu-system-x86_64'], { encoding: 'utf8' });
@@ -58,7 +58,7 @@ function unpackedQemu(tree) {
   const libraries = ['usr/lib/x86_64-linux-gnu', 'lib/x86_64-linux-gnu']
     .flatMap((path) => [join(tree, path), ...foldersOf(join(tree, path))])
     .filter((path) => existsSync(path));
-  // Firmware, and what network cards boot from.
+  // The folders of firmware and network boot ROMs.
   const places = ['usr/share/qemu', 'usr/share/seabios', 'usr/lib/ipxe/qemu'];
   const data = places.map((path) => join(tree, path));
   const modules = join(tree, 'usr/lib/x86_64-linux-gnu/qemu');
@@ -86,14 +86,14 @@ export function findKernel({ isUnpacked = false } = {}) {
   return { kernel, version, modules: join(tree, 'lib/modules', version) };
 }
 
-/** Where the packed kernel begins and how long it is stands in the boot protocol's header. */
+/** The boot protocol's header gives the offset and length of the compressed kernel. */
 function unpackedKernel(boot, version) {
   const kernel = join(boot, `vmlinux-${version}`);
   if (existsSync(kernel)) return kernel;
   const packed = readFileSync(join(boot, `vmlinuz-${version}`));
   const setupBytes = 512 * (packed.readUInt8(0x1f1) + 1);
   const from = setupBytes + packed.readUInt32LE(0x248);
-  // Behind the archive come 4 bytes: how long its content is.
+  // The last 4 bytes hold the uncompressed size and are not part of the archive.
   const input = packed.subarray(from, from + packed.readUInt32LE(0x24c) - 4);
   const result = spawnSync('xz', ['-dc'], { input, maxBuffer: 1 << 28 });
   if (result.status !== 0) {

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
-/** Of a clone without its history, which cannot build the release. */
+/** The exit code when the clone's history lacks the commit. */
 const EXIT_UNKNOWN = 3;
 
 const [commit = ''] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-// Loaded by scripts/test.mjs into the process of each test file: tells at its end what the file cost.
+// scripts/test.mjs loads this module into each test file's process, to record the file's processor time at exit.
 import { appendFileSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 

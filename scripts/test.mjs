@@ -1,13 +1,13 @@
-// Runs the test files of dist/test whose path contains an argument, or all. `--name TEXT` runs the tests that have it in
-// their name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those. What boots a guest with an RDMA device,
-// or runs in it, runs only when it is named: `npm run test:rdma` does. So does what needs libvirt: `npm run test:libvirt`.
+// Runs the test files of dist/test whose path contains an argument, or all files.
+// `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
+// Tests that need an RDMA guest or libvirt run only when named: `npm run test:rdma`, `npm run test:libvirt`.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** Processor time, which a busy machine hardly changes. A slow one may take three times as long as ours. */
+/** The budget is processor time, which load hardly changes. A slow machine may need three times as much. */
 const QUICK_SECONDS_MAX = 20;
 const SLOW_MACHINE = 3;
 
@@ -27,7 +27,7 @@ const ON_DEMAND = [
   'dist/test/qemu-matrix/',
 ];
 const files = readdirSync(join(root, 'dist/test'), { recursive: true })
-  // The compiler leaves what it made of files that are gone.
+  // The compiler leaves the output of deleted sources behind.
   .filter((name) => existsSync(join(root, 'test', name.replace(/\.js$/, '.ts'))))
   .filter((name) => name.endsWith('.test.js'))
   .map((name) => `dist/test/${name}`)
@@ -49,7 +49,7 @@ const result = spawnSync(
   // A file that a failure left with open sockets would hold CI for ever: the limit ends it.
   [
     ...['--import', './scripts/test-cost.mjs'],
-    // For who looks into a few files: they cost a third of the start of each.
+    // Source maps cost a third of each file's start-up, so only a run of selected files gets them.
     ...(wanted.length > 0 ? ['--enable-source-maps'] : []),
     ...['--test', '--test-reporter=spec', '--test-concurrency=2'],
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
@@ -65,7 +65,7 @@ function isLongFile(path) {
   return path.endsWith('.long.test.js');
 }
 
-/** Prints the dearest files, and those of `npm test` that belong among the long ones. */
+/** Prints the most expensive files, and the quick files that exceed their budget. */
 function reportCosts() {
   const lines = existsSync(costs) ? readFileSync(costs, 'utf8').trim().split('\n') : [];
   const measured = lines.map((line) => JSON.parse(line)).sort((a, b) => b.seconds - a.seconds);

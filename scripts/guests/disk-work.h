@@ -14,8 +14,8 @@ namespace dwcp::guest {
 
 class DiskWork {
  public:
-  /// Fills its blocks, then goes on beside whoever called. Prints `BAD disk ...` for each block
-  /// that is not as written.
+  /// Fills the blocks, then continues on a background thread. Prints `BAD disk ...` for each block
+  /// that differs from the last write.
   static void start(uint64_t bytes_per_sec, uint64_t bytes_in_use) {
     load_modules();
     auto* work = new DiskWork(bytes_per_sec, bytes_in_use);
@@ -60,7 +60,7 @@ class DiskWork {
       check(random % times_.size());
       put(random % times_.size());
       if (turn % kWritesPerFlush == 0) fdatasync(file_);
-      // What was missed while it stood still is not made up for.
+      // Writes missed during a pause are skipped, so that no burst follows.
       due_ns = std::max(due_ns + pause_ns_, now_ns());
       const uint64_t now = now_ns();
       if (due_ns > now) usleep((due_ns - now) / 1000);

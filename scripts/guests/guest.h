@@ -1,5 +1,4 @@
-// What every program that is the whole user space of a Linux guest needs: a serial port, the
-// kernel's command line, a clock.
+// Shared helpers of the guests' init programs: a serial port, the kernel's command line, a clock.
 #pragma once
 
 #include <errno.h>
@@ -41,7 +40,7 @@ __attribute__((format(printf, 1, 2))) inline void say(const char* format, ...) {
   }
 }
 
-/// Its own panic line, then off: the host sees QEMU exit instead of a silent guest.
+/// Prints the reason and reboots, so that the host sees QEMU exit instead of a silent guest.
 [[noreturn]] inline void give_up(const char* why) {
   say("BAD init %s\n", why);
   tcdrain(serial);
@@ -61,7 +60,7 @@ inline std::string text_of(const char* path) {
   return text;
 }
 
-/// In the order of what needs what. Some are in the kernel already.
+/// Loads the modules in dependency order. A module that is already present is no error.
 inline void load_modules() {
   const std::string list = text_of("/modules/order");
   for (size_t from = 0; from < list.size();) {

@@ -64,9 +64,9 @@ constexpr uint32_t kValueBytesMax = 1 << 20;
 constexpr size_t kReadBytes = 256 << 10;
 /// The kernel needs this much to live on: packets, page tables, processes.
 constexpr uint64_t kReserveBytes = 32ULL << 20;
-/// Of the heap and the table, beside key and value.
+/// The heap and table overhead of an entry, beyond key and value.
 constexpr uint64_t kEntryBytes = 160;
-/// What is kept may be rewritten, also a little longer, in a store that takes nothing new.
+/// The slack by which existing values may grow in a full store.
 constexpr int64_t kRewriteBytes = 8 << 20;
 constexpr uint64_t kDeviceWithinNs = 10'000'000'000;
 const std::string kFiles = "/files";
@@ -139,7 +139,7 @@ class Store {
     return true;
   }
 
-  /// Below zero while what was rewritten is longer than it was.
+  /// Negative while rewritten values use the slack of `kRewriteBytes`.
   int64_t room_bytes_;
   std::unordered_map<std::string, std::string> values_;
 };
@@ -204,8 +204,7 @@ class Server {
     if (fd < 0) return;
     const int on = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    // The oldest has the lowest number: a client of before this memory was saved never says
-    // goodbye.
+    // The lowest descriptor is evicted, because clients from before a snapshot never disconnect.
     if (connections_.size() == kConnectionsMax) drop(connections_.begin()->first);
     connections_[fd];
     watch(fd, EPOLL_CTL_ADD, EPOLLIN);
@@ -221,7 +220,7 @@ class Server {
     const auto found = connections_.find(fd);
     if (found == connections_.end()) return true;
     Connection& connection = found->second;
-    // Who does not read its replies is not read either.
+    // Back-pressure: no request is read while replies are unsent.
     if (connection.out.empty()) {
       const size_t before = connection.in.size();
       connection.in.resize(before + kReadBytes);
@@ -307,7 +306,7 @@ int main() {
   load_modules();
   bring_up(word_after(text_of("/proc/cmdline"), "dwcp.ip="));
   mkdir(kFiles.c_str(), 0755);
-  // Files may take what the store does not: the store keeps the account of both.
+  // The tmpfs limit is loose, because the store enforces one budget for files and values.
   if (mount("files", kFiles.c_str(), "tmpfs", 0, "size=95%") < 0) give_up("tmpfs");
   const uint64_t available = number_after(text_of("/proc/meminfo"), "MemAvailable:", 0) * 1024;
   if (available < 2 * kReserveBytes) give_up("too little memory");

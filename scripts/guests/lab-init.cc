@@ -83,7 +83,7 @@ void mount_at(const char* type, const char* source, const std::string& at, const
   must(mount(source, at.c_str(), type, 0, options) == 0, at.c_str());
 }
 
-/// What the guest writes stays in its memory, except in the exchange folder.
+/// The guest's writes stay in its memory, except in the exchange folder.
 void mount_root(const Request& request) {
   const std::string root = kRoot;
   const char* over_virtio = "trans=virtio,version=9p2000.L,msize=524288";
@@ -101,7 +101,7 @@ void mount_root(const Request& request) {
   mount_at("devpts", "pts", root + "/dev/pts", "ptmxmode=666");
   mount_at("tmpfs", "shm", root + "/dev/shm", nullptr);
   mount_at("tmpfs", "run", root + "/run", nullptr);
-  // Sockets and locks of the host's programs are none of ours; a checkout in there is.
+  // A fresh /tmp hides the host's sockets and locks, unless the checkout itself lies in /tmp.
   if (request.directory.rfind("/tmp/", 0) != 0) {
     mount_at("tmpfs", "tmp", root + "/tmp", "mode=1777");
   }
@@ -138,7 +138,7 @@ void receive_all(void* bytes, size_t count) {
   }
 }
 
-/// The kernel makes the device once it has talked to the host about it.
+/// Retries, because the device appears only after the kernel's handshake with the host.
 void open_port() {
   for (int waited = 0; port < 0 && waited < kPortWithinMs; waited += 10) {
     port = open(kPort, O_RDWR | O_CLOEXEC);
@@ -190,7 +190,7 @@ Request receive_request() {
   _exit(errno == ENOENT ? 127 : 126);
 }
 
-/// One of the two outputs of a command; false at its end, and where nothing is there now.
+/// Forwards one read of a command's stdout or stderr. False when the pipe is empty or closed.
 bool forward(int pipe, Kind kind) {
   static char part[32768];
   const ssize_t got = read(pipe, part, sizeof part);
@@ -198,7 +198,7 @@ bool forward(int pipe, Kind kind) {
   return got > 0;
 }
 
-/// Of every process that ended, since orphans are ours; true once `child` is among them.
+/// Reaps every exited process, since init inherits orphans. True once `child` is among them.
 bool reap(pid_t child, int* status) {
   bool ended = false;
   int each = 0;
@@ -210,7 +210,7 @@ bool reap(pid_t child, int* status) {
   return ended;
 }
 
-/// The status of a shell. Ends with the command, whoever of its descendants still holds the pipes.
+/// Returns a shell-style status when the command exits, even if descendants still hold the pipes.
 int run(const std::vector<std::string>& command, const Request& request) {
   int outputs[2];
   int errors[2];

@@ -36,8 +36,7 @@ constexpr uint64_t kPagesCheckedPerTick = 8;
 /// A late tick does not make up for more than this much dirtying.
 constexpr uint64_t kCatchUpMaxNs = 200'000'000;
 
-/// What the machine has, holes excluded; /proc/meminfo would leave out what the kernel took for
-/// itself.
+/// The RAM size from /proc/iomem, because /proc/meminfo omits the kernel's reserved memory.
 uint64_t ram_bytes() {
   uint64_t total = 0;
   const std::string map = text_of("/proc/iomem");
@@ -76,11 +75,11 @@ class Pages {
     if (memory == MAP_FAILED) give_up("no memory to fill");
     words_ = static_cast<uint64_t*>(memory);
     for (uint64_t page = 0; page < count; ++page) fill(page);
-    // Prime to the count, so that a lap meets each page once, far from its neighbour of before.
+    // The stride is coprime to the count, so a lap visits each page once, in scattered order.
     for (stride_ = count / 2 + count / 7 + 1; has_common_divisor(stride_, count);) ++stride_;
   }
 
-  /// Next page of the lap; it must hold what the lap before left there.
+  /// Dirties the next page, after checking the stamp of the previous lap.
   void dirty_next() {
     uint64_t& word = words_[next_ * kPageWords];
     if (word != stamp(next_, lap_)) bad_ = next_;

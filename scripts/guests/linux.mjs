@@ -57,7 +57,7 @@ export function buildLinuxGuest(name = 'counter') {
   ];
   const inputs = paths.map((path) => readFileSync(path));
   const hash = [...inputs, version].reduce((sum, part) => sum.update(part), createHash('sha256'));
-  // Named by its sources: fresh is what exists, and a build beside us replaces a file by its equal.
+  // The name is a hash of the sources, so an existing file is current and concurrent builds are harmless.
   const initrd = join(built, `linux-${name}-${hash.digest('hex').slice(0, 16)}.cpio`);
   if (!existsSync(initrd)) {
     mkdirSync(built, { recursive: true });
