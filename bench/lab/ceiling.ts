@@ -1,4 +1,4 @@
-/** `bench lab`: what the link itself can carry and costs, and whether each profile is what it says. */
+/** `bench lab`: the emulated link's top rate and CPU cost, and a check of each profile against measurements. */
 import { z } from 'zod';
 import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
@@ -103,7 +103,7 @@ async function measureProfile(
 
 interface Carried {
   readonly gbitPerSec: number;
-  /** Of the link's process, in which the receiving host's TCP runs as well. */
+  /** The CPU time of the link's process, which includes the receiving host's TCP work. */
   readonly cpuSecondsPerGbit: number;
 }
 

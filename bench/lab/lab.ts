@@ -20,7 +20,7 @@ function profileOf(name: string): WanProfile {
   });
 }
 
-/** What is wrong with it, the link says. */
+/** The link program validates the keys and values. */
 function changeOf(words: readonly string[]): Partial<WanShape> {
   return Object.fromEntries(
     words.map((word) => {

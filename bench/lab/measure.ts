@@ -1,4 +1,4 @@
-/** What ping and iperf3 find a link to be, and whether that is what it claims. */
+/** Measures a link with ping and iperf3, and compares the figures with the link's shape. */
 import { execFile, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -12,8 +12,8 @@ import type { Wan } from './wan.ts';
 export interface MeasuredLink {
   readonly roundTripMs: number;
   /**
-   * What came, of what the shape lets pass or the sender got out on a busy machine, whichever is less: the
-   * median of short intervals of UDP that offers more than the link takes. IP packets, as the shape counts.
+   * The received UDP rate as a share of the shaped rate, or of the sent rate when a busy sender is slower. The figure
+   * is the median over short intervals of overload, and counts whole IP packets.
    */
   readonly rateShare: number;
   /** From a to b, of packets that the queue had room for. */
@@ -34,15 +34,15 @@ const UDP_HEADER_BYTES = 28;
 const LOSS_PAYLOAD_BYTES = 100;
 const LOSS_PACKETS_PER_SEC = 4000;
 const ROUND_TRIP_TOLERANCE = { share: 0.02, ms: 1 };
-/** Over short intervals on a machine that is busy: wide, and yet under what a lie of a quarter shows. */
+/** The tolerance allows for a busy machine, and still catches a rate that is off by a quarter. */
 const RATE_TOLERANCE_SHARE = 0.15;
-/** So seldom is a true link called a liar: once in 15,000. */
+/** Four standard deviations reject a correct link once in 15,000 runs. */
 const LOSS_DEVIATIONS = 4;
 const OFFERED_SHARE = 1.2;
 const INTERVAL_SEC = 0.25;
 const SOCKET_BYTES_MAX = 2 ** 22;
 const HINT = 'apt-get install -y iperf3 iputils-ping';
-/** On a busy machine the ends would be measured, and not the link. */
+/** iperf3 gets top priority, or a busy machine would limit the endpoints before the link does. */
 const EAGER = ['nice', '-n', '-20'];
 const SAID_MAX = 500;
 const SERVER_WITHIN_MS = 5000;
@@ -75,11 +75,11 @@ export function lies(claim: WanShape, measured: MeasuredLink): readonly string[]
   const found: string[] = [];
   const tolerance = ROUND_TRIP_TOLERANCE;
   const late = measured.roundTripMs - claim.roundTripMs;
-  // Never early; late by what two kernels and a scheduler need.
+  // A round trip is never short, but two kernels and the scheduler may add delay.
   if (late < 0 || late > claim.jitterMs + claim.roundTripMs * tolerance.share + tolerance.ms) {
     found.push(`round trip ${measured.roundTripMs} ms, claimed ${claim.roundTripMs}`);
   }
-  // What chance took was not measured as received.
+  // Random loss lowers the received rate.
   const share = 1 - claim.lossPercent / 100;
   if (Math.abs(measured.rateShare / share - 1) > RATE_TOLERANCE_SHARE) {
     found.push(`rate ${measured.rateShare} of what was claimed and offered`);
@@ -92,12 +92,12 @@ export function lies(claim: WanShape, measured: MeasuredLink): readonly string[]
 }
 
 /**
- * Of the share of lost packets among `packets`, in percent. In a Gilbert-Elliott process neighbours are alike:
- * the fewer bad times, the less even the share.
+ * The standard deviation of the loss rate over `packets`, in percent. Gilbert-Elliott losses are correlated, so longer
+ * bursts widen the deviation.
  */
 function lossDeviation({ lossPercent, burstPackets }: WanShape, packets: number): number {
   const loss = lossPercent / 100;
-  // Of one packet that was lost though none was meant to be, nothing is forgiven.
+  // A claimed loss of 0 gives a deviation of 0, so a single lost packet fails the check.
   const likeness = burstPackets > 1 ? 1 - 1 / burstPackets - loss : 0;
   const spread = (loss * (1 - loss) * (1 + likeness)) / (1 - likeness);
   return 100 * Math.sqrt(spread / packets);
@@ -118,7 +118,7 @@ interface UdpRun {
   readonly bitsPerSec: number;
 }
 
-/** As much as the kernel allows: what a late receiver drops would count as lost on the link. */
+/** The socket buffer is large, because drops at a slow receiver would count as link loss. */
 function socketBytes(): number {
   const limits = ['rmem_max', 'wmem_max'].map((name) => `/proc/sys/net/core/${name}`);
   return Math.min(...limits.map((path) => Number(readFileSync(path, 'utf8'))), SOCKET_BYTES_MAX);
@@ -203,7 +203,7 @@ export async function run(words: readonly string[]): Promise<string> {
   try {
     return (await promisify(execFile)(command, args, { maxBuffer: 2 ** 26 })).stdout;
   } catch (cause) {
-    // ping says with 1 that packets were lost, and what it measured.
+    // ping may exit with 1 after packet loss, and its output is still valid.
     const { stdout, stderr } = cause as { readonly stdout?: string; readonly stderr?: string };
     if (stdout?.includes('packets transmitted') === true) return stdout;
     const said = `${stderr || stdout || cause}`.slice(-SAID_MAX);

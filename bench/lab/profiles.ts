@@ -1,19 +1,19 @@
-/** What a link does to packets, and the links that the benches speak of. */
+/** The shape of an emulated link, and the named profiles that the benchmarks use. */
 
 export interface WanShape {
-  /** Of IP packets, headers included; 0: no limit. */
+  /** The rate of IP packets, headers included. 0 is unlimited. */
   readonly rateBitsPerSec: number;
-  /** There and back, of an empty link. */
+  /** The round trip of an idle link. */
   readonly roundTripMs: number;
-  /** Up to this much on top, half of it in each direction. */
+  /** The most extra round-trip delay. Each direction gets half. */
   readonly jitterMs: number;
   /** Share of the packets of each direction. */
   readonly lossPercent: number;
-  /** Packets that a bad time lasts on average; 1: each packet is lost on its own account. */
+  /** The mean length of a loss burst in packets. 1 means independent losses. */
   readonly burstPackets: number;
-  /** Share of packets lost in a bad time. */
+  /** The share of packets lost during a burst. */
   readonly badLossPercent: number;
-  /** Waiting for the wire in one direction; more is dropped. */
+  /** The queue limit of one direction. Packets beyond the limit are dropped. */
   readonly queueBytes: number;
   /** Whether jitter lets packets overtake. */
   readonly reorder: boolean;
@@ -32,7 +32,7 @@ export const PROFILES: Readonly<Record<WanProfile, WanShape>> = {
   bad: link({ rateBitsPerSec: 20e6, roundTripMs: 200, lossPercent: 2, burstPackets: 8 }),
 };
 
-/** With what is not said: no jitter, no loss, and a queue of one bandwidth-delay product. */
+/** Fills in the defaults: no jitter, no loss, and a queue of one bandwidth-delay product. */
 export function link(
   said: Partial<WanShape> & Pick<WanShape, 'rateBitsPerSec' | 'roundTripMs'>,
 ): WanShape {

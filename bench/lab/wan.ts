@@ -1,7 +1,6 @@
 /**
- * A WAN on this machine: two network namespaces, `a` and `b`, and a link between them that has a rate, a
- * delay, losses and a queue (`link/`, a program of its own). It ends with this process, whatever ends that,
- * and takes what still runs in its namespaces along.
+ * A WAN on this machine: two network namespaces, `a` and `b`, joined by the link emulator in `link/`. The WAN ends with
+ * this process, even after a crash, and kills every process left in its namespaces.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { join } from 'node:path';
@@ -30,7 +29,7 @@ export interface Wan {
   readonly addresses: Readonly<Record<WanSide, string>>;
   /** Words before a command that make it run on that host. */
   readonly enter: Readonly<Record<WanSide, readonly string[]>>;
-  /** Whether the link goes before the programs at its ends; if not, a busy machine makes it late. */
+  /** True when the link has real-time priority. Otherwise a busy machine delays packets. */
   readonly realtime: boolean;
   /** Takes effect at once; without a direction in both. */
   set(change: Partial<WanShape>, direction?: WanDirection): Promise<void>;
@@ -39,25 +38,27 @@ export interface Wan {
   stop(): Promise<void>;
 }
 
-/** Of one direction since the link began. */
+/** The counters of one direction since the link started. */
 export interface WanDirectionStats {
   readonly packets: number;
   readonly bytes: number;
   readonly deliveredPackets: number;
   readonly deliveredBytes: number;
-  /** By chance, and in how many runs of neighbours. */
+  /** Random losses, and the number of runs of consecutive losses. */
   readonly lostPackets: number;
   readonly lostRuns: number;
   readonly queueDrops: number;
   readonly cutDrops: number;
-  /** These three a link never should have: it held too little, or a kernel dropped packets beside it. */
+  /**
+   * These three counters should stay 0: they count drops by the emulator or a kernel that the shape did not ask for.
+   */
   readonly overruns: number;
   readonly refused: number;
   readonly deviceDrops: number;
   readonly largestPacketBytes: number;
   readonly queueBytes: number;
   readonly queueBytesMax: number;
-  /** After their time, of all delivered packets. */
+  /** The delivery delay beyond the due time, over all delivered packets. */
   readonly lateUsSum: number;
   readonly lateUsMax: number;
 }
@@ -65,7 +66,7 @@ export interface WanDirectionStats {
 export interface WanStats {
   readonly ab: WanDirectionStats;
   readonly ba: WanDirectionStats;
-  /** Of the link's own process, the kernel's part included. */
+  /** The CPU time of the link's process, system time included. */
   readonly cpuSeconds: number;
 }
 
@@ -142,7 +143,7 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
   };
 }
 
-/** Stopped in every case, also when this process is told to end meanwhile. */
+/** Runs `work` on a WAN, and stops the WAN afterwards, even on a signal. */
 export async function withWan<T>(options: WanOptions, work: (wan: Wan) => Promise<T>): Promise<T> {
   const wan = await startWan(options);
   return await cleanedUp(
@@ -174,12 +175,12 @@ class LinkProgram {
   #hasEnded = false;
 
   constructor(args: readonly string[]) {
-    // Detached: a Ctrl-C in the terminal is for the program at the link, which ends it in order.
+    // The link is detached, so that Ctrl-C reaches only this process, which stops the link in order.
     this.#process = spawn(PROGRAM, args, { stdio: ['pipe', 'pipe', 'pipe'], detached: true });
     this.#process.stderr.setEncoding('utf8').on('data', (text: string) => {
       this.#complaint = (this.#complaint + text).slice(-1000);
     });
-    // The link may end between two commands; whoever waits is told below.
+    // A write fails when the link has exited. The `close` handler below rejects the waiters.
     this.#process.stdin.on('error', () => undefined);
     createInterface({ input: this.#process.stdout }).on('line', (line) => this.#answer(line));
     this.#ended = new Promise<void>((resolve) => {

@@ -1,13 +1,13 @@
 /**
- * The datacenter mode's algorithm; iperf3 and the landing peer get the same. Read back from the kernel, so that
- * no figure hides another one.
+ * The congestion control of datacenter mode, used for iperf3 and the landing peer too. The benchmark reads the
+ * algorithm back from the kernel, so a silent fallback cannot skew a figure.
  */
 import { readFileSync } from 'node:fs';
 import type { CongestionControl } from '../../src/ports/transport.ts';
 
 const ALLOWED = '/proc/sys/net/ipv4/tcp_allowed_congestion_control';
 
-/** Without root only the allowed ones can be set; reno always can. */
+/** A user other than root can set only the allowed algorithms, which always include reno. */
 export const CONGESTION_CONTROL: CongestionControl = chosen();
 
 function chosen(): CongestionControl {

@@ -22,10 +22,10 @@ import { runOurs, type Shape } from './transport-runs.ts';
 
 const MIB = 2 ** 20;
 const KEY_BITS = [128, 256] as const;
-/** Beyond every cache. */
+/** The region is larger than any CPU cache. */
 const LOOPBACK: Shape = { streams: 8, chunkBytes: MIB, regionBytes: 256 * MIB, passes: 4 };
 const QUICK: Shape = { streams: 2, chunkBytes: MIB, regionBytes: 16 * MIB, passes: 2 };
-/** Long enough that what a stream needs to find its rate is a small part. */
+/** A run is long enough to make the streams' ramp-up negligible. */
 const WAN_SECONDS = 20;
 const WAN_PASS_BYTES_MAX = 256 * MIB;
 const WAN_SETTINGS = settingsOf('internet', {
@@ -33,7 +33,7 @@ const WAN_SETTINGS = settingsOf('internet', {
   chunkBytes: 'auto',
   congestionControl: 'auto',
 });
-/** Of the link's rate, by the loss of the link in per cent; the lossiest has no target. */
+/** The goodput targets as a share of the link's rate, by loss. The lossiest link has no target. */
 const GOODPUT_SHARES: readonly { readonly lossPercentMax: number; readonly share: number }[] = [
   { lossPercentMax: 0.1, share: 0.9 },
   { lossPercentMax: 0.5, share: 0.8 },
@@ -85,7 +85,7 @@ async function measureLoopback(
   });
 }
 
-/** Each run beside the bound of its own turn: the wire's work and the cipher's, one after the other. */
+/** The median share of the bound 1 / (1/plain + 1/cipher), with all three rates taken from the same turn. */
 function shareOfBound(
   sealed: readonly number[],
   plain: PeerResult | undefined,
@@ -99,7 +99,7 @@ function shareOfBound(
   );
 }
 
-/** Both directions by all cores, as both ends of a link on one machine have to share them. */
+/** The rate of sealing plus opening on all cores, because both ends of the link share this machine. */
 function cipherBytesPerSec(cipher: string, blockBytes: number): number {
   const rate = (direction: readonly string[]): number => {
     const flags = ['-mr', '-elapsed', '-seconds', '1', '-multi', `${cpus().length}`];

@@ -27,7 +27,7 @@ export interface ModeEndPlan {
   readonly id: 'a' | 'b';
   readonly identity: NodeIdentity;
   readonly listen: HostPort;
-  /** Of the other end's control port. */
+  /** The other end, with the address of its control port. */
   readonly peer: { readonly id: string; readonly address: HostPort };
   readonly streams: number;
   readonly mode: LinkMode | 'auto';
@@ -46,7 +46,7 @@ export type ModeEndReport =
   | { readonly type: 'mode'; readonly status: LinkModeStatus }
   | {
       readonly type: 'finished';
-      /** Of pages that were acknowledged, or that arrived; what came twice in one chunk counts once. */
+      /** The page bytes acknowledged (sender) or arrived (receiver). A duplicate chunk counts once. */
       readonly bytes: number;
       readonly passes: number;
       readonly counters: BulkLinkCounters;
@@ -135,7 +135,7 @@ class End {
     this.#finish = () => {
       isFinishing = true;
     };
-    // The receiver is told of the link a moment later, and knows the transfer then.
+    // The delay lets the receiver see the link and open the transfer first.
     setTimeout(() => {
       ahead();
       tell({ type: 'flowing' });
@@ -148,7 +148,7 @@ class End {
     });
     this.#finish = () => {
       const { landedPages, stalePages } = receiver.counters();
-      // A page that a newer one overtook has arrived, and is not written.
+      // A stale page counts as arrived, although a newer version kept it from being written.
       this.#finished((landedPages + stalePages) * PAGE_BYTES, 0, bulk);
     };
   }

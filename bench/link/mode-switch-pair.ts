@@ -24,7 +24,7 @@ export interface SwitchSample {
   readonly appliedMs: number;
   /** Until every stream had carried a chunk under the new settings; null: not within the time given. */
   readonly effectiveMs: number | null;
-  /** At the receiver; null where it could not say. */
+  /** The receiver's stall. Null when the receiver reported none. */
   readonly stallMs: number | null;
 }
 
@@ -37,7 +37,7 @@ type Finished = ModeEndReport & { type: 'finished' };
 
 const END = fileURLToPath(new URL('./mode-switch-end.js', import.meta.url));
 export const WITHIN_MS = 60_000;
-/** A link looks after a change for 10 s. */
+/** A link tracks a change for 10 s, so this wait is slightly longer. */
 export const EFFECTIVE_WITHIN_MS = 12_000;
 
 export class ModePair {
@@ -52,7 +52,7 @@ export class ModePair {
     this.#b = b;
   }
 
-  /** Once pages move. */
+  /** Resolves once pages are flowing. */
   static async start(settings: PairSettings): Promise<ModePair> {
     const authority = await createAuthority();
     const { wan, streams, mode, rules, regionBytes } = settings;
@@ -80,7 +80,7 @@ export class ModePair {
     }
   }
 
-  /** Both processes end with it, and what they moved is compared. */
+  /** Runs `work`, compares the sent and landed bytes, and ends both processes. */
   async during(work: () => Promise<void>): Promise<Damage> {
     const kill = (): void => {
       this.#a.kill();
@@ -95,7 +95,7 @@ export class ModePair {
     });
   }
 
-  /** Resolves once both sides agreed, and said, or could not within {@link EFFECTIVE_WITHIN_MS}, how it went. */
+  /** Resolves once both sides have agreed and reported their timings, or {@link EFFECTIVE_WITHIN_MS} has passed. */
   async force(to: LinkMode): Promise<SwitchSample> {
     this.#a.order({ type: 'force', policy: to });
     const here = (status: LinkModeStatus): boolean =>
@@ -123,7 +123,7 @@ export class ModePair {
     return this.#a.lastChange;
   }
 
-  /** What the sender's link counted, once {@link during} is over. */
+  /** The counters of the sender's link, available after {@link during}. */
   get sent(): BulkLinkCounters {
     assert(this.#sent !== null, 'the sender has finished');
     return this.#sent;
@@ -182,7 +182,7 @@ class EndProcess {
     }, type);
   }
 
-  /** False where it did not come so in time. */
+  /** False when `isRight` does not hold within `withinMs`. */
   async settled(
     isRight: (status: LinkModeStatus) => boolean,
     withinMs: number = EFFECTIVE_WITHIN_MS,

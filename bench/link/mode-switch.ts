@@ -1,8 +1,7 @@
 /**
- * `dwcp bench mode-switch`: what a change of a link's mode costs while pages move, between two processes, over
- * loopback and, as root, over the lab's `wan`. Bytes are counted at the receiver; passes follow each other without a
- * gap. What an operator's word takes is measured; how long detection takes, over the `wan` only, where there
- * is something to detect.
+ * `dwcp bench mode-switch`: the cost of changing a link's mode while pages flow between two processes. The benchmark
+ * runs over loopback and, as root, over the lab's `wan`. Bytes are counted at the receiver, and passes follow each
+ * other without a gap. Forced changes are timed on both paths, and detection only on the `wan`.
  */
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
@@ -69,7 +68,7 @@ async function run(options: BenchRunOptions): Promise<BenchDocument> {
   return benchDocument('mode-switch', results);
 }
 
-/** To and fro, by an operator's word, each change as soon as the one before took effect. */
+/** Forces the mode back and forth. Each change starts when the previous change has taken effect. */
 async function forced(
   way: Way,
   streams: number,
@@ -90,7 +89,7 @@ async function forced(
   const withinSec = EFFECTIVE_WITHIN_MS / 1000;
   if (late > 0) onProgress(`${label}: ${late} changes were not effective within ${withinSec} s`);
   const applied = samples.map(({ appliedMs }) => appliedMs);
-  // What did not happen in time counts with that time.
+  // A change that timed out counts as the full time-out.
   const effective = samples.map(({ effectiveMs }) => effectiveMs ?? EFFECTIVE_WITHIN_MS);
   const stalls = samples.map(({ stallMs }) => stallMs ?? EFFECTIVE_WITHIN_MS);
   const limit = APPLIED_TARGET_MS.get(streams) ?? 0;
@@ -115,7 +114,7 @@ async function forced(
   ];
 }
 
-/** From the first byte on a link that only assumed to be in a datacenter. */
+/** The time that an automatic link, starting in datacenter mode, takes to detect the WAN. */
 async function detected(way: Way, { onProgress }: BenchRunOptions): Promise<BenchResult> {
   const samples: number[] = [];
   for (let index = 0; index < 3; index += 1) {

@@ -22,7 +22,7 @@ export interface EndPlan {
   readonly regionBytes: number;
   readonly passes: number;
   readonly congestionControl: CongestionControl;
-  /** Of the AES-GCM that seals each frame; 0: none does. */
+  /** The AES-GCM key size. 0 leaves frames unsealed. */
   readonly keyBits: 0 | 128 | 256;
 }
 
@@ -32,7 +32,7 @@ export type EndReport =
       readonly type: 'sent';
       readonly seconds: number;
       readonly cpuSeconds: number;
-      /** What its resident set grew by, at most, since the streams were there. */
+      /** The peak growth of the resident set since the streams were attached. */
       readonly grownBytes: number;
       readonly digest: string;
     }
@@ -51,7 +51,7 @@ const WINDOW_BYTES = 64 * 2 ** 20;
 const PASSES_AHEAD = 4;
 const RESIDENT_SAMPLE_MS = 200;
 const CONNECT_TIMEOUT_MS = 10_000;
-/** Long enough for a slow link to be slow. */
+/** The time-out is long, so that a slow link does not lose its streams. */
 const UNREAD_TIMEOUT_MS = 30_000;
 
 function runEnd(plan: EndPlan): void {
@@ -155,7 +155,7 @@ function runEnd(plan: EndPlan): void {
   }
 }
 
-/** Of this run alone: both ends know them from their plan, as two hosts know theirs from their handshake. */
+/** Fixed benchmark keys, which stand in for the result of a handshake. */
 function keysOf({ role, keyBits }: EndPlan): BulkKeys | null {
   if (keyBits === 0) return null;
   const [sendSecret, receiveSecret] = [1, 2].map((fill) => new Uint8Array(32).fill(fill));
@@ -165,7 +165,7 @@ function keysOf({ role, keyBits }: EndPlan): BulkKeys | null {
     : { keyBits, sendSecret: receiveSecret, receiveSecret: sendSecret };
 }
 
-/** The most that this process grew by since the start, looked at often. */
+/** Samples the peak growth of this process's resident set. */
 class ResidentSet {
   #startBytes: number | null = null;
   #peakBytes = 0;

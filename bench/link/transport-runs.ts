@@ -26,7 +26,7 @@ export interface Run {
   readonly cpuSecondsPerGb: number;
 }
 
-/** How the bytes go; what is not said: over loopback, as a datacenter would, and not sealed. */
+/** The network path of a run. Defaults: loopback, datacenter congestion control, no sealing. */
 export interface Path {
   readonly keyBits?: EndPlan['keyBits'];
   readonly congestionControl?: CongestionControl;

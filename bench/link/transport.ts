@@ -42,7 +42,7 @@ export const transportBench: Bench = {
   run: async (options) => runTransportBench(options),
 };
 
-/** A case: its shape, who runs beside us, how often, and what it must reach. */
+/** One benchmark case: shape, competitors, repetitions and targets. */
 interface Cell {
   readonly name: string;
   readonly shape: Shape;
@@ -71,7 +71,7 @@ async function runTransportBench(options: BenchRunOptions): Promise<BenchDocumen
 }
 
 const mainShape: Shape = { streams: 8, chunkBytes: MIB, regionBytes: 4 * GIB, passes: 1 };
-/** Beyond every cache, and touched soon enough for a whole grid. */
+/** The region exceeds any CPU cache, yet fills quickly enough for a whole grid. */
 const GRID_REGION_BYTES = 256 * MIB;
 
 function quickCell(): Cell {
@@ -100,7 +100,7 @@ function mainCell(): Cell {
   };
 }
 
-/** The same eight chunks again and again: what is left when memory costs nothing. */
+/** The same eight chunks repeat, which shows the rate without cache misses. */
 function hotCell(): Cell {
   return {
     name: 'hot',
@@ -181,7 +181,7 @@ async function measureCell(
   return [goodput, sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers)];
 }
 
-/** Beside T(n) / (n x T(1)): more streams than are useful must not cost what they brought. */
+/** Scaling by stream count. The targets check that surplus streams keep most of the best rate. */
 function scalingResults(medians: ReadonlyMap<number, number>): BenchResult[] {
   const one = medians.get(1);
   if (one === undefined) return [];
@@ -205,7 +205,7 @@ function scalingResults(medians: ReadonlyMap<number, number>): BenchResult[] {
   });
 }
 
-/** What the resident set of either end grows by while many times its staging passes. */
+/** The growth of either end's resident set over a transfer many times larger than staging. */
 async function measureGrowth(options: BenchRunOptions): Promise<BenchResult> {
   const shape = options.quick
     ? { ...mainShape, streams: 2, regionBytes: 16 * MIB, passes: 16 }

@@ -1,4 +1,4 @@
-/** What no migration on this machine can beat, measured next to the migrations that are held against it. */
+/** The limits that no migration on this machine can beat, measured alongside the migrations. */
 import { createRegion, digestPages } from '../../src/native.ts';
 import { runOurs } from '../link/transport-runs.ts';
 

@@ -50,7 +50,7 @@ export function isStarved(cell: MemoryCell, move: MemoryMove): boolean {
   return move.dirtyBytesPerSec.during < STARVED_SHARE * cell.dirtyBytesPerSec;
 }
 
-/** Rejects with the migration's error when it stayed where it was. */
+/** Rejects with the migration's error when the guest did not move. */
 export async function moveMemoryGuest(
   cluster: DemoCluster,
   name: string,
@@ -116,7 +116,7 @@ async function watchedMigration(
   }
 }
 
-/** Wherever it is: the next guest needs its memory. */
+/** Kills the guest on either host, because the next guest needs the memory. */
 async function removeGuest(cluster: DemoCluster, name: string): Promise<void> {
   await until(`guest "${name}" did not leave`, async () => {
     const all = await Promise.all(['a', 'b'].map((node) => clientOf(cluster, node).guests()));
@@ -130,7 +130,7 @@ function endProcess(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // It has ended, and its agent will notice.
+    // The process has already exited, and its agent will notice.
   }
 }
 

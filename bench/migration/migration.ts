@@ -24,9 +24,9 @@ import { qemuResults } from './qemu.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
-/** Total over what size and rates allow; the rest is for rounds, set-up and the switch. */
+/** The target for total time over ideal transfer time. The margin covers rounds, set-up and the switch. */
 const TOTAL_SHARE_MAX = 1.3;
-/** A starved or failed run is made up for this often. */
+/** The most extra runs that replace starved or failed runs. */
 const MAKE_UP_RUNS_MAX = 3;
 /** On a slow machine cells without a target are repeated no more once this much time has passed. */
 const SIDE_CELLS_UNTIL_MS = 6 * 60_000;
@@ -101,7 +101,7 @@ async function memoryResults(options: BenchRunOptions): Promise<BenchResult[]> {
       }
     }
   });
-  // Some cells may write faster than the link carries; that none arrives is a fault of ours.
+  // A cell may fail by outwriting the link, but a failure of every cell is a bug.
   const [error] = runs.flatMap((each) => each.errors);
   if (error !== undefined && runs.every((each) => each.counted.length === 0)) throw error;
   return [...floorResults(floors), ...runs.flatMap(cellResults)];
@@ -132,7 +132,7 @@ function plannedCells(quick: boolean): PlannedCell[] {
   ];
 }
 
-/** Interleaved by rounds over the cells; what did not count is made up for in later rounds. */
+/** Cells are interleaved by rounds. A run that did not count is repeated in a later round. */
 function isDue(runs: CellRuns, round: number, isLate: boolean): boolean {
   const { repetitions, downtimeMsMax } = runs.cell;
   if (isLate && round > 0 && downtimeMsMax === null) return false;

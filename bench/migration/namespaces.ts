@@ -14,7 +14,7 @@ const ADDRESSES = { a: '10.213.77.1', b: '10.213.77.2' };
 const BURST = '1mb';
 const QUEUE_LATENCY = '20ms';
 
-/** Removed in every case, also when the process is told to end meanwhile. */
+/** Runs `work` on the two hosts, and removes the namespaces afterwards, even on a signal. */
 export async function onShapedLink<T>(
   bitsPerSec: number,
   work: (hosts: TwoHosts) => Promise<T>,
@@ -53,7 +53,7 @@ function attempt(args: readonly string[]): void {
   try {
     execFileSync('ip', args, { stdio: 'ignore' });
   } catch {
-    // It was never made.
+    // The namespace was never created.
   }
 }
 

@@ -1,4 +1,4 @@
-/** Asks the memory guest itself what it achieves, past its agent, so that one window is ours alone. */
+/** Queries the memory guest directly, so that the agent's polling does not share the measurement window. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
 import {
@@ -21,7 +21,7 @@ export class GuestProbe {
     this.#control = control;
   }
 
-  /** Of the guest that the agent with this data directory started or received. */
+  /** Connects to a guest of the agent with this data directory. */
   static async open(dataDir: string, name: string): Promise<GuestProbe> {
     const path = socketPath(dataDir, name);
     const control = await promised<GuestControl>((done) => connectControl(path, () => true, done));
@@ -32,7 +32,6 @@ export class GuestProbe {
     return this.#ask('report', reportSchema);
   }
 
-  /** From now on the longest gap is of what comes. */
   async resetGap(): Promise<void> {
     await this.#ask('reset-gap', acknowledgedSchema);
   }
@@ -44,7 +43,7 @@ export class GuestProbe {
     return (await this.report()).dirtyBytesPerSec;
   }
 
-  /** Bytes per second from now until `isOver`, in windows so that one that ends in a stop falls out. */
+  /** The write rate in bytes per second until `isOver`. The last window is dropped, as the guest may have stopped. */
   async rateUntil(isOver: () => boolean): Promise<number> {
     let bytes = 0;
     let durationMs = 0;
@@ -52,7 +51,7 @@ export class GuestProbe {
     let sinceMs = performance.now();
     for (;;) {
       await delay(WINDOW_MS);
-      // A stopped guest does not answer: what its windows before said stands.
+      // A stopped guest does not answer, so only the earlier windows count.
       const report = isOver() ? null : await this.report().catch(() => null);
       if (report === null || isOver()) break;
       const nowMs = performance.now();

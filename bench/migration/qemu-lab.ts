@@ -1,6 +1,6 @@
 /**
- * A process of `bench migration` that runs on the source's host, so that it reaches what a shaped link
- * hides from the rest of the machine. It moves the saved VM as often as planned, the contenders in turns.
+ * The part of `bench migration` that runs in the source's namespace, from which both hosts are reachable. The
+ * contenders take turns at moving the saved VM.
  */
 import { join } from 'node:path';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
@@ -35,7 +35,7 @@ export type VmLabReport =
   | { readonly type: 'failed'; readonly contender: number; readonly error: string }
   | { readonly type: 'done' };
 
-/** A round in which a contender failed is made up for this often. */
+/** The most extra rounds that replace rounds with a failure. */
 const MAKE_UP_RUNS_MAX = 2;
 
 async function runLab({ vm, folder, hosts, addressA, contenders, repetitions }: VmLabPlan) {

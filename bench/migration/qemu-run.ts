@@ -29,7 +29,7 @@ export interface VmMove {
 export interface VmHosts {
   readonly addressB: string;
   readonly enterB: readonly string[];
-  /** Of a shaped link; QEMU is told, as its manual advises. */
+  /** The rate of a shaped link, passed to QEMU as its manual advises. */
   readonly bytesPerSec?: number;
 }
 
@@ -151,7 +151,7 @@ async function settled(watch: TickWatch): Promise<void> {
   watch.reset();
 }
 
-/** The guest counts on where it is now, and found nothing missing. */
+/** Checks that the guest keeps counting at the destination, with its memory intact. */
 async function arrived(watch: TickWatch): Promise<{ readonly downtimeMs: number }> {
   const before = watch.report().operations;
   await until('the guest does not count on', async () => watch.report().operations > before + 5);
@@ -167,7 +167,7 @@ export async function runs(qmp: Qmp): Promise<void> {
   });
 }
 
-/** A list that is asked for while a guest ends may fail with it. */
+/** A failed listing is retried, because the call may race with the guest's exit. */
 export async function gone(client: AdminClient, name: string): Promise<void> {
   await until(`"${name}" did not leave`, async () => {
     const guests = await client.guests().catch(() => null);
@@ -227,7 +227,7 @@ class CpuMeter {
     for (const [pid, seconds] of this.#latest) this.#start.set(pid, seconds);
   }
 
-  /** Processes that were started for this work: all of their time is its. */
+  /** Adds processes that started during the measurement, so all their CPU time counts. */
   join(pids: readonly number[]): void {
     for (const pid of pids) if (!this.#start.has(pid)) this.#start.set(pid, 0);
   }

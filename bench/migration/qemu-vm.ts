@@ -106,7 +106,7 @@ export async function launchVm(
   return { running, qmp: await open(running.qmpPath) };
 }
 
-/** As dwcp starts its guests; QEMU sends the memfd of the others within its stream. */
+/** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
 function launchWithOwnRam(
   qemu: QemuBinary,
   args: readonly string[],
@@ -117,7 +117,7 @@ function launchWithOwnRam(
   return started.finally(() => ram.close());
 }
 
-/** In another network namespace: what listens there is not in the lists that we see. */
+/** Launches QEMU in another network namespace. Its socket is invisible in this namespace's table, and is polled. */
 async function launchOn(
   [first = '', ...rest]: readonly string[],
   qemu: QemuBinary,
@@ -163,7 +163,7 @@ export async function restoreVm(
 
 export async function killVm({ process }: RunningQemu): Promise<void> {
   await promised<void>((done) => kill(process, done));
-  // Its last thread closes its devices: a child of ours is gone, and not only dead, after that.
+  // Waits until the process is reaped, because only its last thread closes the devices.
   while (existsSync(`/proc/${process.pid}`)) await delay(POLL_MS);
 }
 

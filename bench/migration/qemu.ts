@@ -20,7 +20,7 @@ import type { VmMove } from './qemu-run.ts';
 import { type SavedVm, saveVm } from './qemu-vm.ts';
 
 const LINK_BITS_PER_SEC = 1e9;
-/** What our downtime may exceed QEMU's by. */
+/** The margin by which dwcp's downtime may exceed QEMU's. */
 const DOWNTIME_OVER_MS_MAX = 50;
 
 interface Contender {
@@ -31,7 +31,7 @@ interface Contender {
 interface Course {
   readonly name: string;
   readonly repetitions: number;
-  /** The targets on this link: our figures by those of QEMU's fastest way. */
+  /** The targets on this link, as ratios of dwcp's figures to those of QEMU's fastest method. */
   readonly ratiosMax: Readonly<Partial<Record<Figure, number>>>;
   /** Ours comes first. */
   readonly contenders: readonly Contender[];
@@ -181,7 +181,7 @@ function runLab(
   });
 }
 
-/** VMs are sessions of their own and outlive who started them; ours name our folder. */
+/** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
 export function killVms(folder: string): void {
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
     if (pid === process.pid || !commandLine(pid).some((word) => word.includes(`${folder}/`)))
@@ -189,7 +189,7 @@ export function killVms(folder: string): void {
     try {
       process.kill(pid, 'SIGKILL');
     } catch {
-      // It ended meanwhile.
+      // The process has already exited.
     }
   }
 }
@@ -198,7 +198,7 @@ export function killVms(folder: string): void {
 
 type Figure = 'totalMs' | 'wholeMs' | 'downtimeMs' | 'cpuSecondsPerGb';
 
-/** Runs that every contender finished, so that neighbours stay neighbours. */
+/** The rounds that every contender finished, so that samples stay paired. */
 function wholeRuns({ moves }: Course): VmMove[][] {
   const rounds = Math.max(...moves.map((of) => of.length));
   const whole = Array.from({ length: rounds }, (_, run) => run).filter((run) =>
@@ -207,7 +207,7 @@ function wholeRuns({ moves }: Course): VmMove[][] {
   return moves.map((of) => whole.flatMap((run) => of[run] ?? []));
 }
 
-/** A move that failed is an outcome too, of whoever it was. */
+/** Failed moves are reported for every contender. */
 function failures({ name, contenders, moves }: Course): BenchResult[] {
   return contenders.flatMap((contender, index) => {
     const failed = (moves[index] ?? []).filter((move) => move === null).length;

@@ -1,4 +1,4 @@
-/** The moving end of the bench `resume`: agents as processes on two hosts of the lab, and what befalls them. */
+/** The child process of `bench resume`: runs agents on the lab's two hosts and injects the faults. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
@@ -6,7 +6,7 @@ import { assert } from '../../src/util/assert.ts';
 
 export type Accident = 'cut' | 'destination' | 'source';
 
-/** What this process is told, as JSON. */
+/** This process's argument, as JSON. */
 export interface ResumeInside {
   readonly addresses: { readonly a: string; readonly b: string };
   readonly enterB: readonly string[];
@@ -20,7 +20,7 @@ export type ResumeQuestion =
   | { readonly type: 'done' };
 
 export interface ResumeMove {
-  /** Distinct pages that the guest wrote from the request until it was moved, second by second. */
+  /** An estimate of the guest's writes during the move: the requested rate times the duration. */
   readonly writtenBytes: number;
   readonly heldPages: number;
 }
@@ -31,7 +31,7 @@ export type ResumeAnswer =
   | { readonly type: 'moved'; readonly move: ResumeMove }
   | { readonly type: 'failed'; readonly message: string };
 
-/** Longer than it takes to find out. */
+/** The cut outlasts the link's silence time-out. */
 const CUT_MS = 7_000;
 const WITHIN_MS = 60_000;
 const POLL_MS = 50;
@@ -72,7 +72,7 @@ class ResumeEnd {
       .migrate(name, { to: 'b' }, ({ ackedBytes }) => {
         if (ackedBytes >= strikeAt) strike ??= this.#strike(accident);
       })
-      // Whoever asked the killed source hears that nobody answers.
+      // The call is expected to fail when the source's agent is killed.
       .catch((error: unknown) => (accident === 'source' ? null : Promise.reject(error)));
     const receipt = (await ended) ?? (await this.#receiptOf(name));
     assert(strike !== null, 'it was struck on the way');

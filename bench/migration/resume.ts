@@ -1,7 +1,7 @@
 /**
- * What an interruption costs: a move of a memory guest over a link of the lab, cut or bereft of an agent at
- * 10, 50 and 90 % of its first round. Bytes are counted on the link, without the headers of IP and TCP; what
- * was sent beyond the memory once is compared with what the guest wrote meanwhile and one window.
+ * The cost of an interruption. A memory guest moves over a lab link, and the link is cut or an agent killed at 10, 50
+ * and 90 % of the first round. Bytes are counted on the link, without IP and TCP headers. The excess over the memory
+ * size is compared with the guest's writes plus one window.
  */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -108,7 +108,7 @@ interface CountedMove extends ResumeMove {
   readonly sentBytes: number;
 }
 
-/** The agents' own process is in the namespace of host a: only it reaches both. */
+/** The child runs in host a's namespace, because both agents are reachable only from inside the WAN. */
 async function withEnd(
   wan: Wan,
   inside: ResumeInside,

@@ -1,6 +1,6 @@
 /**
- * What fills the memory of the guests of the WAN benches: real files of this machine, as a page cache has them,
- * and values of many kinds, as a key-value server has them on its heap. All of it follows from a seed.
+ * The seeded memory contents of the WAN benchmarks' guests. Real files of this machine stand for a page cache, and
+ * mixed values stand for a key-value server's heap.
  */
 import {
   closeSync,
@@ -35,8 +35,8 @@ export function randomOf(seed: number): () => number {
 }
 
 /**
- * Paths of real files, in an order that the seed decides. With `listPath` they are those of the first time that it
- * was given: whoever compares what a guest answers must not see what was installed since.
+ * Paths of real files, shuffled by the seed. `listPath` stores the first listing, so that files installed later cannot
+ * change the values that a client expects.
  */
 export function realFiles(seed: number, listPath?: string): readonly string[] {
   const isListed = listPath !== undefined && existsSync(listPath);
@@ -96,7 +96,7 @@ export class Values {
     return numbers(random, 128 + (random() % 384));
   }
 
-  /** As an application rewrites it: most of it stays from version to version. */
+  /** A JSON record that changes little between versions, as in a real application. */
   record(index: number, version: number): Buffer {
     const random = randomOf(this.#seed ^ Math.imul(index + 1, 0xc2b2ae35));
     const body = slice(this.#texts, random, 256 + (random() % (3 * KIB))).toString('latin1');

@@ -1,7 +1,6 @@
 /**
- * The process that is the guest's client, on the client's host: it fills the guest, and then keeps asking it on
- * one connection for as long as it is told. What the guest answers must be what was written to it; the longest
- * time without an answer is the downtime that a client sees.
+ * The guest's client process, on its own host. The client fills the guest, then sends requests on one connection and
+ * checks every answer. The longest time without an answer is the downtime that a client sees.
  */
 import { closeSync, openSync, readFileSync, readSync, writeFileSync } from 'node:fs';
 import { GuestClient, type GuestPlace, type GuestReply } from './guest-client.ts';
@@ -11,12 +10,12 @@ export interface FillPlan {
   readonly type: 'fill';
   readonly at: GuestPlace;
   readonly seed: number;
-  /** Files that every VM of one image has; another seed, another VM of the image. */
+  /** The seed of the files that all VMs of one image share. */
   readonly imageSeed: number;
   readonly fileBytes: number;
-  /** Keeps which files of this machine they are made of. */
+  /** The file that stores the list of source files; see `realFiles`. */
   readonly listPath: string;
-  /** Values come until the guest has no more than this. */
+  /** Values are added until the guest's free memory falls below this. */
   readonly freeBytesLeft: number;
 }
 
@@ -25,11 +24,11 @@ export interface LoadPlan {
   readonly at: GuestPlace;
   readonly seed: number;
   readonly operationsPerSec: number;
-  /** That of {@link FillPlan}. */
+  /** The same file as in the {@link FillPlan}. */
   readonly listPath: string;
-  /** Of all operations; the others read. */
+  /** The share of operations that write. The rest read. */
   readonly writeShare: number;
-  /** Remembers, between processes, what was written how often. */
+  /** The file that passes each record's version on to the next client process. */
   readonly versionsPath: string;
 }
 
@@ -39,7 +38,7 @@ export interface LoadReport {
   readonly operations: number;
   /** Since the last mark, up to now. */
   readonly longestGapMs: number;
-  /** Answers that were not what was written: none, or the memory is not what it was. */
+  /** The first wrong or failed answer. Null when every answer was right. */
   readonly fault: string | null;
 }
 
@@ -143,7 +142,7 @@ class Load {
     return { operations: this.#operations, longestGapMs: gapMs, fault: this.#fault };
   }
 
-  /** Once every request is answered: what was written is then known. */
+  /** Waits for every answer before saving the versions, so that the file matches the guest. */
   async stop(): Promise<void> {
     clearInterval(this.#timer);
     await this.#client.ask('memory');
@@ -154,7 +153,7 @@ class Load {
     const dueMs = performance.now() - this.#startedAtMs;
     const due = (dueMs / 1000) * this.#plan.operationsPerSec;
     for (; this.#issued < due; this.#issued += 1) {
-      // A guest that stands still is not owed what was not asked of it.
+      // Requests beyond the limit are skipped, so that no burst follows a pause.
       if (this.#client.outstanding < OUTSTANDING_MAX) this.#issue();
     }
   }
@@ -168,7 +167,7 @@ class Load {
       const reply = this.#client.ask('put', key, this.#values.record(index, version));
       this.#settle(reply, (isRight) => !isRight.isFull, `put ${key}`);
     } else {
-      // Requests are answered in their order, so this is what was written before it was asked.
+      // Requests are answered in order, so the reply must hold the version last sent.
       const wanted = this.#values.record(index, this.#versions[index] ?? 0);
       const reply = this.#client.ask('get', key);
       this.#settle(reply, ({ value }) => value?.equals(wanted) === true, `get ${key}`);

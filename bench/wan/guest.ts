@@ -15,7 +15,7 @@ import type { LoadCommand, LoadPlan, LoadReport, LoadSaid } from './guest-load.t
 
 export interface SavedGuest extends SavedVm {
   readonly load: LoadPlan;
-  /** Of all pages, as QEMU counted them when it saved. */
+  /** The share of non-zero pages, as QEMU counted them when saving. */
   readonly nonZeroShare: number;
   readonly fileBytes: number;
   readonly valueBytes: number;
@@ -33,11 +33,11 @@ export interface GuestPlan {
 }
 
 const MIB = 2 ** 20;
-/** Of an image: the same programs and documents in each of its VMs. */
+/** The seed is fixed, so that every VM has the same programs and documents. */
 const IMAGE_SEED = 1;
 const FILE_SHARE = 0.4;
 const FREE_SHARE = 0.08;
-/** What the kernel has to keep free, so that it does not begin to reclaim. */
+/** The free memory that keeps the guest's kernel from reclaiming. */
 const FREE_BYTES_MIN = 24 * MIB;
 const WARM_UP_MS = 3_000;
 const SAVED_WITHIN_MS = 300_000;
@@ -152,7 +152,7 @@ export class LoadProcess {
     return said;
   }
 
-  /** What was written is noted for the next client of this VM. */
+  /** Ends the client, which saves the record versions for the VM's next client. */
   async end(): Promise<void> {
     await this.ask({ type: 'end' });
   }

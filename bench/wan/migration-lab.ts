@@ -1,7 +1,6 @@
 /**
- * The process of `bench wan-migration` on the source's host: what happens there, and what a WAN hides from the
- * rest of the machine, is done and seen from here. It saves the guest once and moves it as often as planned,
- * the arms in turns.
+ * The part of `bench wan-migration` that runs in the source's namespace, from which both hosts are reachable. The guest
+ * is saved once, and the arms take turns at moving it.
  */
 import { join } from 'node:path';
 import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
@@ -33,7 +32,7 @@ export type WanLabReport =
   | { readonly type: 'count' }
   | { readonly type: 'done' };
 
-/** A round in which an arm failed is made up for this often. */
+/** The most extra rounds that replace rounds with a failure. */
 const MAKE_UP_ROUNDS_MAX = 2;
 /** The same files in its page cache, and values of its own. */
 const SIBLING = { name: 'sibling', seed: 2 } as const;

@@ -31,19 +31,19 @@ export interface WanMove {
   readonly totalMs: number;
   /** Longest time in which the guest's client had no answer. */
   readonly downtimeMs: number;
-  /** That of the same client in the time before. */
+  /** The same client's longest gap before the move. */
   readonly longestGapBeforeMs: number;
   /** IP packets that the link delivered meanwhile, in both directions. */
   readonly wireBytes: number;
-  /** Of these, from the source to the destination. */
+  /** The part of `wireBytes` from source to destination. */
   readonly forwardBytes: number;
-  /** Of what the link could have carried meanwhile. */
+  /** `forwardBytes` as a share of the link's capacity during the move. */
   readonly linkUse: number;
   /** Packets to the destination that found no room in the link's queue, of all that were sent to it. */
   readonly queueDropShare: number;
 }
 
-/** Of the link since it began, as it counts itself. */
+/** The link's own counters since its start. */
 export interface LinkCount {
   readonly forwardBytes: number;
   readonly backwardBytes: number;
@@ -53,7 +53,7 @@ export interface LinkCount {
 
 export interface WanRunOptions {
   readonly vm: SavedGuest;
-  /** Another one of the same image. */
+  /** Another VM of the same image. */
   readonly sibling: SavedGuest | null;
   readonly hosts: VmHosts;
   readonly addressA: string;
@@ -61,17 +61,17 @@ export interface WanRunOptions {
   readonly folder: string;
   readonly name: string;
   readonly maxDowntimeMs: number;
-  /** Of the link. */
+  /** The link's rate. */
   readonly rateBitsPerSec: number;
   readonly countLink: () => Promise<LinkCount>;
-  /** Between 0 and 1, of the memory that went over at least once. */
+  /** Reports progress as the share of memory that is no longer outstanding, from 0 to 1. */
   readonly onShare: (share: number) => void;
 }
 
 /** A restored guest runs slowly at first: its code is translated anew. */
 const SETTLE_MS = 3_000;
 const BEFORE_MS = 2_000;
-/** What the client still has to see after the move: its guest answers. */
+/** The time for which the client keeps checking the guest after the move. */
 const AFTERWARDS_MS = 1_500;
 const MOVED_WITHIN_MS = 1_200_000;
 const MIB = 2 ** 20;
@@ -172,7 +172,7 @@ export function cacheOf(directory: string, node: string): Readonly<Record<string
   return { cache: { dir: join(directory, `cache-${node}`), maxBytes: '16GiB', secretFile } };
 }
 
-/** The destination has stored what came. */
+/** Waits until the node's content cache has stored the arrived pages. */
 export async function cached(cluster: DemoCluster, node: string): Promise<void> {
   await until(
     `the content cache of ${node} was not filled`,
@@ -215,7 +215,7 @@ async function linked(cluster: DemoCluster): Promise<void> {
   });
 }
 
-/** The saved guest, running and under load; what `measured` is given is the move. */
+/** Restores the saved guest for `work`, which passes its move to `measured` to be timed under load. */
 async function withSource(
   options: WanRunOptions,
   work: (source: VmHandle, measured: (move: Mover) => Promise<WanMove>) => Promise<WanMove>,

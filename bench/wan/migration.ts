@@ -64,7 +64,7 @@ type Settings = Readonly<Record<keyof typeof DEFAULTS.whole, string>>;
 interface Contender {
   readonly name: string;
   readonly arm: WanArm;
-  /** What our total and our wire bytes are to be, of theirs, with a destination that has seen nothing. */
+  /** The target for dwcp's time and wire bytes, as a ratio to this contender's, with a cold destination. */
   readonly ratioMax: number | null;
 }
 
@@ -87,7 +87,7 @@ async function runWanMigration(options: BenchRunOptions): Promise<BenchDocument>
   const settings: Settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
   const contenders = settings.arms.split(',').map((arm) => contenderOf(arm, settings));
   if (!settings.arms.startsWith('ours')) throw wrong('arms', settings.arms, 'ours first');
-  // From the hosts of the lab nothing can be fetched.
+  // Downloads happen now, because the lab's namespaces have no outside network.
   await linuxMachine('kv', sizeOf(settings), '');
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-wan-'));
   const remove = (): void => {
@@ -107,7 +107,7 @@ function profileOf(name: string): WanProfile {
   throw wrong('profile', name, Object.keys(PROFILES).join(', '));
 }
 
-/** In a smaller one the kernel, the records and what has to stay free leave no room for anything else. */
+/** A smaller guest has no room beyond the kernel, the records and the free reserve. */
 function sizeOf({ size }: Settings): number {
   const memoryBytes = parseBytes(size);
   if (memoryBytes >= MEMORY_BYTES_MIN) return memoryBytes;
@@ -163,7 +163,7 @@ interface CourseOptions {
 interface Course extends CourseOptions {
   readonly name: string;
   readonly nonZeroShare: number;
-  /** Of each contender, null where a move failed. */
+  /** The moves of each contender. Null marks a failed move. */
   readonly moves: readonly (WanMove | null)[][];
 }
 
@@ -230,7 +230,7 @@ function describeMove(move: WanMove): string {
   );
 }
 
-/** What comes faster than the link lets it was not measured on the link. */
+/** A move faster than the link's rate allows is a measurement error. */
 function refuseBeyondFloor(who: string, move: WanMove, { shape }: Wan): void {
   const queuedBytes = shape.queueBytes;
   const floorMs = ((move.forwardBytes - queuedBytes) * 8000) / shape.rateBitsPerSec;
@@ -326,7 +326,7 @@ function courseResults(course: Course): BenchResult[] {
   ].map((each) => withSeen(each, course));
 }
 
-/** What a destination gains that has seen something, of what QEMU's ways need or the first visit did. */
+/** Adds the targets for a warm destination, relative to QEMU's methods or to the first visit. */
 function withSeen(result: BenchResult, { contenders, options }: Course): BenchResult {
   const isTotal = result.case.endsWith(': total');
   const isBytes = result.case.endsWith(': bytes over the link');
@@ -358,7 +358,7 @@ function ratioTargets({ peers }: BenchResult, { contenders, options }: Course): 
   });
 }
 
-/** A move that failed is an outcome too, of whoever it was. */
+/** Failed moves are reported for every contender. */
 function failures({ name, contenders, moves }: Course): BenchResult[] {
   return contenders.flatMap((contender, index) => {
     const failed = (moves[index] ?? []).filter((move) => move === null).length;

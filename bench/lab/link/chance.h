@@ -14,7 +14,7 @@ class Chance {
  public:
   explicit Chance(uint64_t seed) : state_(seed) {}
 
-  /** Even in [0, 1). */
+  /** Uniform in [0, 1). */
   double Draw() {
     uint64_t z = state_ += 0x9e3779b97f4a7c15;
     z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9;
@@ -27,10 +27,9 @@ class Chance {
 };
 
 /**
- * Gilbert-Elliott: packets are lost in a bad state only, which begins and ends by chance. How long
- * it lasts is `burst_packets`; how often it begins follows from the share that is to be lost. It
- * goes on in the pauses of the traffic: a lone retransmission after a second does not meet the same
- * bad time again.
+ * Gilbert-Elliott loss: packets are lost only in a bad state, which begins and ends at random.
+ * `burst_packets` is the state's mean length, and the loss rate sets its frequency. The process
+ * also advances during pauses, so a late retransmission does not meet the same burst.
  */
 class LossProcess {
  public:
@@ -42,8 +41,8 @@ class LossProcess {
     loss_when_bad_ = is_bursty_ ? shape.bad_loss_percent / 100 : loss;
     if (!is_bursty_) return;
     bad_share_ = loss / loss_when_bad_;
-    // One step changes from bad to good by 1 / burst, and so from good to bad by what keeps the
-    // share.
+    // A step leaves the bad state with probability 1 / burst. The opposite probability follows from
+    // `bad_share_`.
     memory_ = 1 - 1 / shape.burst_packets / (1 - bad_share_);
   }
 

@@ -1,4 +1,4 @@
-// What one direction of a link did. Written by its thread, read by any.
+// The counters of one direction. Only the wire's thread writes them, and any thread may read.
 #pragma once
 
 #include <atomic>
@@ -25,19 +25,19 @@ struct Counters {
   Counter bytes;
   Counter delivered_packets;
   Counter delivered_bytes;
-  /** By chance, on the wire, and in how many runs of neighbours. */
+  /** Random losses, and the number of runs of consecutive losses. */
   Counter lost_packets;
   Counter lost_runs;
   Counter queue_drops;
   Counter cut_drops;
-  /** More packets under way than the program holds: the link was too weak for its shape. */
+  /** Packets dropped because all slots were in use: the emulator is too small for the shape. */
   Counter overruns;
-  /** The receiving host's kernel did not take it. */
+  /** Packets that the receiving host's kernel rejected. */
   Counter refused;
   Counter largest_packet_bytes;
   Counter queue_bytes;
   Counter queue_bytes_max;
-  /** How long after its time a packet was delivered. */
+  /** The delivery delay beyond each packet's due time. */
   Counter late_us_sum;
   Counter late_us_max;
 };

@@ -26,7 +26,7 @@ namespace {
 const std::string kNamespaces = "/run/netns";
 const std::string kPrefix = "dwcp-lab-";
 constexpr char kDevice[] = "wan";
-/** Room for the bursts of senders: what is dropped is the link's to decide, not the device's. */
+/** The device queue must absorb bursts, so that only the link drops packets. */
 constexpr int kDeviceQueuePackets = 10'000;
 constexpr int kEndRounds = 200;
 constexpr int kEndRoundUs = 10'000;
@@ -80,9 +80,9 @@ void BringUp(int fd, ifreq* request) {
   Check(ioctl(fd, SIOCSIFFLAGS, request), std::string(request->ifr_name) + " up");
 }
 
-/** In the namespace that the calling thread is in. */
+/** Sets up the devices of the calling thread's namespace. */
 void FurnishNamespace(Host* host) {
-  // No packet that nobody sent, and no run that remembers the run before it.
+  // IPv6 would send packets of its own, and saved TCP metrics would carry over between runs.
   WriteSetting("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
   WriteSetting("/proc/sys/net/ipv4/tcp_no_metrics_save", "1");
   host->statistics = Check(open("/proc/thread-self/net/dev", O_RDONLY | O_CLOEXEC), "net/dev");
@@ -103,7 +103,7 @@ void FurnishNamespace(Host* host) {
   close(fd);
 }
 
-/** SIGKILL to all whose network namespace it is; returns how many there were. */
+/** Sends SIGKILL to every process in the network namespace, and returns their number. */
 int KillInhabitants(const struct stat& space) {
   DIR* directory = opendir("/proc");
   if (directory == nullptr) return 0;
@@ -153,7 +153,7 @@ void RemoveHost(const std::string& name) {
   const std::string path = kNamespaces + "/" + name;
   struct stat space {};
   if (stat(path.c_str(), &space) < 0) return;
-  // A process may be starting another one just now.
+  // The kill repeats, because a process may be forking.
   for (int round = 0; round < kEndRounds && KillInhabitants(space) > 0; ++round) {
     usleep(kEndRoundUs);
   }

@@ -10,7 +10,7 @@ namespace dwcp::lab {
 struct Host {
   std::string name;
   std::string address;
-  /** What the namespace sends comes out of here, a packet per read, and the other way round. */
+  /** The TUN descriptor. Each read or write is one packet from or to the namespace. */
   int device = -1;
   /** The namespace's /proc/net/dev. */
   int statistics = -1;
@@ -22,10 +22,10 @@ void MakeHost(Host* host);
 /** Packets that the kernel dropped before they came out of the device. */
 uint64_t DeviceDrops(const Host& host);
 
-/** Ends every process that is in it. Does nothing to a namespace that is gone. */
+/** Kills the namespace's processes and removes the namespace. A missing namespace is ignored. */
 void RemoveHost(const std::string& name);
 
-/** Of links that were killed with everything that would have cleaned up after them. */
+/** Removes the namespaces of links that were killed before they could clean up. */
 void RemoveStaleHosts();
 
 /** `dwcp-lab-PID-SIDE`. */

@@ -13,7 +13,7 @@ namespace {
 constexpr char kAddressA[] = "10.213.79.1";
 constexpr char kAddressB[] = "10.213.79.2";
 
-/** The programs at the ends must not slow the wire down. Whether the kernel allows it. */
+/** Real-time priority keeps the endpoints from slowing the wire. False when the kernel refuses. */
 bool PreferThread(std::thread* thread) {
   const sched_param first{1};
   return pthread_setschedparam(thread->native_handle(), SCHED_RR, &first) == 0;
@@ -100,7 +100,7 @@ std::string Link::Obey(const std::string& command) {
   return Error("commands are: set [ab|ba] KEY=VALUE..., stats");
 }
 
-/** All of it or nothing. */
+/** An invalid setting leaves both directions unchanged. */
 std::string Link::Set(const std::vector<std::string>& words) {
   size_t at = 1;
   std::vector<Direction*> chosen = {&ab_, &ba_};

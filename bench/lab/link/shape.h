@@ -1,4 +1,4 @@
-// What a link does to packets, and its text form `key=value`, the same for arguments and commands.
+// A link's rate, delay, loss and queue. Arguments and commands share the text form `key=value`.
 #pragma once
 
 #include <cstdint>
@@ -9,9 +9,9 @@ namespace dwcp::lab {
 struct Shape {
   /** Bytes of IP packets count, headers included. 0: no limit. */
   uint64_t rate_bits_per_sec = 0;
-  /** There and back; a packet waits half of it in each direction. */
+  /** A packet waits half the round trip in each direction. */
   double round_trip_ms = 0;
-  /** Up to this much on top, even over the range; half of it in each direction. */
+  /** The most extra round-trip delay, uniformly distributed. Each direction gets half. */
   double jitter_ms = 0;
   /** Share of the packets of one direction, over time. */
   double loss_percent = 0;
@@ -19,7 +19,7 @@ struct Shape {
   double burst_packets = 1;
   /** Share of packets lost while in the bad state. */
   double bad_loss_percent = 100;
-  /** Waiting for the wire in one direction; what comes on top is dropped. */
+  /** The queue limit of one direction. Packets beyond the limit are dropped. */
   uint64_t queue_bytes = 1 << 20;
   /** Whether jitter lets packets overtake. */
   bool reorder = false;
@@ -27,10 +27,10 @@ struct Shape {
   bool cut = false;
 };
 
-/** Empty when `text` was taken over into `shape`, else what is wrong with it. */
+/** Applies `key=value` to `shape`. Returns an error message, or an empty string on success. */
 std::string SetKey(const std::string& text, Shape* shape);
 
-/** Of keys that are each fine, but not together. */
+/** An error message when individually valid keys conflict, else an empty string. */
 std::string Contradiction(const Shape& shape);
 
 }  // namespace dwcp::lab

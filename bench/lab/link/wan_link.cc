@@ -37,7 +37,7 @@ void RemoveHosts(int owner) {
 
 void Say(const std::string& line) {
   const std::string whole = line + "\n";
-  // Nobody may be there to read it: the next read of stdin tells.
+  // A failed write is ignored, because the next read of stdin detects a departed parent.
   if (write(STDOUT_FILENO, whole.data(), whole.size()) < 0) return;
 }
 

@@ -33,7 +33,7 @@ int64_t NowNs() {
   return now.tv_sec * kNsPerSec + now.tv_nsec;
 }
 
-/** Touched only as far as packets are under way at once. */
+/** The mapping is lazy, so memory use follows the peak number of packets in flight. */
 uint8_t* MapSlots() {
   const int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
   void* map = mmap(nullptr, kSlots * kSlotBytes, PROT_READ | PROT_WRITE, flags, -1, 0);
@@ -211,7 +211,7 @@ void Wire::Sleep() {
     until_ns = under_way_.front().at_ns;
   }
   if (queue_length_ > 0) {
-    // Order kept, nothing of the queue is due before what is under way.
+    // Without reordering, no queued packet is due before the packets in flight.
     const int64_t leaves_ns = LeavesAtNs(queue_[queue_first_]);
     const int64_t due_ns = leaves_ns + int64_t(shape_.round_trip_ms * 0.5e6);
     if (under_way_.empty() || shape_.reorder) until_ns = std::min(until_ns, due_ns);

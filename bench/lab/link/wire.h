@@ -18,7 +18,7 @@ constexpr size_t kMtu = 1500;
 
 class Wire {
  public:
-  /** Device descriptors that do not block; they stay the caller's. */
+  /** `from` and `to` are non-blocking device descriptors, which the caller still owns. */
   Wire(int from, int to, const Shape& shape, uint64_t seed);
   ~Wire();
   Wire(const Wire&) = delete;
@@ -27,7 +27,7 @@ class Wire {
   /** Carries packets until `Stop`. */
   void Run();
   void Stop();
-  /** Takes effect at once; what has left the queue arrives as it would have. */
+  /** Takes effect at once. Packets already in flight keep their due time. */
   void Reshape(const Shape& shape);
 
   const Counters& counters() const { return counters_; }
@@ -49,7 +49,7 @@ class Wire {
   void TakeShape();
   /** Returns how many packets came. */
   int Read(int64_t now_ns);
-  /** Moves what the wire has taken by now from the queue to the packets under way. */
+  /** Moves the packets whose transmission has ended from the queue to `under_way_`. */
   void Transmit(int64_t now_ns);
   /** Returns how many packets were due. */
   int Deliver(int64_t now_ns);
