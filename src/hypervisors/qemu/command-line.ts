@@ -77,7 +77,7 @@ export class Settings {
   }
 
   /** Null takes a key away. */
-  with(changes: Readonly<Record<string, string | null>>): Settings {
+  with(changes: Readonly<Record<string, unknown>>): Settings {
     const kept = this.#pairs.filter(([key]) => !(key in changes));
     const added = Object.entries(changes).filter(([, value]) => value !== null);
     return new Settings([...kept, ...added], this.#isJson);

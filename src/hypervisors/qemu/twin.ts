@@ -6,6 +6,7 @@ import { withNodes } from './block-nodes.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definition.ts';
 import { devicePaths } from './device-paths.ts';
+import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
 import { type Network, networkOption } from './networks.ts';
 import {
@@ -34,14 +35,16 @@ export async function twinArguments(parts: TwinParts): Promise<string[]> {
   const { qmp, vm, words, folder } = parts;
   const plugged: DeviceDefinition[] = [];
   for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
-  const began = withoutUnplugged(readCommandLine(words), vm, plugged);
+  const typed = readCommandLine(words);
+  const left = withoutUnplugged(typed, vm, plugged);
+  const began = left.length < typed.length ? await withPlaces(qmp, left, vm) : left;
   const added: PluggedDevice[] = [];
   for (const device of plugged) added.push(await readPlugged(qmp, device));
   added.forEach(refuseModule);
   const networks = withNetworks(began, added, parts);
   const objects = await objectOptions(qmp, added, idsOf(began, 'object', 'qom-type'));
   const before = [...networks, ...objects, ...inOrder(added).map(deviceOption)];
-  const devices = withNodesOfDevices(before, vm);
+  const devices = withNodesOfDevices(await withUsbPorts(qmp, before, vm), vm);
   return writeCommandLine(withVersion(withDrives(devices, vm, folder), vm.machine));
 }
 

@@ -1,0 +1,56 @@
+/**
+ * Where each device sits on its bus. QEMU gives a device without an address the first free place, so in a twin the
+ * neighbours of an unplugged device would move up, and the guest's state would fit none of them.
+ */
+import { type CommandOption, Settings } from './command-line.ts';
+import { idOf, type VmDefinition } from './definition.ts';
+import { devicePaths } from './device-paths.ts';
+import { readPlugged } from './plugged-devices.ts';
+import type { Qmp } from './qmp.ts';
+
+/** The properties by which PCI, SCSI, virtio-serial and memory slots tell a place. */
+const PLACES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);
+
+/** The options, with the place that each `-device` has now. */
+export function withPlaces(
+  qmp: Qmp,
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+): Promise<readonly CommandOption[]> {
+  return withSettings(options, vm, async (path) => {
+    const device = vm.devices.find((each) => each.path === path);
+    const settings = device === undefined ? {} : (await readPlugged(qmp, device)).settings;
+    return Object.fromEntries(Object.entries(settings).filter(([key]) => PLACES.has(key)));
+  });
+}
+
+/** No property tells a USB port that QEMU chose. Ports behind a hub are left out, since QEMU may have added the hub. */
+export async function withUsbPorts(
+  qmp: Qmp,
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+): Promise<readonly CommandOption[]> {
+  if (!vm.devices.some(({ type }) => type.startsWith('usb-'))) return options;
+  const listed = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usb' });
+  const rows = [...listed.matchAll(/, Port (\d+), .*, ID: (\S+)/g)];
+  return withSettings(options, vm, async (path) => {
+    const port = rows.find(([, , id]) => id === idOf(path))?.[1];
+    return port === undefined ? {} : { port };
+  });
+}
+
+async function withSettings(
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+  settingsAt: (path: string) => Promise<Readonly<Record<string, unknown>>>,
+): Promise<readonly CommandOption[]> {
+  const paths = devicePaths(options, vm);
+  const changed: CommandOption[] = [];
+  for (const option of options) {
+    const path = paths.get(option);
+    const more = path === undefined ? {} : await settingsAt(path);
+    const value = String(Settings.read(option.value ?? '', 'driver').with(more));
+    changed.push(Object.keys(more).length === 0 ? option : { ...option, value });
+  }
+  return changed;
+}
