@@ -82,3 +82,12 @@ test("KVM's guests get a shared file only where the host allows them the direct 
     }
   }
 });
+
+test('shared memory is known by every word that QEMU takes for a switch', () => {
+  const json = { 'qom-type': 'memory-backend-memfd', id: 'ram', size: 2 ** 20, share: true };
+  for (const backend of [JSON.stringify(json), 'memory-backend-memfd,id=ram,size=1M,share=yes']) {
+    const ram = new OwnRam(['-machine', 'q35,memory-backend=ram', '-object', backend]);
+    ram.close();
+    assert.ok(ram.isKept, backend);
+  }
+});

@@ -76,6 +76,12 @@ export class Settings {
     return typeof value === 'string' || typeof value === 'number' ? String(value) : null;
   }
 
+  /** QEMU takes several words for a switch, JSON's `true`, and the key alone. */
+  isOn(key: string): boolean {
+    const pair = this.#pairs.findLast(([name]) => name === key);
+    return pair !== undefined && /^(?:on|yes|y|true)$/.test(String(pair[1] ?? 'on'));
+  }
+
   /** Null takes a key away. */
   with(changes: Readonly<Record<string, unknown>>): Settings {
     const kept = this.#pairs.filter(([key]) => !(key in changes));

@@ -43,7 +43,7 @@ export function withHugePagesSaid(words: readonly string[], pid: number): readon
     const path = settings.get('mem-path');
     const pageBytes = path?.startsWith(DESCRIPTORS) ? hugePagesAt(path, pid) : 0;
     if (pageBytes === 0) return option;
-    const memfd = settings.with({
+    const memfd = settings.flat().with({
       'qom-type': 'memory-backend-memfd',
       'mem-path': null,
       hugetlb: 'on',
@@ -84,7 +84,7 @@ export function memdevs(options: readonly CommandOption[]): {
 export function partOf(settings: Settings, pid: number | null = null): RamPart | null {
   const sizeBytes = sizeOf(settings.get('size') ?? '', 1);
   if (sizeBytes === null) return null;
-  if (settings.get('hugetlb') !== 'on') {
+  if (!settings.isOn('hugetlb')) {
     return { sizeBytes, hugePageBytes: hugePagesAt(settings.get('mem-path'), pid) };
   }
   return { sizeBytes, hugePageBytes: sizeOf(settings.get('hugetlbsize') ?? '2M', 1) ?? 0 };

@@ -109,7 +109,7 @@ function mayReplace(settings: Settings, isTwin: boolean): boolean {
   const type = settings.get('qom-type');
   const isInherited = settings.get('mem-path')?.startsWith(DESCRIPTORS) === true;
   const isFile = type === 'memory-backend-file' && (isTwin || isInherited);
-  return settings.get('share') === 'on' && (type === 'memory-backend-memfd' || isFile);
+  return settings.isOn('share') && (type === 'memory-backend-memfd' || isFile);
 }
 
 /** The settings that turn a backend into the inherited file at `index`. */
