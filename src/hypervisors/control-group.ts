@@ -57,14 +57,15 @@ function makeGroup(pid: number): string | null {
   const groups = join(root, GROUPS);
   const group = join(groups, String(pid));
   mkdirSync(group, { recursive: true });
-  removeEmpty(groups, String(pid));
+  removeEmpty(groups);
   return group;
 }
 
 /** Removes the groups of guests that ended. The kernel refuses to remove a group that has a process. */
-function removeEmpty(groups: string, except: string): void {
+function removeEmpty(groups: string): void {
   for (const name of readdirSync(groups)) {
-    if (name === except || !/^\d+$/.test(name)) continue;
+    // A process that lives may be about to enter its group.
+    if (!/^\d+$/.test(name) || groupOf(Number(name)) !== null) continue;
     try {
       rmdirSync(join(groups, name));
     } catch {
