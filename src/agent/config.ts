@@ -73,14 +73,17 @@ function readConfigFile(file: string): string {
   return decodeConfigText(bytes, file);
 }
 
-function parseDocument(text: string, source: string): Record<string, unknown> {
-  let document: unknown;
+function readYaml(text: string, source: string): unknown {
   try {
-    document = parseYaml(text) ?? {};
+    return parseYaml(text);
   } catch (cause) {
     const [reason] = (cause as Error).message.split('\n');
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: not YAML: ${reason}`, { cause });
   }
+}
+
+function parseDocument(text: string, source: string): Record<string, unknown> {
+  const document = readYaml(text, source) ?? {};
   if (typeof document !== 'object' || document === null || Array.isArray(document)) {
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: must be a map of keys`, {
       hint: 'docs/agent.example.yaml is a complete example.',
@@ -102,7 +105,7 @@ function applyEnvironment(document: Record<string, unknown>, environment: NodeJS
       level[key] = next ?? {};
       level = level[key] as Record<string, unknown>;
     }
-    level[keys.at(-1) ?? ''] = parseYaml(text);
+    level[keys.at(-1) ?? ''] = readYaml(text, variableName(keys));
   }
 }
 
