@@ -168,3 +168,17 @@ test('what was plugged in and no word can stand for is refused by name', async (
   });
   qmp.close();
 });
+
+test('devices keep their places when a neighbour was unplugged', async () => {
+  const devices = ['qemu-xhci', 'usb-tablet,id=t0', 'usb-tablet,id=t1'];
+  devices.push('virtio-scsi-pci,id=scsi', 'scsi-cd,id=c0', 'scsi-cd,id=c1');
+  const words = [...MACHINE, ...devices.flatMap((device) => ['-device', device])];
+  const vm = await start('gaps', words);
+  const [, qmp] = vm;
+  for (const id of ['t0', 'c0']) await qmp.ask('device_del', { id });
+  const { difference, text } = await twinOf('same-gaps', vm, words).finally(() => qmp.close());
+  assert.equal(difference, null);
+  assert.match(text, /id=t1\S*,port=2/);
+  assert.match(text, /id=c1\S*,scsi-id=1/);
+  assert.match(text, /id=scsi\S*,addr=0x/);
+});
