@@ -88,7 +88,11 @@ export class MoveQueue {
     for (const { place, attempt, ...wish } of inOrder) {
       this.#nextPlace = place;
       // The move had begun, and the agent died before removing this record.
-      if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) continue;
+      if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) {
+        const { storage } = this.#parts.options;
+        context.effect(() => storage.remove(waitingKey(wish.migrationId), () => {}));
+        continue;
+      }
       const move = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
       move.attempt = attempt;
       this.#show(move, 'preflight', null, context);
