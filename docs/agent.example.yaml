@@ -1,6 +1,7 @@
 # One host agent. Start it with: dwcp agent --config agent.yaml
 # Any key can be overridden by a variable: link.streams is DWCP_LINK_STREAMS, identity.certFile is
-# DWCP_IDENTITY_CERT_FILE. Paths are relative to this file. Keys and certificates come from
+# DWCP_IDENTITY_CERT_FILE. Paths are relative to this file, but those under `cache` to the working directory.
+# Keys and certificates come from
 # `dwcp keys init` and `dwcp keys issue host-a`.
 id: host-a
 

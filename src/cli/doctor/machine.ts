@@ -91,11 +91,13 @@ function probeFreezer(host: DoctorHost): Finding {
   const fix =
     'Run as root in a writable cgroup v2, or: systemd-run --scope -p Delegate=yes dwcp agent ...';
   const own = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
-  if (own === undefined) return warning(name, 'no cgroup v2; SIGSTOP is used', fix);
+  if (own === undefined)
+    return warning(name, 'no cgroup v2; guests stay in the group of the agent', fix);
   const mount = /^\S+ (\S+) cgroup2 /m.exec(host.readText('/proc/mounts') ?? '')?.[1];
-  if (mount === undefined) return warning(name, 'cgroup v2 not mounted; SIGSTOP is used', fix);
+  if (mount === undefined)
+    return warning(name, 'cgroup v2 not mounted; guests stay in the group of the agent', fix);
   const refused = host.tryFreezer(`${mount}${own === '/' ? '' : own}`);
   return refused === null
     ? fine(name, 'a group was made and frozen')
-    : warning(name, `refused (${refused}); SIGSTOP is used`, fix);
+    : warning(name, `refused (${refused}); guests stay in the group of the agent`, fix);
 }
