@@ -1,7 +1,7 @@
 /** Queue pairs of the simulator, and the machines of the RDMA data path on them: each planted bug is caught. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RdmaCredits } from '../../sim/checkers/rdma-credits.ts';
+import { RdmaCredits } from '../../sim/checkers/rdma/credits.ts';
 import { RdmaPaths } from '../../sim/checkers/rdma-paths.ts';
 import { RdmaWrites } from '../../sim/checkers/rdma-writes.ts';
 import { calmPlan, checkDeterminism, type SimHost, simulate, World } from '../../sim/index.ts';

@@ -1,5 +1,5 @@
 /** Slots are conserved: each is free, or held by a chunk of which it is not known yet what became of it. */
-import type { SourceEffect, SourceInput } from '../rdma/design/types.ts';
+import type { SourceEffect, SourceInput } from '../../rdma/design/types.ts';
 
 interface Session {
   readonly slots: number;
