@@ -2,9 +2,9 @@
  * A chunk lands once, and when its doorbell is heard all of its pages are there, as new as they were when it was
  * posted; what counts as landed is in the guest's memory over there; a guest resumes with exactly what it had.
  */
-import type { SourceEffect } from '../rdma/design/types.ts';
-import type { VersionedMemory } from '../rdma/memory.ts';
-import type { RdmaMove } from '../rdma/move.ts';
+import type { SourceEffect } from '../../rdma/design/types.ts';
+import type { VersionedMemory } from '../../rdma/memory.ts';
+import type { RdmaMove } from '../../rdma/move.ts';
 
 interface Session {
   readonly move: RdmaMove;
