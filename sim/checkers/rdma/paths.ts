@@ -2,7 +2,7 @@
  * A page is on one way at a time: from the post of a chunk until the destination said that it landed, or that the
  * queue pair was drained, no other chunk carries it; and no write is placed that a later chunk has overtaken.
  */
-import type { SourceEffect, SourceInput } from '../rdma/design/types.ts';
+import type { SourceEffect, SourceInput } from '../../rdma/design/types.ts';
 
 interface Carried {
   readonly path: number;
