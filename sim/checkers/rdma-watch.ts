@@ -8,7 +8,7 @@ import type { RdmaRegion } from '../rdma/region.ts';
 import { RdmaCredits } from './rdma/credits.ts';
 import { RdmaLandings } from './rdma/landings.ts';
 import { RdmaPaths } from './rdma/paths.ts';
-import { RdmaRegions } from './rdma-regions.ts';
+import { RdmaRegions } from './rdma/regions.ts';
 import { RdmaWrites } from './rdma-writes.ts';
 
 export class RdmaWatch implements CardObserver {

@@ -1,6 +1,6 @@
 /** Memory that a card may still touch is not given back. */
-import type { QueuePair } from '../rdma/queue-pair.ts';
-import type { RdmaRegion } from '../rdma/region.ts';
+import type { QueuePair } from '../../rdma/queue-pair.ts';
+import type { RdmaRegion } from '../../rdma/region.ts';
 
 export class RdmaRegions {
   finding: string | null = null;
