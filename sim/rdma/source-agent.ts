@@ -1,6 +1,6 @@
 /** Drives the source's machine: its card, its control channel, the rounds of its guest. */
 
-import type { RdmaWatch } from '../checkers/rdma-watch.ts';
+import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';

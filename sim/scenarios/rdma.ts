@@ -3,7 +3,7 @@
  * the first host to the second, while cards fail, keys are revoked, links flap and agents die.
  */
 import { checkers } from '../checkers/checkers.ts';
-import { RdmaWatch } from '../checkers/rdma-watch.ts';
+import { RdmaWatch } from '../checkers/rdma/watch.ts';
 import { RdmaCard } from '../rdma/card.ts';
 import { DestinationAgent } from '../rdma/destination-agent.ts';
 import type { VersionedMemory } from '../rdma/memory.ts';

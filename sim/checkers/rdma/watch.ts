@@ -1,15 +1,15 @@
 /** What the checkers of the `rdma` scenario see of a world: cards, and both machines. */
-import type { RdmaSource } from '../rdma/design/source.ts';
-import type { SourceEffect, SourceInput } from '../rdma/design/types.ts';
-import type { VersionedMemory } from '../rdma/memory.ts';
-import type { RdmaMove } from '../rdma/move.ts';
-import type { CardObserver, QueuePair } from '../rdma/queue-pair.ts';
-import type { RdmaRegion } from '../rdma/region.ts';
-import { RdmaCredits } from './rdma/credits.ts';
-import { RdmaLandings } from './rdma/landings.ts';
-import { RdmaPaths } from './rdma/paths.ts';
-import { RdmaRegions } from './rdma/regions.ts';
-import { RdmaWrites } from './rdma-writes.ts';
+import type { RdmaSource } from '../../rdma/design/source.ts';
+import type { SourceEffect, SourceInput } from '../../rdma/design/types.ts';
+import type { VersionedMemory } from '../../rdma/memory.ts';
+import type { RdmaMove } from '../../rdma/move.ts';
+import type { CardObserver, QueuePair } from '../../rdma/queue-pair.ts';
+import type { RdmaRegion } from '../../rdma/region.ts';
+import { RdmaCredits } from './credits.ts';
+import { RdmaLandings } from './landings.ts';
+import { RdmaPaths } from './paths.ts';
+import { RdmaRegions } from './regions.ts';
+import { RdmaWrites } from '../rdma-writes.ts';
 
 export class RdmaWatch implements CardObserver {
   readonly landings: RdmaLandings = new RdmaLandings();
