@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RdmaCredits } from '../../sim/checkers/rdma/credits.ts';
 import { RdmaPaths } from '../../sim/checkers/rdma/paths.ts';
-import { RdmaWrites } from '../../sim/checkers/rdma-writes.ts';
+import { RdmaWrites } from '../../sim/checkers/rdma/writes.ts';
 import { calmPlan, checkDeterminism, type SimHost, simulate, World } from '../../sim/index.ts';
 import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
 import { RdmaSource } from '../../sim/rdma/design/source.ts';

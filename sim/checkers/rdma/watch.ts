@@ -9,7 +9,7 @@ import { RdmaCredits } from './credits.ts';
 import { RdmaLandings } from './landings.ts';
 import { RdmaPaths } from './paths.ts';
 import { RdmaRegions } from './regions.ts';
-import { RdmaWrites } from '../rdma-writes.ts';
+import { RdmaWrites } from './writes.ts';
 
 export class RdmaWatch implements CardObserver {
   readonly landings: RdmaLandings = new RdmaLandings();

@@ -2,8 +2,8 @@
  * Nothing is written into a region once nothing may be, or once its guest resumed; nothing of an earlier session is
  * written in a later one; and nothing older is written over what is newer.
  */
-import type { VersionedMemory } from '../rdma/memory.ts';
-import type { RdmaRegion } from '../rdma/region.ts';
+import type { VersionedMemory } from '../../rdma/memory.ts';
+import type { RdmaRegion } from '../../rdma/region.ts';
 
 export class RdmaWrites {
   finding: string | null = null;
