@@ -29,9 +29,9 @@ function modesOf(...nodes: readonly TestNode[]): string[] {
   return nodes.map((node) => statusOf(node)?.mode ?? 'datacenter');
 }
 
-async function startBoth(world: World): Promise<readonly [TestNode, TestNode]> {
+function startBoth(world: World): readonly [TestNode, TestNode] {
   const nodes = [world.start('a', ['b'], AUTO), world.start('b', ['a'], AUTO)] as const;
-  await world.until(() => nodes.every((node) => streamsOf(node) === 4));
+  world.until(() => nodes.every((node) => streamsOf(node) === 4));
   return nodes;
 }
 
@@ -40,25 +40,25 @@ function force(node: TestNode, policy: LinkModeStatus['policy']): void {
   assert.equal(ups(node).at(-1)?.link.tell({ type: 'setMode', policy }), 'accepted');
 }
 
-onWorld('an operator at either side changes the mode of both, and can let it go', async (world) => {
-  const [a, b] = await startBoth(world);
+onWorld('an operator at either side changes the mode of both, and can let it go', (world) => {
+  const [a, b] = startBoth(world);
   force(a, 'internet');
-  await world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
   force(b, 'hybrid');
-  await world.run(SECOND_US);
+  world.run(SECOND_US);
   assert.deepEqual(modesOf(a, b), ['internet', 'internet'], 'the more cautious word counts');
   force(a, 'auto');
-  await world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
+  world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
   const change = statusOf(a)?.change;
   assert.equal(change?.outcome, 'agreed');
   assert.match(change?.reason ?? '', /an operator at the peer/);
   assert.equal(statusOf(b)?.policy, 'hybrid');
 });
 
-onWorld('a change tunes streams, chunks and congestion control on both sides', async (world) => {
-  const [a, b] = await startBoth(world);
+onWorld('a change tunes streams, chunks and congestion control on both sides', (world) => {
+  const [a, b] = startBoth(world);
   force(b, 'hybrid');
-  await world.until(() => streamsOf(a) === 6 && streamsOf(b) === 6);
+  world.until(() => streamsOf(a) === 6 && streamsOf(b) === 6);
   for (const node of [a, b]) {
     const bulk = ups(node).at(-1)?.bulk;
     assert.equal(bulk?.tuning().chunkBytes, 512 * 1024);
@@ -66,65 +66,62 @@ onWorld('a change tunes streams, chunks and congestion control on both sides', a
   }
 });
 
-onWorld('a kernel without the algorithm gets the one that every kernel has', async (world) => {
+onWorld('a kernel without the algorithm gets the one that every kernel has', (world) => {
   world.network.refusedCongestion = 'bbr';
-  const [a, b] = await startBoth(world);
+  const [a, b] = startBoth(world);
   force(a, 'internet');
-  await world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
   assert.equal(statusOf(a)?.change?.outcome, 'agreed');
 });
 
 onWorld(
   'a link whose round trips become long goes to hybrid, then to the internet, by itself',
-  async (world) => {
-    const [a, b] = await startBoth(world);
-    await world.run(10 * SECOND_US);
+  (world) => {
+    const [a, b] = startBoth(world);
+    world.run(10 * SECOND_US);
     assert.deepEqual(
       modesOf(a, b),
       ['datacenter', 'datacenter'],
       'near, at a rate that nobody tried',
     );
     world.network.latencyUs = 15_000;
-    await world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
+    world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
     assert.match(statusOf(a)?.change?.reason ?? '', /round trip 3\d\.\d ms, rate unknown/);
     assert.equal(statusOf(a)?.change?.forced, false);
     world.network.latencyUs = 40_000;
-    await world.run(10 * SECOND_US);
+    world.run(10 * SECOND_US);
     assert.deepEqual(modesOf(a, b), ['hybrid', 'hybrid'], 'it was chosen a moment ago');
-    await world.until(() => modesOf(a, b).every((mode) => mode === 'internet'), 30 * SECOND_US);
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'), 30 * SECOND_US);
   },
 );
 
-onWorld('a link that is busy and narrow goes to the internet within two seconds', async (world) => {
-  const [a, b] = await startBoth(world);
-  await world.run(2 * SECOND_US);
-  world.network.load('b', 'a', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
-  const sinceUs = world.clock.nowUs();
-  await world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.ok(
-    world.clock.nowUs() - sinceUs < 2.5 * SECOND_US,
-    'it looks once a second until it is busy',
-  );
+onWorld('a link that is busy and narrow goes to the internet within two seconds', (world) => {
+  const [a, b] = startBoth(world);
+  world.run(2 * SECOND_US);
+  world.network.loads.set('b', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
+  const sinceUs = world.nowUs;
+  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+  assert.ok(world.nowUs - sinceUs < 2.5 * SECOND_US, 'it looks once a second until it is busy');
   const change = statusOf(a)?.change;
   assert.match(change?.reason ?? '', /measured by the peer/);
 });
 
-onWorld('the mode outlives the session, and the peer that restarted is told', async (world) => {
-  const [a] = await startBoth(world);
+onWorld('the mode outlives the session, and the peer that restarted is told', (world) => {
+  const [a] = startBoth(world);
   force(a, 'internet');
-  await world.until(() => modesOf(a).includes('internet'));
-  await world.crash('b');
+  world.until(() => modesOf(a).includes('internet'));
+  world.crash('b');
   const b = world.start('b', ['a'], AUTO);
-  await world.until(() => modesOf(b).includes('internet'));
+  world.until(() => modesOf(b).includes('internet'));
   assert.deepEqual(modesOf(a), ['internet']);
 });
 
-onWorld('a flapping way changes the mode no more often than is allowed', async (world) => {
-  const [a] = await startBoth(world);
-  world.network.load('a', 'b', { laneBytesPerSec: 500e6, wireBytesPerSec: 1e9 });
+onWorld('a flapping way changes the mode no more often than is allowed', (world) => {
+  const [a] = startBoth(world);
+  world.network.loads.set('a', { laneBytesPerSec: 500e6, wireBytesPerSec: 1e9 });
   for (let turn = 0; turn < 12; turn += 1) {
     world.network.latencyUs = turn % 2 === 0 ? 80_000 : 500;
-    await world.run(10 * SECOND_US);
+    world.run(10 * SECOND_US);
   }
   const changes = new Set(
     a.reports.flatMap((report) =>
@@ -134,37 +131,37 @@ onWorld('a flapping way changes the mode no more often than is allowed', async (
   assert.ok(changes.size >= 2 && changes.size <= 4, `${changes.size} in two minutes`);
 });
 
-onWorld('a migration that does not converge gets what its link has left to give', async (world) => {
-  const [a, b] = await startBoth(world);
-  const press = async (node: TestNode, what: 'compress' | 'streams'): Promise<string | null> => {
+onWorld('a migration that does not converge gets what its link has left to give', (world) => {
+  const [a, b] = startBoth(world);
+  const press = (node: TestNode, what: 'compress' | 'streams'): string | null => {
     const answers: Outcome<void>[] = [];
     const done = (outcome: Outcome<void>): void => void answers.push(outcome);
     ups(node).at(-1)?.link.tell({ type: 'press', migrationId: 'm1', what, done });
-    await world.until(() => answers.length === 1);
+    world.until(() => answers.length === 1);
     const [answer] = answers;
     return answer?.ok === false ? answer.error.message : null;
   };
-  assert.equal(await press(a, 'compress'), null);
-  assert.equal(await press(a, 'streams'), null);
-  await world.until(() => streamsOf(a) === 5);
-  assert.equal(await press(b, 'streams'), null, 'who does not dial wishes for it');
-  await world.until(() => streamsOf(a) === 6);
+  assert.equal(press(a, 'compress'), null);
+  assert.equal(press(a, 'streams'), null);
+  world.until(() => streamsOf(a) === 5);
+  assert.equal(press(b, 'streams'), null, 'who does not dial wishes for it');
+  world.until(() => streamsOf(a) === 6);
   ups(a).at(-1)?.link.tell({ type: 'release', migrationId: 'm1' });
   force(a, 'internet');
-  await world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.match((await press(a, 'compress')) ?? '', /chooses by gain already/);
+  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+  assert.match(press(a, 'compress') ?? '', /chooses by gain already/);
 });
 
-onWorld('a link whose streams an operator set gets no more of them', async (world) => {
+onWorld('a link whose streams an operator set gets no more of them', (world) => {
   const a = world.start('a', ['b'], { streams: 2 });
   world.start('b', ['a'], { streams: 2 });
-  await world.until(() => streamsOf(a) === 2);
+  world.until(() => streamsOf(a) === 2);
   let message = '';
   const done = (outcome: Outcome<void>): void => {
     message = outcome.ok ? 'done' : outcome.error.message;
   };
   ups(a).at(-1)?.link.tell({ type: 'press', migrationId: 'm1', what: 'streams', done });
-  await world.until(() => message !== '');
+  world.until(() => message !== '');
   assert.equal(message, 'their number is set to 2');
   assert.equal(streamsOf(a), 2);
 });

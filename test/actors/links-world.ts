@@ -1,16 +1,14 @@
-/** Hosts with real link actors on one simulated wire, whose time moves in steps of a millisecond. */
+/** Hosts with real link actors in the simulator's world. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimNetwork } from '../../sim/transport/network.ts';
-import { simBulkTransport } from '../../sim/transport/sim-bulk.ts';
-import { simControlTransport } from '../../sim/transport/sim-control.ts';
-import { createNactHost } from '../../src/actors/host/nact-host.ts';
+import { randomOf } from '../../sim/agents/group.ts';
+import { createSimActorHost } from '../../sim/models/actor-host.ts';
+import { simControl } from '../../sim/transport/control.ts';
 import type { ActorHost, ActorRef } from '../../src/actors/host/system.ts';
 import type { LinkReport } from '../../src/actors/link/reports.ts';
 import { type LinksOptions, type ModeRules, spawnLinks } from '../../src/actors/link/spawn.ts';
 import type { BulkKeys, BulkLink, BulkTransport } from '../../src/ports/transport.ts';
-import { systemRandom } from '../../src/system/random.ts';
-import { ManualClock } from '../conformance/manual-clock.ts';
+import { CONTROL_PORT, LinksNetwork } from './links-network.ts';
 
 export const SECOND_US: number = 1_000_000;
 
@@ -54,21 +52,15 @@ function notingKeys(bulk: BulkTransport, { keys: noted }: TestNode): BulkTranspo
 }
 
 export class World {
-  readonly clock: ManualClock = new ManualClock();
-  readonly network: SimNetwork = new SimNetwork(this.clock, 500);
+  readonly network: LinksNetwork = new LinksNetwork(['a', 'b', 'Z']);
   readonly nodes: Map<string, TestNode> = new Map();
 
   start(nodeId: string, peers: readonly string[], options: WorldNode = {}): TestNode {
     const { mailboxLimit = 100, streams = 3, isDeaf = () => false } = options;
     const { mode = 'datacenter', modeRules } = options;
     const reports: LinkReport[] = [];
-    const fatal = (error: Error): void => {
-      throw error;
-    };
-    const onCrash = ({ error }: { error: unknown }): void => {
-      throw error;
-    };
-    const host = createNactHost({ clock: this.clock, onFatal: fatal, onCrash });
+    const machine = this.network.world.hostNamed(nodeId);
+    const host = createSimActorHost(machine);
     const listening = host.spawn<null, LinkReport>({
       name: 'node',
       mailboxLimit,
@@ -84,12 +76,12 @@ export class World {
       tell: (message) => (isDeaf() ? 'full' : listening.tell(message)),
     };
     const node: TestNode = { host, reports, dials: 0, keys: [] };
-    const control = simControlTransport(this.network, nodeId);
+    const control = simControl(this.network, machine);
     spawnLinks(host, {
       nodeId,
       report,
-      random: systemRandom(),
-      peers: peers.map((id) => ({ id, address: { host: id, port: 1 } })),
+      random: randomOf(machine),
+      peers: peers.map((id) => ({ id, address: { host: id, port: CONTROL_PORT } })),
       control: {
         listen: control.listen,
         dial: (...call) => {
@@ -97,8 +89,8 @@ export class World {
           control.dial(...call);
         },
       },
-      bulk: notingKeys(simBulkTransport(this.network, nodeId), node),
-      controlListen: { host: nodeId, port: 1 },
+      bulk: notingKeys(this.network.bulkOf(machine), node),
+      controlListen: { host: nodeId, port: CONTROL_PORT },
       bulkListen: { host: nodeId, port: 0 },
       streams,
       mode,
@@ -112,53 +104,44 @@ export class World {
     return node;
   }
 
-  async run(byUs: number): Promise<void> {
-    await this.#settle();
-    for (let passedUs = 0; passedUs < byUs; passedUs += 1000) {
-      this.clock.advance(1000);
-      await this.#settle();
-    }
+  get nowUs(): number {
+    return this.network.world.nowUs;
   }
 
-  async until(condition: () => boolean, withinUs: number = 20 * SECOND_US): Promise<void> {
-    const endUs = this.clock.nowUs() + withinUs;
+  run(byUs: number): void {
+    this.network.world.run(this.nowUs + Math.round(byUs));
+    assert.equal(this.network.world.violation, null);
+  }
+
+  until(condition: () => boolean, withinUs: number = 20 * SECOND_US): void {
+    const endUs = this.nowUs + withinUs;
     while (!condition()) {
-      assert.ok(this.clock.nowUs() < endUs, `not in time: ${condition}`);
-      await this.run(10_000);
+      assert.ok(this.nowUs < endUs, `not in time: ${condition}`);
+      this.run(10_000);
     }
   }
 
-  async stop(): Promise<void> {
-    for (const nodeId of [...this.nodes.keys()]) await this.crash(nodeId);
-    await this.run(SECOND_US / 10);
+  stop(): void {
+    for (const nodeId of [...this.nodes.keys()]) this.crash(nodeId);
+    // A kernel may still be repeating the end of a connection that was cut.
+    this.run(2 * SECOND_US);
     assert.equal(this.network.connections(), 0, 'a connection survived its nodes');
   }
 
-  async crash(nodeId: string): Promise<void> {
+  crash(nodeId: string): void {
     const node = this.nodes.get(nodeId);
     this.nodes.delete(nodeId);
-    await new Promise<void>((resolve) => node?.host.shutdown(resolve));
+    node?.host.shutdown(() => {});
+    this.run(100);
     assert.equal(node?.host.counters().actors, 0);
-  }
-
-  async #settle(): Promise<void> {
-    let quiet = 0;
-    while (quiet < 2) {
-      const queued = [...this.nodes.values()].some(({ host }) => host.counters().queued > 0);
-      quiet = queued ? 0 : quiet + 1;
-      await new Promise<void>((resolve) => setImmediate(resolve));
-    }
   }
 }
 
-export function onWorld(title: string, body: (world: World) => Promise<void>): void {
-  test(title, async () => {
+export function onWorld(title: string, body: (world: World) => void): void {
+  test(title, () => {
     const world = new World();
-    try {
-      await body(world);
-    } finally {
-      await world.stop();
-    }
+    body(world);
+    world.stop();
   });
 }
 

@@ -1,14 +1,11 @@
-/** The two carriers of chunks that have no sockets, held to what the real ones do. */
+/** The simulated carrier of chunks, held to what the real carriers do. */
 import assert from 'node:assert/strict';
 import { SimMemory, SimPageSet, SimRegion } from '../../sim/hypervisor/memory.ts';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
 import { LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
 import { simBulk } from '../../sim/transport/bulk.ts';
-import { SimNetwork } from '../../sim/transport/network.ts';
-import { simBulkTransport } from '../../sim/transport/sim-bulk.ts';
 import { SimTcp } from '../../sim/transport/tcp.ts';
 import { bulkSuite } from '../conformance/bulk.ts';
-import { ManualClock } from '../conformance/manual-clock.ts';
 import { type Ground, MIB } from '../transports/bulk-pair.ts';
 
 const STEP_US = 1_000;
@@ -63,19 +60,6 @@ function simulated(): Ground {
   };
 }
 
-function inMemory(): Ground {
-  const clock = new ManualClock();
-  const network = new SimNetwork(clock, STEP_US);
-  return {
-    ...SIM_MEMORY,
-    listening: simBulkTransport(network, 'b'),
-    dialling: simBulkTransport(network, 'a'),
-    host: 'b',
-    nowMs: () => clock.nowUs() / 1000,
-    close: running(() => clock.advance(STEP_US)),
-  };
-}
-
 const SIZES = { skip: false, bytes: 4 * MIB, bytesPerSec: MIB, limit: 4e6 } as const;
 
 bulkSuite({
@@ -84,12 +68,4 @@ bulkSuite({
   lacks: ['local sockets of the kernel'],
   options: () => ({ ground: simulated() }),
   check: ({ source }) => assert.ok(source.counters().wireBytesSent > MIB),
-});
-
-bulkSuite({
-  ...SIZES,
-  name: 'memory',
-  lacks: ['transfers', 'local sockets of the kernel'],
-  options: () => ({ ground: inMemory() }),
-  check: () => assert.fail('it carries nothing'),
 });

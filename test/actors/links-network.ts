@@ -1,0 +1,101 @@
+/** What tests of links do to the simulator's network: cuts, resets, a firewall, latency and load. */
+import { calmPlan, type SimHost, World } from '../../sim/index.ts';
+import { LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
+import { simBulk } from '../../sim/transport/bulk.ts';
+import { SimTcp, type TcpEnd } from '../../sim/transport/tcp.ts';
+import type { BulkLink, BulkTransport } from '../../src/ports/transport.ts';
+
+export const CONTROL_PORT = 1;
+const CLOSED_PORT = 9;
+
+/** The capacity of one direction, whose sender is never idle. */
+export interface Load {
+  readonly laneBytesPerSec: number;
+  readonly wireBytesPerSec: number;
+}
+
+export class LinksNetwork extends SimTcp {
+  /** A congestion control that the kernels lack. */
+  refusedCongestion: string | null = null;
+  /** A firewall lets control channels pass and refuses bulk streams. */
+  blocksBulk = false;
+  /** By the sending host. */
+  readonly loads: Map<string, Load> = new Map();
+
+  constructor(hosts: readonly string[]) {
+    super(new World({ seed: 1, plan: calmPlan, hosts, clients: [] }));
+    this.latencyUs = 500;
+  }
+
+  set latencyUs(us: number) {
+    const { network } = this.world;
+    network.plan = { ...network.plan, latencyMinUs: us, latencyMaxUs: us };
+  }
+
+  override dial(...[host, address, connected]: Parameters<SimTcp['dial']>): () => void {
+    const isBlocked = this.blocksBulk && address.port !== CONTROL_PORT;
+    return super.dial(host, isBlocked ? { ...address, port: CLOSED_PORT } : address, connected);
+  }
+
+  /** As a pulled cable: nobody is told. */
+  cut(host: string): void {
+    this.world.network.cut([this.world.hostNamed(host).index], false, 1);
+  }
+
+  repair(host: string): void {
+    this.world.network.cut([this.world.hostNamed(host).index], false, -1);
+  }
+
+  /** Breaks the youngest connections at both ends. */
+  resetNewest(count: number): void {
+    for (const end of this.#standing().slice(-2 * count)) end.broke('ECONNRESET');
+  }
+
+  connections(): number {
+    return this.#standing().length / 2;
+  }
+
+  bulkOf(host: SimHost): BulkTransport {
+    const rttUs = (): number => 2 * this.world.network.plan.latencyMinUs;
+    const bulk = simBulk({ tcp: this, host, sockets: new LocalSockets(host), rttUs });
+    return { ...bulk, openLink: (options) => this.#loaded(host, bulk.openLink(options)) };
+  }
+
+  #standing(): TcpEnd[] {
+    const ends = [...this.ends];
+    return ends.filter((end) => ends.some((other) => other !== end && other.id === end.id));
+  }
+
+  /** A load is only counted, in equal shares for the streams: gigabytes of chunks would take minutes. */
+  #loaded(host: SimHost, link: BulkLink): BulkLink {
+    const [lanes, facts, tune] = [
+      link.lanes.bind(link),
+      link.pathFacts.bind(link),
+      link.tune.bind(link),
+    ];
+    const acked = new Map<number, number>();
+    let [flowedUs, busyUs, idlePulls] = [this.world.nowUs, 0, 0];
+    link.lanes = () => {
+      const passedUs = this.world.nowUs - flowedUs;
+      flowedUs += passedUs;
+      const load = this.loads.get(host.name);
+      if (load === undefined) idlePulls += 1;
+      else busyUs += passedUs;
+      const counted = lanes().lanes.map((lane, _, all) => {
+        const share = load ? Math.min(load.laneBytesPerSec, load.wireBytesPerSec / all.length) : 0;
+        const ackedBytes = (acked.get(lane.stream) ?? 0) + Math.round((share * passedUs) / 1e6);
+        acked.set(lane.stream, ackedBytes);
+        return { ...lane, ackedBytes };
+      });
+      return { idlePulls, lanes: counted };
+    };
+    link.pathFacts = (...given) => {
+      const counted = link.lanes().lanes;
+      const ackedBytes = counted.reduce((sum, lane) => sum + lane.ackedBytes, 0);
+      return { ...facts(...given), ackedBytes, idlePulls, busyUs: busyUs * counted.length };
+    };
+    link.tune = (tuning) =>
+      tuning.congestionControl === this.refusedCongestion ? 'ENOENT' : tune(tuning);
+    return link;
+  }
+}
