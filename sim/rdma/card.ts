@@ -30,10 +30,12 @@ export class RdmaCard {
     return region;
   }
 
-  /** Nobody reads or writes through it from now on. */
-  deregister(region: RdmaRegion): void {
+  /** The card accepts no further write by this key. Done once the accepted writes are in their places. */
+  deregister(region: RdmaRegion, done: () => void): void {
     region.isRegistered = false;
     this.#regions.delete(region);
+    const busyUs = Math.max(0, region.memory.busyUntilUs - this.host.world.nowUs);
+    this.host.after(busyUs + 1, 'deregistered', done);
   }
 
   queuePair(): QueuePair {

@@ -1,18 +1,23 @@
-/** Drives the destination's machine: its card, its control channel, and the guest once it is here. */
-
+/** The destination of scenario `rdma`: drives the shipped rules of a receiver (`native/core`) as the engine does. */
+import { LinkReceiveCore, RefusalLog } from '../../src/native.ts';
+import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
-import { RdmaDestination } from './design/destination.ts';
-import type { DestinationEffect, DestinationInput, PathId } from './design/types.ts';
-import type { OfferedEnd, ToDestination, ToSource } from './messages.ts';
+import {
+  CHUNK_BYTES,
+  type Chunk,
+  CONTROL_PORT,
+  type Grant,
+  SMALL_BYTES,
+  type ToDestination,
+  type ToSource,
+} from './messages.ts';
 import type { RdmaMove } from './move.ts';
-import type { QueuePair, QueuePairEvent } from './queue-pair.ts';
+import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
-import { CONTROL_PORT } from './source-agent.ts';
 
-const SMALL_BYTES = 128;
 const COMMIT_US: readonly [number, number] = [500, 5_000];
 
 export interface DestinationSurroundings {
@@ -60,16 +65,15 @@ class DestinationSession {
   readonly #host: SimHost;
   readonly #around: DestinationSurroundings;
   readonly #move: RdmaMove;
-  readonly #core: RdmaDestination = new RdmaDestination();
-  readonly #pairs = new Map<PathId, QueuePair>();
+  readonly #core: LinkReceiveCore;
+  readonly #refusals = new RefusalLog();
+  /** An end stays here until its card has let go of it. */
+  readonly #pairs = new Map<number, QueuePair>();
   readonly #number: number;
-  readonly #depth: number;
-  readonly #frames = new Map<number, ToDestination & { readonly type: 'frame' }>();
   #key: RdmaRegion;
   #paths = 0;
   #isFenced = false;
   #isOver = false;
-  #whenRevoked: (() => void)[] = [];
 
   constructor(host: SimHost, around: DestinationSurroundings, end: TcpEnd, move: RdmaMove) {
     this.#host = host;
@@ -78,18 +82,17 @@ class DestinationSession {
     this.#move = move;
     this.#number = around.nextSession();
     const random = host.random('session');
-    this.#depth = random.between(1, 4);
-    move.session = this.#number;
-    around.watch.opens(this.#number, move.destination);
+    const slots = random.between(2, 8);
+    const windowBytes = slots * CHUNK_BYTES;
+    this.#core = new LinkReceiveCore(windowBytes, move.destination.pageCount);
+    around.watch.opens(this.#number, move.destination, slots);
     this.#key = around.card.register(move.destination, this.#number);
     if (move.isCommitted) {
       this.#say({ type: 'committed' });
       return;
     }
-    const ends = Array.from({ length: random.between(1, 4) }, () => this.#offer());
-    const session = this.#number;
-    const slots = random.between(2, 8);
-    this.#say({ type: 'welcome', session, slots, depth: this.#depth, ends });
+    const grants = Array.from({ length: random.between(1, 4) }, () => this.#grant());
+    this.#say({ type: 'welcome', session: this.#number, windowBytes, grants });
   }
 
   on(event: TcpEvent): void {
@@ -104,123 +107,104 @@ class DestinationSession {
       case 'ping':
         return;
       case 'reopen':
-        if (!this.#isFenced) this.#say({ type: 'opened', end: this.#offer() });
+        if (!this.#isFenced) this.#say({ type: 'grant', grant: this.#grant() });
         return;
-      case 'drain':
-        return this.#step({ type: 'askedToDrain', path: message.path });
-      case 'frame': {
-        const { seq } = message;
-        this.#frames.set(seq, message);
-        this.#step({ type: 'frame', seq, pages: message.pages.map(([page]) => page) });
-        this.#frames.delete(seq);
-        return;
-      }
+      case 'pathAsk':
+        // The source asks again, and is answered once the end is gone.
+        if (this.#pairs.has(message.path)) return this.#destroy(message.path);
+        return this.#say({ type: 'pathGone', path: message.path });
+      case 'copy':
+        return this.#take(message.chunk, false);
       case 'fenced':
         return this.#fenced();
     }
   }
 
-  /** Nothing of it writes any more once `done` is called. */
+  /** No write of this session lands any more once `done` is called. */
   over(done: () => void): void {
     this.#isOver = true;
-    if (this.#core.isRevoked) return done();
-    this.#whenRevoked.push(done);
-    this.#step({ type: 'revoke' });
+    this.#revoke(done);
+    for (const path of this.#pairs.keys()) this.#destroy(path);
   }
 
   #say(message: ToSource): void {
     this.end.send(message, SMALL_BYTES, message.type);
   }
 
-  #offer(): OfferedEnd {
+  #grant(): Grant {
     this.#paths += 1;
     const path = this.#paths;
     const pair = this.#around.card.queuePair();
-    pair.onEvent = (event) => this.#onPair(path, event);
+    pair.onEvent = (event) => {
+      if (event.type !== 'rung') return this.#destroy(path);
+      pair.postReceive();
+      this.#take(event, true);
+    };
     pair.toInit();
     this.#pairs.set(path, pair);
     if (!this.#key.isRegistered) {
       this.#key = this.#around.card.register(this.#move.destination, this.#number);
     }
-    // Sometimes fewer than the source may use: then it waits for one.
-    const receives = this.#host.random('session').between(1, this.#depth);
-    this.#step({ type: 'open', path, receives });
+    // Few receives, so that a source sometimes finds none.
+    for (let left = this.#host.random('session').between(1, 4); left > 0; left -= 1)
+      pair.postReceive();
     return { path, pair, key: this.#key };
   }
 
-  #onPair(path: PathId, event: QueuePairEvent): void {
-    switch (event.type) {
-      case 'completed':
-        return;
-      case 'rung':
-        return this.#step({ type: 'rung', path, seq: event.seq, pages: event.pages });
-      case 'broken':
-        return this.#step({ type: 'broken', path });
-      case 'flushed':
-        return this.#step({ type: 'flushed', path });
+  #take({ seq, pages, versions }: Chunk, isWritten: boolean): void {
+    const offer = this.#core.offered(seq, CHUNK_BYTES);
+    assert(offer !== 'impossible', 'a source keeps to its credit');
+    if (offer === 'new') {
+      for (const [index, page] of pages.entries()) {
+        if (isWritten) this.#takeWritten(seq, page, versions[index] as number);
+        else this.#land(seq, page, versions[index] as number);
+      }
+      this.#core.landed(seq);
+      this.#around.watch.credits.landed(this.#number, seq);
     }
+    // The acknowledgement overtakes its refusals, as it may on another stream.
+    this.#say({ type: 'ack', ack: this.#core.ack(), refused: this.#refusals.total() });
+    const untold = this.#refusals.tell();
+    if (untold !== null) this.#say({ type: 'refused', ...untold });
   }
 
-  #step(input: DestinationInput): void {
-    if (input.type === 'rung') this.#around.watch.rung(this.#number, input.seq);
-    const effects = this.#core.step(input);
-    for (const effect of effects) this.#perform(effect);
+  #takeWritten(seq: number, page: number, told: number): void {
+    if (this.#move.destination.read(page) === told && this.#core.admitPage(page, seq)) return;
+    this.#host.world.sometimes('a page changed between its digest and the card');
+    this.#refusals.add(page);
   }
 
-  #perform(effect: DestinationEffect): void {
-    switch (effect.type) {
-      case 'postReceive':
-        return this.#pairs.get(effect.path)?.postReceive();
-      case 'land':
-        return this.#land(effect.seq);
-      case 'tellLanded':
-        this.#around.watch.landed(this.#number, effect.seq);
-        return this.#say({ type: 'landed', seq: effect.seq });
-      case 'toError':
-        return this.#pairs.get(effect.path)?.toError();
-      case 'tellDrained':
-        return this.#say({ type: 'drained', path: effect.path });
-      case 'destroy':
-        return this.#destroy(effect.path);
-      case 'invalidateKeys':
-        this.#around.card.deregister(this.#key);
-        this.#host.after(1, 'keys', () => this.#step({ type: 'keysInvalid' }));
-        return;
-      case 'armTracker':
-        this.#around.watch.revoked(this.#number);
-        return;
-      case 'revoked':
-        for (const done of this.#whenRevoked.splice(0)) done();
-        if (this.#isFenced && !this.#isOver) this.#commit();
-        return;
-    }
+  #land(seq: number, page: number, version: number): void {
+    if (!this.#core.admitPage(page, seq)) return;
+    this.#around.watch.writes.placed(this.#key, page, version);
+    this.#move.destination.place(page, version);
   }
 
-  #land(seq: number): void {
-    const { watch } = this.#around;
-    for (const [page, version] of this.#frames.get(seq)?.pages ?? []) {
-      watch.placed(this.#key, page, version, seq);
-      this.#move.destination.place(page, version);
-    }
-  }
-
-  #destroy(path: PathId): void {
+  #destroy(path: number): void {
     const pair = this.#pairs.get(path);
-    this.#pairs.delete(path);
-    if (pair === undefined) return;
-    this.#around.card.destroy(pair, () => this.#step({ type: 'destroyed', path }));
+    if (pair === undefined || pair.isDestroyed) return;
+    this.#around.card.destroy(pair, () => this.#pairs.delete(path));
+    this.#say({ type: 'closed', path });
+  }
+
+  /** The key goes, and the queue pairs may stay: the order of `PageReceiver::Revoke`. */
+  #revoke(done: () => void): void {
+    this.#around.card.deregister(this.#key, () => {
+      this.#around.watch.writes.revoked(this.#number);
+      done();
+    });
   }
 
   #fenced(): void {
     this.#isFenced = true;
-    this.#step({ type: 'revoke' });
+    this.#revoke(() => this.#commit());
   }
 
   #commit(): void {
     this.#host.after(this.#host.random('commit').between(...COMMIT_US), 'commit', () => {
       if (this.#isOver) return;
       this.#move.isCommitted = true;
-      this.#around.watch.resumes(this.#move);
+      this.#around.watch.landings.resumes(this.#move);
       this.#around.resumed(this.#move);
       this.#say({ type: 'committed' });
     });

@@ -6,6 +6,8 @@ export class VersionedMemory {
   readonly versions: number[];
   /** Its guest executes here. */
   isRunning = false;
+  /** Until when a card places writes that it has accepted. */
+  busyUntilUs = 0;
   readonly #dirty = new Set<number>();
 
   constructor(pageCount: number) {

@@ -1,37 +1,46 @@
-/** What two agents say over the control channel, and frames of pages beside it. Queue pairs are named by themselves. */
-import type { PathId } from './design/types.ts';
+/** What two agents say over TCP, beside their queue pairs. The names follow `native/engine/frame.h`. */
+import type { LinkAck } from '../../src/native.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
-/** One end of a path that the destination offers. */
-export interface OfferedEnd {
-  readonly path: PathId;
+export const CONTROL_PORT = 7_100;
+export const SMALL_BYTES = 128;
+export const PAGES_PER_CHUNK = 4;
+/** What every chunk takes of the window. */
+export const CHUNK_BYTES: number = PAGES_PER_CHUNK * 4_096;
+
+/** A page's version stands for its bytes in a copy, and for its digest in a doorbell. */
+export interface Chunk {
+  readonly seq: number;
+  readonly pages: readonly number[];
+  readonly versions: readonly number[];
+}
+
+/** The destination's end of a path, and the key that this path may write by. */
+export interface Grant {
+  readonly path: number;
   readonly pair: QueuePair;
   readonly key: RdmaRegion;
 }
 
 export type ToDestination =
   | { readonly type: 'hello'; readonly move: number }
-  /** So that a source finds out when nobody is there any more. */
+  /** A source finds out by pings that its peer is gone. */
   | { readonly type: 'ping' }
   | { readonly type: 'reopen' }
-  | { readonly type: 'drain'; readonly path: PathId }
-  | {
-      readonly type: 'frame';
-      readonly seq: number;
-      readonly pages: readonly (readonly [page: number, version: number])[];
-    }
+  | { readonly type: 'pathAsk'; readonly path: number }
+  | { readonly type: 'copy'; readonly chunk: Chunk }
   | { readonly type: 'fenced' };
 
 export type ToSource =
   | {
       readonly type: 'welcome';
       readonly session: number;
-      readonly slots: number;
-      readonly depth: number;
-      readonly ends: readonly OfferedEnd[];
+      readonly windowBytes: number;
+      readonly grants: readonly Grant[];
     }
-  | { readonly type: 'opened'; readonly end: OfferedEnd }
-  | { readonly type: 'landed'; readonly seq: number }
-  | { readonly type: 'drained'; readonly path: PathId }
+  | { readonly type: 'grant'; readonly grant: Grant }
+  | { readonly type: 'ack'; readonly ack: LinkAck; readonly refused: number }
+  | { readonly type: 'refused'; readonly first: number; readonly pages: readonly number[] }
+  | { readonly type: 'closed' | 'pathGone'; readonly path: number }
   | { readonly type: 'committed' };

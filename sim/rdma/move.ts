@@ -5,8 +5,6 @@ export class RdmaMove {
   readonly number: number;
   readonly source: VersionedMemory;
   readonly destination: VersionedMemory;
-  /** Sessions so far; memory at the destination is kept from one to the next. */
-  session = 0;
   /** The guest executes no longer at its source. */
   isStopped = false;
   isCommitted = false;

@@ -6,6 +6,7 @@
 import { assert } from '../../src/util/assert.ts';
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
+import type { Chunk } from './messages.ts';
 import {
   mayModify,
   mayPostReceive,
@@ -25,14 +26,14 @@ export type Work =
       readonly seq: number;
     }
   /** A write with immediate data, signalled. */
-  | { readonly type: 'ring'; readonly seq: number; readonly pages: readonly number[] };
+  | ({ readonly type: 'ring' } & Chunk);
 
 export type WorkStatus = 'ok' | 'flushed' | 'retriesExhausted' | 'receiverNotReady' | 'accessError';
 
 /** What the process hears from its completion queue and of asynchronous events, in the order of this queue pair. */
 export type QueuePairEvent =
   | { readonly type: 'completed'; readonly work: Work; readonly status: WorkStatus }
-  | { readonly type: 'rung'; readonly seq: number; readonly pages: readonly number[] }
+  | ({ readonly type: 'rung' } & Chunk)
   | { readonly type: 'broken' }
   /** In ERROR, and nothing of it is left to complete. */
   | { readonly type: 'flushed' };
@@ -82,8 +83,6 @@ export class QueuePair {
   /** Posted and not completed, oldest first; the first `#onWire` of them left. */
   readonly #sendQueue: Posted[] = [];
   #onWire = 0;
-  /** Being flushed: what becomes of it is on its way to the process. */
-  readonly #flushing: Work[] = [];
   #nextPsn = 0;
   #lastArrivalUs = 0;
   #retries = 0;
@@ -102,12 +101,6 @@ export class QueuePair {
     this.host = host;
     this.number = number;
     this.#observer = observer;
-  }
-
-  /** The card is done with memory when the completion says so, and not before. */
-  uses(region: RdmaRegion): boolean {
-    const works = [...this.#sendQueue.map(({ work }) => work), ...this.#flushing];
-    return works.some((work) => work.type === 'write' && work.from === region);
   }
 
   // ---- verbs --------------------------------------------------------------------------------------
@@ -275,7 +268,6 @@ export class QueuePair {
       const peer = this.#peer as QueuePair;
       const isDone = psn < peer.#expectedPsn;
       world.sometimes('a write was there and its completion says flushed', isDone);
-      this.#flushing.push(work);
       this.#tell({ type: 'completed', work, status: 'flushed' });
     }
     this.#onWire = 0;
@@ -318,15 +310,16 @@ export class QueuePair {
     const delayUs = random.between(...(isLate ? PLACE_LATE_US : PLACE_US));
     this.#lastPlacedUs = Math.max(this.#lastPlacedUs, world.nowUs + delayUs);
     const { to, page, seq } = work;
+    to.memory.busyUntilUs = Math.max(to.memory.busyUntilUs, this.#lastPlacedUs);
     world.schedule(this.#lastPlacedUs, 'place', this.#name, page, () => {
       this.#observer.placed(to, page, version, seq);
       to.memory.place(page, version);
     });
   }
 
-  #rings({ seq, pages }: Work & { readonly type: 'ring' }): void {
+  #rings({ seq, pages, versions }: Work & { readonly type: 'ring' }): void {
     this.#receives -= 1;
-    this.#tell({ type: 'rung', seq, pages });
+    this.#tell({ type: 'rung', seq, pages, versions });
   }
 
   #answer(to: QueuePair, act: () => void): void {
@@ -349,7 +342,6 @@ export class QueuePair {
     this.#lastCompletedUs = afterUs;
     this.host.after(afterUs - world.nowUs, event.type, () => {
       if (this.isDestroyed) return;
-      if (event.type === 'completed' && event.status === 'flushed') this.#flushing.shift();
       this.onEvent?.(event);
     });
   }

@@ -1,27 +1,26 @@
-/** Drives the source's machine: its card, its control channel, the rounds of its guest. */
+/** The source of scenario `rdma`: its sessions, and the rounds of its guest. */
 
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
-import { RdmaSource } from './design/source.ts';
-import type { PathId, SourceEffect, SourceInput } from './design/types.ts';
-import type { OfferedEnd, ToDestination, ToSource } from './messages.ts';
+import {
+  CHUNK_BYTES,
+  CONTROL_PORT,
+  SMALL_BYTES,
+  type ToDestination,
+  type ToSource,
+} from './messages.ts';
 import type { RdmaMove } from './move.ts';
-import type { QueuePair, QueuePairEvent } from './queue-pair.ts';
-import type { RdmaRegion } from './region.ts';
+import { RdmaSender } from './sender.ts';
 
-export const CONTROL_PORT = 7_100;
-const SMALL_BYTES = 128;
-const PAGE_BYTES = 4_096;
 const REDIAL_US = 30_000;
 const PING_US = 1_000_000;
 const REOPEN_US: readonly [number, number] = [2_000, 40_000];
 const THINK_US: readonly [number, number] = [500, 6_000];
 const ROUNDS: readonly [number, number] = [1, 4];
-const PAGES_PER_CHUNK = 4;
-/** Of the TCP streams: what one session opens first. */
-const TCP_PATH = 0;
+/** The chance that a round begins while the round before is still under way. */
+const OVERLAP_PERMYRIAD = 3_000;
 
 export interface SourceSurroundings {
   readonly tcp: SimTcp;
@@ -60,15 +59,12 @@ class SourceSession {
   readonly #end: TcpEnd;
   readonly #move: RdmaMove;
   readonly #ended: () => void;
-  readonly #pairs = new Map<PathId, QueuePair>();
-  readonly #keys = new Map<PathId, RdmaRegion>();
-  readonly #region: RdmaRegion;
-  #core: RdmaSource | null = null;
-  #session = 0;
-  #depth = 1;
+  #sender: RdmaSender | null = null;
+  /** Rounds that were sent and have not landed. */
+  #underWay = 0;
+  #isThinking = false;
   #roundsLeft: number;
   #isLast = false;
-  #lastCompleted = 0;
   #isOver = false;
 
   constructor(host: SimHost, around: SourceSurroundings, end: TcpEnd, ended: () => void) {
@@ -78,7 +74,6 @@ class SourceSession {
     this.#ended = ended;
     this.#move = around.move();
     this.#roundsLeft = host.random('rounds').between(...ROUNDS);
-    this.#region = around.card.register(this.#move.source, this.#move.session);
     end.subscribe((event) => this.#on(event));
     this.#say({ type: 'hello', move: this.#move.number });
     this.#pingLater();
@@ -92,150 +87,42 @@ class SourceSession {
     });
   }
 
-  // ---- the control channel ------------------------------------------------------------------------
-
-  #say(message: ToDestination, bytes: number = SMALL_BYTES): void {
-    this.#end.send(message, bytes, message.type);
+  #say(message: ToDestination): void {
+    this.#end.send(message, message.type === 'copy' ? CHUNK_BYTES : SMALL_BYTES, message.type);
   }
 
   #on(event: TcpEvent): void {
     if (event.type === 'writable' || this.#isOver) return;
     if (event.type !== 'data' || event.damaged) return this.#over();
     const message = event.data as ToSource;
-    switch (message.type) {
-      case 'welcome':
-        return this.#welcomed(message);
-      case 'opened':
-        return this.#opened(message.end);
-      case 'landed':
-        return this.#step({ type: 'landed', seq: message.seq });
-      case 'drained':
-        this.#host.world.sometimes('the destination said that a queue pair was drained');
-        return this.#step({ type: 'drained', path: message.path });
-      case 'committed':
-        this.#around.committed(this.#move);
-        return this.#over();
-    }
+    if (message.type === 'welcome') return this.#welcomed(message);
+    if (message.type !== 'committed') return this.#sender?.hear(message);
+    this.#around.committed(this.#move);
+    this.#over();
   }
 
-  #welcomed({ session, slots, depth, ends }: ToSource & { readonly type: 'welcome' }): void {
-    this.#session = session;
-    this.#depth = depth;
-    this.#core = new RdmaSource({ slots, pagesPerChunk: PAGES_PER_CHUNK });
-    this.#around.watch.begins(session, slots, this.#move);
-    this.#step({ type: 'open', path: TCP_PATH, kind: 'tcp', depth: 2 });
-    for (const end of ends) this.#opened(end);
+  #welcomed({ session, windowBytes, grants }: ToSource & { readonly type: 'welcome' }): void {
+    const { card, watch } = this.#around;
+    watch.landings.begins();
+    this.#sender = new RdmaSender({
+      card,
+      watch,
+      windowBytes,
+      region: card.register(this.#move.source, session),
+      say: (message) => this.#say(message),
+      batchLanded: () => this.#roundLanded(),
+      pathLost: () => this.#reopenLater(),
+    });
+    for (const grant of grants) this.#sender.open(grant);
     this.#isLast = this.#move.isStopped;
     this.#send(this.#move.source.allPages());
   }
 
-  #opened({ path, pair: theirs, key }: OfferedEnd): void {
-    const pair = this.#around.card.queuePair();
-    pair.onEvent = (event) => this.#onPair(path, event);
-    pair.toInit();
-    pair.toRtr(theirs);
-    pair.toRts();
-    // Its process may be gone meanwhile; then ours finds nobody there.
-    if (!theirs.isDestroyed && theirs.state === 'INIT') {
-      theirs.toRtr(pair);
-      theirs.toRts();
-    }
-    this.#pairs.set(path, pair);
-    this.#keys.set(path, key);
-    this.#step({ type: 'open', path, kind: 'queuePair', depth: this.#depth });
-  }
-
-  /** The machine stays until the card is done with our memory. */
   #over(): void {
-    if (this.#isOver) return;
     this.#isOver = true;
-    const isWorking = this.#core?.isWorking() ?? false;
-    this.#host.world.sometimes('a session ended with work outstanding', isWorking);
     this.#end.abort();
-    this.#around.watch.ends(this.#session);
-    if (this.#core === null) this.#free();
-    else this.#step({ type: 'finish' });
+    this.#sender?.close();
     this.#ended();
-  }
-
-  #free(): void {
-    this.#around.watch.frees(this.#region, [...this.#pairs.values()]);
-    for (const pair of this.#pairs.values()) this.#around.card.destroy(pair, () => {});
-    this.#pairs.clear();
-    this.#around.card.deregister(this.#region);
-  }
-
-  // ---- the card -----------------------------------------------------------------------------------
-
-  #onPair(path: PathId, event: QueuePairEvent): void {
-    switch (event.type) {
-      case 'completed': {
-        const { work, status } = event;
-        const isOk = status === 'ok';
-        if (work.type === 'ring') {
-          const isLate = work.seq < this.#lastCompleted;
-          this.#host.world.sometimes('completions came in another order than their chunks', isLate);
-          this.#lastCompleted = Math.max(work.seq, this.#lastCompleted);
-          return this.#step({ type: 'completed', path, seq: work.seq, isOk });
-        }
-        return isOk ? undefined : this.#step({ type: 'broken', path });
-      }
-      case 'broken':
-        return this.#step({ type: 'broken', path });
-      case 'rung':
-      case 'flushed':
-        return;
-    }
-  }
-
-  #step(input: SourceInput): void {
-    const core = this.#core;
-    if (core === null) return;
-    const effects = core.step(input);
-    this.#around.watch.source(this.#session, input, effects, core);
-    for (const effect of effects) this.#perform(effect);
-  }
-
-  #perform(effect: SourceEffect): void {
-    const { world } = this.#host;
-    switch (effect.type) {
-      case 'write': {
-        const { path, seq, pages } = effect;
-        const to = this.#keys.get(path) as RdmaRegion;
-        const from = this.#region;
-        const works = pages.map((page) => ({ type: 'write', from, to, page, seq }) as const);
-        return this.#pairs.get(path)?.postSend(works);
-      }
-      case 'ring': {
-        const { path, seq, pages } = effect;
-        return this.#pairs.get(path)?.postSend([{ type: 'ring', seq, pages }]);
-      }
-      case 'sendFrame': {
-        const { seq } = effect;
-        const { source } = this.#move;
-        const pages = effect.pages.map((page) => [page, source.read(page)] as const);
-        return this.#say({ type: 'frame', seq, pages }, pages.length * PAGE_BYTES);
-      }
-      case 'toError':
-        return this.#pairs.get(effect.path)?.toError();
-      case 'askDrain':
-        return this.#say({ type: 'drain', path: effect.path });
-      case 'retired': {
-        const pair = this.#pairs.get(effect.path);
-        this.#pairs.delete(effect.path);
-        if (pair !== undefined) this.#around.card.destroy(pair, () => {});
-        if (!this.#isOver) this.#reopenLater();
-        return;
-      }
-      case 'fellBack':
-        world.sometimes('pages fell back to TCP', effect.isOn);
-        world.sometimes('pages came back from TCP', !effect.isOn);
-        return;
-      case 'allLanded':
-        return this.#roundDone();
-      case 'freeRegion':
-        return this.#free();
-    }
   }
 
   #reopenLater(): void {
@@ -244,12 +131,20 @@ class SourceSession {
     });
   }
 
-  // ---- rounds -------------------------------------------------------------------------------------
+  #roundLanded(): void {
+    this.#around.watch.landings.landed(this.#move);
+    this.#underWay -= 1;
+    if (this.#underWay > 0) return;
+    if (this.#isLast) this.#say({ type: 'fenced' });
+    else this.#roundLater();
+  }
 
-  #roundDone(): void {
-    if (this.#isLast) return this.#say({ type: 'fenced' });
+  #roundLater(): void {
+    if (this.#isThinking || this.#isLast) return;
+    this.#isThinking = true;
     this.#host.after(this.#host.random('rounds').between(...THINK_US), 'round', () => {
       if (this.#isOver) return;
+      this.#isThinking = false;
       this.#roundsLeft -= 1;
       if (this.#roundsLeft <= 0) {
         this.#move.isStopped = true;
@@ -261,7 +156,10 @@ class SourceSession {
   }
 
   #send(pages: readonly number[]): void {
-    this.#around.watch.sends(this.#session, pages);
-    this.#step({ type: 'send', pages });
+    this.#around.watch.landings.sends(this.#move, pages);
+    this.#host.world.sometimes('two rounds were under way', this.#underWay > 0);
+    this.#underWay += 1;
+    this.#sender?.send(pages);
+    if (this.#host.random('rounds').chance(OVERLAP_PERMYRIAD)) this.#roundLater();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Depth `rdma`: the two machines of the RDMA data path on simulated queue pairs. Guests move one after the other from
+ * Depth `rdma`: the shipped rules of direct writes on simulated queue pairs. Guests move one after the other from
  * the first host to the second, while cards fail, keys are revoked, links flap and agents die.
  */
 import { checkers } from '../checkers/checkers.ts';
@@ -134,7 +134,7 @@ class RdmaRun {
     const card = this.#cards[1] as RdmaCard;
     const random = card.host.random('card');
     const region = card.anyRegion((count) => random.below(count));
-    if (region !== null) card.deregister(region);
+    if (region !== null) card.deregister(region, () => {});
     return region !== null;
   }
 }
@@ -181,7 +181,8 @@ export function rdmaScenario(): Scenario {
       ...['a completion came before its writes were there'],
       ...['a write was there and its completion says flushed'],
       ...['completions came in another order than their chunks'],
-      ...['a session ended with work outstanding'],
+      ...['a session ended with work outstanding', 'two rounds were under way'],
+      'a page changed between its digest and the card',
       ...['pages came back from TCP', 'the destination said that a queue pair was drained'],
     ],
   };

@@ -1,12 +1,9 @@
-/** Queue pairs of the simulator, and the machines of the RDMA data path on them: each planted bug is caught. */
+/** Queue pairs of the simulator, and the shipped rules of direct writes on them: each planted bug is caught. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RdmaCredits } from '../../sim/checkers/rdma/credits.ts';
 import { RdmaPaths } from '../../sim/checkers/rdma/paths.ts';
-import { RdmaWrites } from '../../sim/checkers/rdma/writes.ts';
 import { calmPlan, checkDeterminism, type SimHost, simulate, World } from '../../sim/index.ts';
-import { RdmaDestination } from '../../sim/rdma/design/destination.ts';
-import { RdmaSource } from '../../sim/rdma/design/source.ts';
+import { RdmaCard } from '../../sim/rdma/card.ts';
 import { VersionedMemory } from '../../sim/rdma/memory.ts';
 import { QueuePair, type QueuePairEvent, type Work } from '../../sim/rdma/queue-pair.ts';
 import {
@@ -19,6 +16,7 @@ import {
 } from '../../sim/rdma/queue-pair-state.ts';
 import type { RdmaRegion } from '../../sim/rdma/region.ts';
 import { rdmaScenario } from '../../sim/scenarios/rdma.ts';
+import { LinkSendCore, PageBatches } from '../../src/native.ts';
 import { assertFound, planted } from './planted.ts';
 
 const SEEDS = 300;
@@ -86,7 +84,7 @@ function wired(): Wired {
 
 const chunk = ({ from, to }: Wired, seq: number, pages: readonly number[]): Work[] => [
   ...pages.map((page) => ({ type: 'write', from, to, page, seq }) as const),
-  { type: 'ring', seq, pages },
+  { type: 'ring', seq, pages, versions: pages.map((page) => from.memory.read(page)) },
 ];
 
 const typesOf = (events: readonly QueuePairEvent[]): string[] =>
@@ -199,73 +197,57 @@ function muted<T extends object>(owner: T, method: keyof T, run: () => void): vo
   planted(owner, method, () => (() => {}) as never, run);
 }
 
-test('a doorbell before its data is caught as it is heard', () => {
-  const words = /without its page/;
-  assertCaught('rdma-landings', words, RdmaSource.prototype, 'posted', (posted) => {
-    return function (this: RdmaSource, path, kind, seq, pages) {
-      return posted.call(this, path, kind, seq, pages).reverse();
-    };
-  });
+test('a round that counts as landed once it has left is caught', () => {
+  assertCaught(
+    'rdma-landings',
+    /counts as landed/,
+    LinkSendCore.prototype,
+    'cumulative',
+    () => LinkSendCore.prototype.lastSeq,
+  );
 });
 
-test('a completion that is taken as delivery to the guest is caught, by each who looks', () => {
-  const plant = (checker: string, words: RegExp): void =>
-    assertCaught(checker, words, RdmaSource.prototype, 'completed', (completed) => {
-      return function (this: RdmaSource, input, effects) {
-        completed.call(this, input, effects);
-        if (input.isOk) this.landed(input.seq);
-      };
-    });
-  plant('rdma-credits', /slots are free/);
-  muted(RdmaCredits.prototype, 'stepped', () => {
-    plant('rdma-paths', /is under way in chunk/);
-    muted(RdmaPaths.prototype, 'did', () => plant('rdma-landings', /counts as landed/));
-  });
+test('a sender that ignores its credit is caught', () => {
+  assertCaught(
+    'rdma-credits',
+    /beyond a window/,
+    LinkSendCore.prototype,
+    'mayStage',
+    () => () => true,
+  );
 });
 
 test('a region that is given back while its card has work is caught', () => {
-  assertCaught('rdma-regions', /given back/, RdmaSource.prototype, 'isWorking', () => () => false);
+  assertCaught('rdma-regions', /given back/, RdmaCard.prototype, 'destroy', () => () => {});
 });
 
-test('slots that are not given back when a queue pair is flushed are caught', () => {
-  assertCaught('rdma-credits', /after drained/, RdmaSource.prototype, 'reinject', (reinject) => {
-    return function (this: RdmaSource, path, seq) {
-      reinject.call(this, path, seq);
-      this.freeSlots -= 1;
-    };
-  });
-});
-
-test('a chunk that goes another way at once when its own end failed is caught', () => {
-  const words = /is under way in chunk/;
-  assertCaught('rdma-paths', words, RdmaSource.prototype, 'broken', (broken) => {
-    return function (this: RdmaSource, path, effects) {
-      broken.call(this, path, effects);
-      for (const seq of this.chunksOf(path)) this.reinject(path, seq);
-    };
-  });
-});
-
-test('a late write after a re-injection is caught: its destination had said drained too early', () => {
+test('a chunk that goes another way at once when its own end failed is caught, by each who looks', () => {
   const plant = (checker: string, words: RegExp): void =>
-    assertCaught(checker, words, RdmaDestination.prototype, 'askedToDrain', () => {
-      return (path, effects) => {
-        effects.push({ type: 'tellDrained', path });
-      };
-    });
-  plant('rdma-paths', /came after chunk/);
+    assertCaught(checker, words, LinkSendCore.prototype, 'bind', () => () => {});
+  plant('rdma-paths', /after its own copy/);
   muted(RdmaPaths.prototype, 'placed', () => plant('rdma-writes', /over something newer/));
 });
 
-test('a late write is caught in a later session, and after its guest resumed', () => {
-  const plant = (words: RegExp): void =>
-    assertCaught('rdma-writes', words, RdmaDestination.prototype, 'revoke', () => {
-      return function (this: RdmaDestination, effects) {
-        if (this.isRevoked) return;
-        this.isRevoked = true;
-        effects.push({ type: 'revoked' });
-      };
-    });
-  plant(/came in session/);
-  muted(RdmaWrites.prototype, 'opens', () => plant(/after the guest resumed/));
+test('a round that does not wait for the card of the round before is caught', () => {
+  muted(PageBatches.prototype, 'directEnded', () => {
+    assertCaught(
+      'rdma-paths',
+      /came after chunk/,
+      PageBatches.prototype,
+      'directBegins',
+      () => () => {},
+    );
+  });
+});
+
+test('a key that outlives its session is caught by a late write', () => {
+  muted(RdmaCard.prototype, 'destroy', () => {
+    assertCaught(
+      'rdma-writes',
+      /after it was revoked/,
+      RdmaCard.prototype,
+      'deregister',
+      () => (_key, done) => done(),
+    );
+  });
 });

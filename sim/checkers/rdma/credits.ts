@@ -1,42 +1,24 @@
-/** Slots are conserved: each is free, or held by a chunk of which it is not known yet what became of it. */
-import type { SourceEffect, SourceInput } from '../../rdma/design/types.ts';
-
-interface Session {
-  readonly slots: number;
-  /** By chunk, its path. */
-  readonly held: Map<number, number>;
-}
-
+/** No more chunks are under way than the destination's window holds. */
 export class RdmaCredits {
   finding: string | null = null;
-  readonly #sessions = new Map<number, Session>();
+  readonly #sessions = new Map<
+    number,
+    { readonly slots: number; readonly held: Set<number>; newest: number }
+  >();
 
-  begins(session: number, slots: number): void {
-    this.#sessions.set(session, { slots, held: new Map() });
+  opens(session: number, slots: number): void {
+    this.#sessions.set(session, { slots, held: new Set(), newest: 0 });
   }
 
-  ends(session: number): void {
-    this.#sessions.delete(session);
-  }
-
-  stepped(
-    session: number,
-    input: SourceInput,
-    effects: readonly SourceEffect[],
-    freeSlots: number,
-  ): void {
+  posted(session: number, seq: number): void {
     const known = this.#sessions.get(session);
-    if (known === undefined) return;
-    const { slots, held } = known;
-    if (input.type === 'landed') held.delete(input.seq);
-    if (input.type === 'drained') {
-      for (const [seq, path] of held) if (path === input.path) held.delete(seq);
-    }
-    for (const effect of effects) {
-      if (effect.type === 'write' || effect.type === 'sendFrame') held.set(effect.seq, effect.path);
-    }
-    if (freeSlots + held.size === slots) return;
-    const what = `${freeSlots} slots are free and ${held.size} are held, of ${slots}`;
-    this.finding ??= `session ${session}: after ${input.type} ${what}`;
+    if (known === undefined || seq <= known.newest) return;
+    known.newest = seq;
+    if (known.held.add(seq).size <= known.slots) return;
+    this.finding ??= `session ${session}: chunk ${seq} left beyond a window of ${known.slots} chunks`;
+  }
+
+  landed(session: number, seq: number): void {
+    this.#sessions.get(session)?.held.delete(seq);
   }
 }

@@ -1,9 +1,8 @@
-/** What the checkers of the `rdma` scenario see of a world: cards, and both machines. */
-import type { RdmaSource } from '../../rdma/design/source.ts';
-import type { SourceEffect, SourceInput } from '../../rdma/design/types.ts';
+/** What the checkers of the `rdma` scenario see of a world: cards, and both agents. */
+
 import type { VersionedMemory } from '../../rdma/memory.ts';
-import type { RdmaMove } from '../../rdma/move.ts';
-import type { CardObserver, QueuePair } from '../../rdma/queue-pair.ts';
+import type { Chunk } from '../../rdma/messages.ts';
+import type { CardObserver } from '../../rdma/queue-pair.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';
 import { RdmaCredits } from './credits.ts';
 import { RdmaLandings } from './landings.ts';
@@ -18,8 +17,6 @@ export class RdmaWatch implements CardObserver {
   readonly credits: RdmaCredits = new RdmaCredits();
   readonly regions: RdmaRegions = new RdmaRegions();
 
-  // ---- cards --------------------------------------------------------------------------------------
-
   left(region: RdmaRegion): void {
     this.regions.left(region);
   }
@@ -29,61 +26,13 @@ export class RdmaWatch implements CardObserver {
     this.paths.placed(region.session, page, seq);
   }
 
-  frees(region: RdmaRegion, pairs: readonly QueuePair[]): void {
-    this.regions.frees(region, pairs);
-  }
-
-  // ---- the source ---------------------------------------------------------------------------------
-
-  begins(session: number, slots: number, move: RdmaMove): void {
-    this.landings.begins(session, move);
-    this.paths.begins(session);
-    this.credits.begins(session, slots);
-  }
-
-  ends(session: number): void {
-    this.landings.ends(session);
-    this.credits.ends(session);
-    this.paths.ends(session);
-  }
-
-  sends(session: number, pages: readonly number[]): void {
-    this.landings.sends(session, pages);
-  }
-
-  source(
-    session: number,
-    input: SourceInput,
-    effects: readonly SourceEffect[],
-    core: RdmaSource,
-  ): void {
-    this.paths.heard(session, input);
-    for (const effect of effects) {
-      this.landings.did(session, effect);
-      this.paths.did(session, effect);
-    }
-    this.credits.stepped(session, input, effects, core.freeSlots);
-  }
-
-  // ---- the destination ----------------------------------------------------------------------------
-
-  opens(session: number, memory: VersionedMemory): void {
+  opens(session: number, memory: VersionedMemory, slots: number): void {
     this.writes.opens(session, memory);
+    this.credits.opens(session, slots);
   }
 
-  rung(session: number, seq: number): void {
-    this.landings.rung(session, seq);
-  }
-
-  landed(session: number, seq: number): void {
-    this.landings.landed(session, seq);
-  }
-
-  revoked(session: number): void {
-    this.writes.revoked(session);
-  }
-
-  resumes(move: RdmaMove): void {
-    this.landings.resumes(move);
+  posted(session: number, chunk: Chunk, isDirect: boolean): void {
+    this.paths.posted(session, chunk, isDirect);
+    this.credits.posted(session, chunk.seq);
   }
 }

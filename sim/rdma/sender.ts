@@ -1,0 +1,191 @@
+/**
+ * Drives the shipped rules of a sender (`native/core`) over simulated queue pairs, call for call as
+ * `native/engine/transfer/direct_transfer.cc` and `native/engine/link.cc` do. Copies travel over TCP.
+ */
+import { HeldPaths, LinkSendCore, PageBatches } from '../../src/native.ts';
+import { assert } from '../../src/util/assert.ts';
+import type { RdmaWatch } from '../checkers/rdma/watch.ts';
+import type { RdmaCard } from './card.ts';
+import {
+  CHUNK_BYTES,
+  type Chunk,
+  type Grant,
+  PAGES_PER_CHUNK,
+  type ToDestination,
+  type ToSource,
+} from './messages.ts';
+import type { QueuePair } from './queue-pair.ts';
+import type { RdmaRegion } from './region.ts';
+
+const TCP_PATH = 0;
+const TICK_US = 20_000;
+
+export interface SenderSurroundings {
+  readonly card: RdmaCard;
+  readonly region: RdmaRegion;
+  readonly watch: RdmaWatch;
+  readonly windowBytes: number;
+  readonly say: (message: ToDestination) => void;
+  readonly batchLanded: () => void;
+  readonly pathLost: () => void;
+}
+
+interface Staged {
+  readonly pages: readonly number[];
+  readonly named: number;
+  isDirect: boolean;
+}
+
+export class RdmaSender {
+  readonly #around: SenderSurroundings;
+  readonly #core: LinkSendCore;
+  readonly #batches: PageBatches;
+  readonly #held = new HeldPaths();
+  /** Our ends of the paths that stand. */
+  readonly #paths = new Map<number, Grant>();
+  readonly #staged = new Map<number, Staged>();
+  #lastCompleted = 0;
+  #isOnTcp = false;
+  #isClosed = false;
+
+  constructor(around: SenderSurroundings) {
+    this.#around = around;
+    this.#core = new LinkSendCore(around.windowBytes);
+    this.#core.acked(0, around.windowBytes, []);
+    this.#batches = new PageBatches(around.region.memory.pageCount);
+    this.#tick();
+  }
+
+  send(pages: readonly number[]): void {
+    this.#batches.add(pages, this.#core.lastSeq());
+    this.#advance();
+  }
+
+  open({ path, pair: theirs, key }: Grant): void {
+    const pair = this.#around.card.queuePair();
+    pair.onEvent = (event) => {
+      if (event.type !== 'completed' || event.status !== 'ok') return this.#down(path);
+      const { seq } = event.work;
+      this.#sometimes(
+        'completions came in another order than their chunks',
+        seq < this.#lastCompleted,
+      );
+      this.#lastCompleted = seq;
+    };
+    pair.toInit();
+    connect(pair, theirs);
+    // The peer's process may be gone meanwhile. Our end then finds nobody there.
+    if (!theirs.isDestroyed && theirs.state === 'INIT') connect(theirs, pair);
+    this.#paths.set(path, { path, pair, key });
+  }
+
+  hear(message: ToSource): void {
+    if (message.type === 'grant') this.open(message.grant);
+    if (message.type === 'closed') this.#down(message.path);
+    if (message.type === 'ack') this.#acked(message);
+    if (message.type === 'refused') {
+      assert(this.#batches.refused(message.first, message.pages), 'only named pages are refused');
+    }
+    if (message.type === 'pathGone' && this.#held.gone(message.path) !== null) {
+      this.#sometimes('the destination said that a queue pair was drained', true);
+      this.#core.settled(message.path);
+    }
+    this.#advance();
+  }
+
+  /** The queue pairs go first, because their card may still read the region. */
+  close(): void {
+    const { card, region } = this.#around;
+    this.#isClosed = true;
+    this.#sometimes('a session ended with work outstanding', this.#staged.size > 0);
+    for (const { pair } of this.#paths.values()) card.destroy(pair, () => {});
+    this.#paths.clear();
+    card.deregister(region, () => {});
+  }
+
+  #acked({ ack, refused }: ToSource & { readonly type: 'ack' }): void {
+    const released = this.#core.acked(ack.cumulative, ack.creditBytes, ack.landed);
+    assert(released !== null, 'only sent chunks are acknowledged');
+    for (const seq of released) {
+      const { pages, named, isDirect } = this.#staged.get(seq) as Staged;
+      this.#staged.delete(seq);
+      this.#batches.released(pages.length, named);
+      if (isDirect) this.#batches.directEnded();
+    }
+    this.#batches.told(refused);
+  }
+
+  #down(path: number): void {
+    const ours = this.#paths.get(path);
+    if (ours === undefined) return;
+    this.#paths.delete(path);
+    this.#around.card.destroy(ours.pair, () => {});
+    this.#core.streamDown(path);
+    if (this.#core.holdsBack(path)) this.#held.hold(path);
+    this.#around.pathLost();
+    this.#advance();
+  }
+
+  #tick(): void {
+    if (this.#isClosed) return;
+    const { host } = this.#around.card;
+    const due = (): number | null => this.#held.nextAsk(host.world.nowUs);
+    for (let path = due(); path !== null; path = due()) this.#around.say({ type: 'pathAsk', path });
+    host.after(TICK_US, 'tick', () => this.#tick());
+  }
+
+  #advance(): void {
+    const core = this.#core;
+    for (let left = this.#batches.takeLanded(core.cumulative()); left > 0; left -= 1)
+      this.#around.batchLanded();
+    for (
+      let seq = core.pullReinjection(TCP_PATH);
+      seq !== 0;
+      seq = core.pullReinjection(TCP_PATH)
+    ) {
+      const staged = this.#staged.get(seq) as Staged;
+      if (staged.isDirect) this.#batches.directEnded();
+      staged.isDirect = false;
+      this.#post(seq, staged.pages, null);
+    }
+    while (this.#batches.hasWork() && core.mayStage(CHUNK_BYTES)) this.#build();
+  }
+
+  #build(): void {
+    const paths = [...this.#paths.values()];
+    const inTurn = paths[this.#core.lastSeq() % paths.length] ?? null;
+    this.#sometimes('pages came back from TCP', this.#isOnTcp && inTurn !== null);
+    this.#isOnTcp = inTurn === null;
+    this.#sometimes('pages fell back to TCP', this.#isOnTcp);
+    const way = this.#batches.mayWriteDirectly() ? inTurn : null;
+    const isDirect = way !== null;
+    if (isDirect) this.#batches.directBegins();
+    const pages = this.#batches.take(PAGES_PER_CHUNK);
+    const seq = this.#core.reserve(CHUNK_BYTES, way?.path ?? TCP_PATH);
+    if (isDirect) this.#core.bind(seq);
+    this.#core.built(seq, CHUNK_BYTES);
+    const named = isDirect ? pages.length : 0;
+    this.#batches.built(named, seq);
+    this.#staged.set(seq, { pages, named, isDirect });
+    this.#post(seq, pages, way);
+  }
+
+  /** The doorbell follows the pages on the same queue pair. Without a way the chunk goes as a copy. */
+  #post(seq: number, pages: readonly number[], way: Grant | null): void {
+    const { region: from, watch, say } = this.#around;
+    const chunk: Chunk = { seq, pages, versions: pages.map((page) => from.memory.read(page)) };
+    watch.posted(from.session, chunk, way !== null);
+    if (way === null) return say({ type: 'copy', chunk });
+    const writes = pages.map((page) => ({ type: 'write', from, to: way.key, page, seq }) as const);
+    way.pair.postSend([...writes, { type: 'ring', ...chunk }]);
+  }
+
+  #sometimes(label: string, hit: boolean): void {
+    this.#around.card.host.world.sometimes(label, hit);
+  }
+}
+
+function connect(pair: QueuePair, peer: QueuePair): void {
+  pair.toRtr(peer);
+  pair.toRts();
+}
