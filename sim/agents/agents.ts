@@ -1,19 +1,8 @@
-/**
- * Whole agents on simulated hosts: the node, its links, streams and migrations as they ship, started by
- * `spawnNode`, on the simulator's scheduler, clocks, connections, disks and guests.
- */
-import type { OpenRaftLog } from '../../src/actors/consensus/engine.ts';
 import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
 import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
-import type { RaftLog } from '../../src/ports/raft-log.ts';
-import type { Random } from '../../src/ports/random.ts';
-import type { Storage } from '../../src/ports/storage.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
-import { openEraDisk } from '../../src/storage/era-disk.ts';
-import { openRaftLog } from '../../src/storage/raft-log/open.ts';
-import { DiskStorage } from '../../src/storage/records.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { Landings } from '../checkers/landings.ts';
 import { Ledger } from '../checkers/ledger.ts';
@@ -35,7 +24,8 @@ import { simControl } from '../transport/control.ts';
 import { SimTcp } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
-import { sha256 } from './group.ts';
+import { randomOf, sha256 } from './group.ts';
+import { tellingLogs, tellingStorage } from './telling-storage.ts';
 
 export interface AgentOptions {
   readonly streams: number;
@@ -58,6 +48,8 @@ export interface AgentOptions {
   readonly strangers: readonly string[];
   /** The largest group in which all hosts keep links to all; what ships when absent. */
   readonly meshHostsMax?: number;
+  /** Asked before each change of a record. */
+  readonly failsRecord: () => boolean;
   /** What an agent writes to its log. */
   readonly onLog: (
     host: SimHost,
@@ -85,6 +77,7 @@ const DEFAULT_OPTIONS: AgentOptions = {
   group: () => ({}),
   onStarted: () => {},
   strangers: [],
+  failsRecord: () => false,
   onLog: () => {},
 };
 
@@ -193,7 +186,7 @@ export class SimAgents {
     }
     const { tcp, ledger, landings, nonces: seals } = this;
     const { sockets } = guests;
-    const storage = telling(new DiskStorage(host.disk), () => this.hurt.add(host));
+    const storage = tellingStorage(host, this.#options.failsRecord, () => this.hurt.add(host));
     spawnNode(
       host.actorHost(),
       {
@@ -380,59 +373,4 @@ export class SimAgents {
     this.world.sometimes('an agent could not start');
     this.restart(host);
   }
-}
-
-function randomOf(host: SimHost): Random {
-  const bytes = host.random('bytes');
-  return {
-    stream: (label) => host.random(label),
-    bytes: (count) => Uint8Array.from({ length: count }, () => bytes.below(256)),
-  };
-}
-
-/** A storage that says when it failed. */
-function telling(storage: Storage, onError: () => void): Storage {
-  const told =
-    <T>(done: Completion<T>): Completion<T> =>
-    (outcome) => {
-      if (!outcome.ok) onError();
-      done(outcome);
-    };
-  return {
-    put: (key, value, done) => storage.put(key, value, told(done)),
-    remove: (key, done) => storage.remove(key, told(done)),
-    list: (prefix, done) => storage.list(prefix, told(done)),
-  };
-}
-
-function tellingLogs({ disk }: SimHost, onError: () => void): OpenRaftLog {
-  return (era, identity, founding, done) => {
-    const opened: typeof done = (outcome) => {
-      if (!outcome.ok) onError();
-      done(
-        outcome.ok
-          ? succeeded({ ...outcome.value, log: tellingLog(outcome.value.log, onError) })
-          : outcome,
-      );
-    };
-    openEraDisk(disk, era, 'raft', (own) =>
-      own.ok ? openRaftLog(own.value, identity, founding, sha256, opened) : opened(own),
-    );
-  };
-}
-
-/** The same for a log: its replica halts, and its host goes on without it until it is started again. */
-function tellingLog(log: RaftLog, onError: () => void): RaftLog {
-  return {
-    write: (write, done) =>
-      log.write(write, (outcome) => {
-        if (!outcome.ok) onError();
-        done(outcome);
-      }),
-    saveSnapshot: (snapshot, data, done) => log.saveSnapshot(snapshot, data, done),
-    readSnapshot: (snapshot, offset, lengthBytes, done) =>
-      log.readSnapshot(snapshot, offset, lengthBytes, done),
-    verifySnapshot: (snapshot, done) => log.verifySnapshot(snapshot, done),
-    close: (done) => log.close(done),
-  };
 }

@@ -8,14 +8,16 @@ import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import { beginLife } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
+import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { RaftLog } from '../../src/ports/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
+import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
-import type { DwcpError } from '../../src/util/errors.ts';
+import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { Epochs } from '../checkers/epochs.ts';
 import { GroupLog } from '../checkers/group-log.ts';
 import { LogRecovery } from '../checkers/log-recovery.ts';
@@ -23,6 +25,8 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 
 const GROUP = 'ownership';
+/** Mostly so small that segments rotate and are compacted away within a run. */
+const SEGMENT_BYTES = [4_096, 16_384, 16 * 2 ** 20];
 const START_AGAIN_US: readonly [number, number] = [300_000, 3_000_000];
 
 /** One life of one member. */
@@ -52,6 +56,7 @@ export class SimGroup {
   readonly #options: Partial<GroupOptions>;
   /** Starts a host's services once its member runs. */
   readonly #serve: (host: SimHost, member: Member) => void;
+  readonly #segmentBytes: number;
   readonly #names: readonly string[];
   readonly #members = new Map<string, Member>();
 
@@ -63,6 +68,9 @@ export class SimGroup {
     this.#world = world;
     this.#options = options;
     this.#serve = serve;
+    this.#segmentBytes = SEGMENT_BYTES[
+      world.random('segments').below(SEGMENT_BYTES.length)
+    ] as number;
     this.#names = world.hosts.map(({ name }) => name);
     for (const host of world.hosts) {
       host.whenCrashed(() => void this.#members.delete(host.name));
@@ -88,11 +96,14 @@ export class SimGroup {
       if (!life.ok) return this.#failed(host, life.error);
       const identity = { group: GROUP, replica: host.index + 1 };
       const founding = founder(this.#names.map((_, index) => index + 1));
-      openRaftLog(host.disk, identity, founding, sha256, (log) => {
+      const opened: Completion<ReplicaOptions['log']> = (log) => {
         if (isOver()) return;
         if (!log.ok) return this.#failed(host, log.error);
         const options = { host, random, storage, life: life.value, log: log.value };
         this.#start(options);
+      };
+      openRaftLog(host.disk, identity, founding, sha256, opened, {
+        segmentBytes: this.#segmentBytes,
       });
     });
   }
@@ -171,6 +182,25 @@ export class SimGroup {
     this.#serve(host, member);
   }
 
+  /** Strangers open as many sessions as the group keeps, so that the members lose their own. */
+  crowd(): void {
+    const leader = [...this.#members].find(([, { status }]) => status?.role === 'leader');
+    if (leader === undefined) return;
+    const [name, { replica }] = leader;
+    const data = encodeSessionCommand({ kind: 'open' });
+    const proposals = Array.from({ length: SESSION_LIMITS.sessions }, () => ({
+      requestId: 0,
+      data,
+    }));
+    const envelope = { raftProposals: { group: GROUP, proposals, relayed: true } };
+    replica.tell({
+      type: 'envelope',
+      peer: this.#names.find((other) => other !== name) ?? name,
+      envelope,
+    });
+    this.#world.sometimes('strangers opened more sessions than the group keeps');
+  }
+
   #send(host: SimHost, peer: string, envelope: dwcp.IEnvelope): void {
     host.send(`${peer}/replica`, dwcp.Envelope.encode(envelope).finish());
   }
@@ -227,7 +257,7 @@ export function sha256(data: Uint8Array): string {
   return createHash('sha256').update(data).digest('hex');
 }
 
-function randomOf(host: SimHost): Random {
+export function randomOf(host: SimHost): Random {
   const bytes = host.random('bytes');
   return {
     stream: (label) => host.random(label),

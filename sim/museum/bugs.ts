@@ -63,7 +63,7 @@ export const bugs: readonly Bug[] = [
       'A read is answered before the state machine has applied what the read index promises, as after a restart.',
     source: 'https://github.com/RedisLabs/redisraft/issues/18',
     scenario: 'raft',
-    checkers: ['linearizability'],
+    checkers: ['linearizability', 'leases'],
   },
   {
     id: 'read-index-before-commit-in-term',
@@ -71,7 +71,7 @@ export const bugs: readonly Bug[] = [
       'A new leader answers reads by its commit index before it committed an entry of its own term, and that index may be older than what its predecessor committed.',
     source: 'https://github.com/etcd-io/etcd/issues/7331',
     scenario: 'raft',
-    checkers: ['linearizability'],
+    checkers: ['linearizability', 'leases'],
   },
   {
     id: 'vote-without-log-check',
@@ -112,7 +112,7 @@ export const bugs: readonly Bug[] = [
     scenario: 'raft',
     checkers: [
       ...['commitment', 'leader-completeness', 'election-safety', 'committed-survives'],
-      'state-machine-safety',
+      ...['state-machine-safety', 'elected-by-majority', 'membership-in-force'],
     ],
   },
   {
@@ -129,7 +129,7 @@ export const bugs: readonly Bug[] = [
       'A leader answers reads at once, without asking a majority whether it still leads: one that was cut off and replaced tells what was true once.',
     source: 'https://github.com/deventlab/d-engine/issues/381',
     scenario: 'raft',
-    checkers: ['linearizability'],
+    checkers: ['linearizability', 'leases'],
   },
   {
     id: 'fsync-error-ignored',
@@ -193,7 +193,7 @@ export const bugs: readonly Bug[] = [
       'A follower answers reads by what it has applied itself, however far it is behind, and asks no leader.',
     source: 'https://github.com/etcd-io/etcd/issues/20418',
     scenario: 'raft',
-    checkers: ['linearizability'],
+    checkers: ['linearizability', 'leases'],
   },
   {
     id: 'two-votes-in-a-term',

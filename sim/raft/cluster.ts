@@ -1,6 +1,7 @@
 /** What the replicas of one run share: their disks, who asked what, and the checkers. */
 import { checkedTiming } from '../../src/protocols/raft/limits.ts';
 import type {
+  ConfigurationChange,
   Message,
   Raft,
   RaftLimits,
@@ -54,6 +55,10 @@ const RESTART_US = 200_000;
 /** Until an operator who waited for a leader asks it, at most. */
 const IMPATIENCE_US = 50_000;
 const VOTERS_MIN = 3;
+const CAMPAIGN_PERMYRIAD = 1_000;
+/** The chance that an operator acts again before a change can be committed. */
+const HASTY_PERMYRIAD = 3_000;
+const LEARNER_PERMYRIAD = 3_000;
 
 export class RaftCluster {
   readonly watch: RaftWatch;
@@ -201,11 +206,11 @@ export class RaftCluster {
     });
   }
 
-  leased(leader: RaftReplica, term: number): void {
+  leased(leader: RaftReplica, term: number, index: number): void {
     const { configuration } = leader;
     const isProtectedBy = (id: number): boolean =>
       this.replicas.get(id)?.protects(leader.id, term) ?? false;
-    this.watch.tell('leased', { leader, term, configuration, isProtectedBy });
+    this.watch.tell('leased', { leader, term, index, configuration, isProtectedBy });
   }
 
   /** Somebody stands, or leads: whoever else believes to lead is asked when its lease has to be over, or soon. */
@@ -236,7 +241,11 @@ export class RaftCluster {
   #act(replica: RaftReplica, random: LabelledStream): void {
     const { nowUs } = replica;
     const { role, configuration } = replica.raft.status();
-    if (role !== 'leader') return;
+    if (role !== 'leader') {
+      if (!random.chance(CAMPAIGN_PERMYRIAD)) return;
+      this.#world.sometimes('a replica was told to campaign');
+      return replica.step({ type: 'campaign', nowUs });
+    }
     const id = 1 + random.below(this.#world.hosts.length);
     if (random.below(2) === 0) {
       if (id !== replica.id) replica.step({ type: 'transferLeadership', to: id, nowUs });
@@ -250,10 +259,12 @@ export class RaftCluster {
     for (let more = others; more > 0; more -= 1) {
       ids.add(1 + random.below(this.#world.hosts.length));
     }
-    const changes = [...ids].map(
-      (each) => ({ op: voters.has(each) ? 'remove' : 'addVoter', id: each }) as const,
-    );
-    const left = changes.reduce((sum, { op }) => sum + (op === 'remove' ? -1 : 1), voters.size);
+    const changes = [...ids].map((each): ConfigurationChange => {
+      if (random.chance(LEARNER_PERMYRIAD)) return { op: 'addLearner', id: each };
+      return { op: voters.has(each) ? 'remove' : 'addVoter', id: each };
+    });
+    const stay = [...voters].filter((voter) => !ids.has(voter));
+    const left = stay.length + changes.filter(({ op }) => op === 'addVoter').length;
     if (left < VOTERS_MIN) return;
     this.#requestIds += 1;
     const requestId = this.#requestIds;
@@ -265,6 +276,9 @@ export class RaftCluster {
       autoLeave: true,
     } as const;
     replica.step({ ...asked, nowUs });
+    if (!random.chance(HASTY_PERMYRIAD)) return;
+    this.#world.sometimes('an operator acted right behind a change');
+    this.#act(replica, random);
   }
 
   #founding(): Restored {

@@ -1,4 +1,7 @@
-/** Drives one Raft core on a simulated host: begins its effects in order, answers them with inputs. */
+/**
+ * Drives one Raft core on a simulated host: begins its effects in order, answers them with inputs.
+ * The file is long because the core has twenty kinds of effects, and checkers hear of most.
+ */
 import { hash } from 'node:crypto';
 import type { Timer } from '../../src/ports/clock.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
@@ -22,6 +25,7 @@ import type { SimHost } from '../world/host.ts';
 import type { RaftCluster } from './cluster.ts';
 import { KvMachine } from './machine.ts';
 import type { RaftStore } from './store.ts';
+import { WrittenLog } from './written-log.ts';
 
 /** Only its timing, its stalls and its failures are used: what is written is in the {@link RaftStore}. */
 const FILE = 'raft-log';
@@ -37,9 +41,9 @@ export class RaftReplica implements Replica {
   readonly store: RaftStore;
   readonly #host: SimHost;
   readonly #cluster: RaftCluster;
-  /** Terms of what it wrote, from the index at `#writtenFrom` on. */
-  #written: number[];
-  #writtenFrom: number;
+  #written: WrittenLog;
+  /** Until when, by this clock, the replica may give no new vote. */
+  #promisedUntilUs = 0;
   readonly #timers = new Map<TimerId, Timer>();
   /** Who waits for the entry at an index, and in which term it was proposed. */
   readonly #waiting = new Map<number, { readonly term: number; readonly requestId: number }>();
@@ -73,8 +77,8 @@ export class RaftReplica implements Replica {
     this.#term = restored.hardState.term;
     const base = restored.compacted ?? restored.snapshot;
     this.firstIndex = base.index + 1;
-    this.#writtenFrom = base.index;
-    this.#written = [base.term, ...restored.entries.map(({ term }) => term)];
+    this.#written = new WrittenLog(restored);
+    if (this.#term > 0) this.#promisedUntilUs = this.nowUs + cluster.timing.electionUs;
     this.#machine = this.#load(restored.snapshot);
     const { timing, limits } = cluster;
     const random = host.random('raft');
@@ -86,13 +90,12 @@ export class RaftReplica implements Replica {
   }
 
   termAt(index: number): number | null {
-    return this.#written[index - this.#writtenFrom] ?? null;
+    return this.#written.termAt(index);
   }
 
   /** What its log ends in, durable or not. */
   get last(): LogEnd {
-    const index = this.#writtenFrom + this.#written.length - 1;
-    return { index, term: this.#written.at(-1) ?? 0 };
+    return this.#written.last;
   }
 
   get(key: string): unknown {
@@ -113,8 +116,10 @@ export class RaftReplica implements Replica {
 
   receive(message: Message): void {
     const { from, term } = message;
-    if (OF_LEADERS.has(message.type) && term >= this.#term)
+    if (OF_LEADERS.has(message.type) && term >= this.#term) {
       this.#heard = { from, term, atUs: this.nowUs };
+      this.#promisedUntilUs = this.nowUs + this.#cluster.timing.electionUs;
+    }
     this.step({ type: 'message', message, nowUs: this.nowUs });
   }
 
@@ -129,6 +134,9 @@ export class RaftReplica implements Replica {
       const effects = this.raft.step(next);
       if (this.leads) this.#tellCommit(effects);
       for (const effect of effects) this.#begin(effect);
+      if (effects.some(isPersist)) {
+        this.#cluster.watch.tell('counts', this, this.configuration, this.#written.configuration);
+      }
       if (next.type === 'read') this.#tellLease(effects);
       if (next.type === 'message') this.#tellVote(next.message, effects);
       next = this.#inputs.shift();
@@ -198,11 +206,14 @@ export class RaftReplica implements Replica {
         if (effect.role !== 'follower') this.#cluster.stands(this);
         if (effect.role !== 'leader') return;
         this.#leadsIn = effect.term;
+        this.#promisedUntilUs = 0;
+        this.#cluster.watch.tell('won', this, effect.term, this.#written.configuration);
         this.#host.world.sometimes('a leader was elected');
         this.#cluster.elected(this.#host, this);
         return this.#cluster.watch.tell('elected', this, effect.term);
       case 'configurationChanged':
         this.configuration = effect.configuration;
+        this.#host.world.sometimes('a group had a learner', effect.configuration.learners.size > 0);
         if (effect.configuration.votersOutgoing.size > 0) {
           this.#host.world.sometimes('a configuration was joint');
         }
@@ -224,10 +235,10 @@ export class RaftReplica implements Replica {
 
   /** A read that waits for the state machine is none: its index stays good, whoever leads by then. */
   #tellLease(effects: readonly Effect[]): void {
-    const isLeased = effects.some(
-      (effect) => effect.type === 'readReady' && effect.guarantee === 'lease',
-    );
-    if (isLeased) this.#cluster.leased(this, this.#leadsIn);
+    for (const effect of effects) {
+      if (effect.type !== 'readReady' || effect.guarantee !== 'lease') continue;
+      this.#cluster.leased(this, this.#leadsIn, effect.index);
+    }
   }
 
   #tellVote(request: Message, effects: readonly Effect[]): void {
@@ -236,7 +247,12 @@ export class RaftReplica implements Replica {
       (effect) =>
         effect.type === 'send' && effect.message.type === 'voteReply' && effect.message.granted,
     );
-    if (isGranted) this.#cluster.watch.tell('granted', this, this.last, request);
+    if (!isGranted) return;
+    const { watch } = this.#cluster;
+    watch.tell('granted', this, this.last, request);
+    // A vote that is only said again writes nothing.
+    if (effects.some(isPersist))
+      watch.tell('voted', this, request, this.#promisedUntilUs - this.nowUs);
   }
 
   #send(message: Message): void {
@@ -261,18 +277,12 @@ export class RaftReplica implements Replica {
   #write(entries: readonly Entry[], snapshot: Snapshot | null): void {
     if (snapshot !== null) {
       this.#host.world.sometimes('a snapshot was installed');
-      this.#written = [snapshot.term];
-      this.#writtenFrom = snapshot.index;
+      this.#written = new WrittenLog({ snapshot, compacted: null, entries: [] });
       this.firstIndex = snapshot.index + 1;
     }
-    const written = this.#written;
     for (const entry of entries) {
-      const at = entry.index - this.#writtenFrom;
-      assert(at > 0 && at <= written.length, 'entries are written without a gap');
-      this.#cluster.watch.tell('wrote', this, entry, written[at - 1] ?? 0);
-      // What came after it is gone.
-      if (at < written.length) written.length = at;
-      written.push(entry.term);
+      this.#cluster.watch.tell('wrote', this, entry, this.termAt(entry.index - 1) ?? 0);
+      this.#written.write(entry);
     }
   }
 
@@ -386,6 +396,10 @@ export class RaftReplica implements Replica {
     assert(data !== null, `the file of snapshot ${snapshot.index} is there`);
     return KvMachine.decode(data);
   }
+}
+
+function isPersist({ type }: Effect): boolean {
+  return type === 'persist';
 }
 
 /** Up to where a leader says that all is committed; 0 where it says nothing of that. */

@@ -18,6 +18,11 @@ import type { Checker } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
 
 const VMS = 4;
+/** A VM that comes and goes beside those of the clients. Checker `epochs` holds that no epoch returns. */
+const PASSING_VM = 'vm-passing';
+const PASS_EVERY = 10;
+/** The crowd comes before one of so many operations, which about a third of all worlds reach. */
+const CROWD_AMONG = 4_000;
 const PATIENCE_MS = 600;
 const ANSWERS_AFTER_HEALING = 5;
 const HOSTS = [3, 3, 3, 4, 5];
@@ -60,11 +65,13 @@ class ClusterRun {
   readonly #world: World;
   /** Questions that reached their host, so that the network's second copy is not asked again. */
   readonly #heard = new Set<string>();
+  readonly #crowdAt: number;
   #answeredBefore: number | null = null;
   #executedBefore: number | null = null;
 
   constructor(world: World, options: Partial<GroupOptions>) {
     this.#world = world;
+    this.#crowdAt = world.random('crowd').below(CROWD_AMONG);
     this.group = new SimGroup(world, { ...DEFAULT_OPTIONS, ...options }, (host, member) =>
       this.#serve(host, member),
     );
@@ -113,11 +120,26 @@ class ClusterRun {
     const { hosts } = this.#world;
     const host = hosts[asked.other % hosts.length] as SimHost;
     const known = this.group.member(host)?.ownership ?? null;
+    if (asked.serial === this.#crowdAt) this.group.crowd();
+    if (known !== null && asked.serial % PASS_EVERY === 0) this.#pass(host.name, known);
     const vm = `vm-${asked.serial % VMS}`;
     asked.input = chosen(asked, vm, host.name, hosts, known?.get(vm) ?? null);
     node.on<OwnershipOutput>(`${id}`, done);
     const question: Question = { from: `${node.name}/${id}`, input: asked.input };
     node.send(`${host.name}/owner`, question);
+  }
+
+  #pass(host: string, ownership: Member['ownership']): void {
+    // A VM that has gone raises the first epoch of later VMs, which the clients' model does not know.
+    for (let index = 0; index < VMS; index += 1) if (ownership.get(`vm-${index}`) === null) return;
+    const vm = PASSING_VM;
+    const known = ownership.get(vm);
+    if (known === null)
+      return ownership.propose({ type: 'register', vm, host }, PATIENCE_MS, () => {});
+    const { owner, epoch } = known;
+    ownership.propose({ type: 'unregister', vm, host: owner, epoch }, PATIENCE_MS, (outcome) => {
+      this.#world.sometimes('a VM was unregistered', outcome.ok && outcome.value.ok);
+    });
   }
 
   /** Clients are answered again, and every member that can has what the group had executed by then. */
@@ -214,7 +236,10 @@ export function clusterScenario(
       run.world.violate('progress', `stuck: ${runOf(run.world).stuck(run)}`);
       return null;
     },
-    probes: ['a leader was elected', 'a snapshot was restored', 'a replica halted'],
+    probes: [
+      ...['a leader was elected', 'a snapshot was restored', 'a replica halted'],
+      ...['a VM was unregistered', 'strangers opened more sessions than the group keeps'],
+    ],
   };
 }
 

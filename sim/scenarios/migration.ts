@@ -29,6 +29,7 @@ const SLOTS: readonly {
   { name: 'vm-q', kind: 'qemu', pages: 64 },
 ];
 const DISK_PAGES = 16;
+const BAD_RECORD_PERMYRIAD = 300;
 const HOSTS = [3, 3, 3, 4, 5];
 /** As many for each of 3, 4 and 5 hosts. */
 const TARGETS = 60;
@@ -69,6 +70,8 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly name?: string;
   /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
   readonly hasDisk?: boolean | 'drawn';
+  /** In every third world single records fail until the healing. Default false. */
+  readonly hasBadRecords?: boolean;
 }
 
 /** What is left of a scenario between its hooks: one per world. */
@@ -91,7 +94,10 @@ class MigrationRun {
     const { hasDisk = false } = options;
     this.#hasDisk = hasDisk === 'drawn' ? world.random('local disk').below(2) === 0 : hasDisk;
     this.#world = world;
-    this.agents = new SimAgents(world, options);
+    const records = world.random('bad records');
+    const permyriad = options.hasBadRecords && records.below(3) === 0 ? BAD_RECORD_PERMYRIAD : 0;
+    const failsRecord = (): boolean => this.#healedUs === null && records.chance(permyriad);
+    this.agents = new SimAgents(world, { failsRecord, ...options });
     this.oneRunner = new OneRunner(this.agents.log);
     this.guestWrites = new GuestWrites(this.agents.log);
     world.faultHandlers.set('reset', (fault) => this.#reset(fault));
@@ -445,6 +451,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
       'a replayed frame ended its stream',
       ...(change.hasDisk ? ['a disk was compared'] : []),
+      ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };
 }

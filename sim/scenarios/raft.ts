@@ -76,6 +76,8 @@ export function raftScenario(
     probes: [
       ...['a leader was elected', 'a configuration was joint', 'leadership was handed over'],
       ...['a snapshot was installed', 'a replica halted', 'an operation timed out'],
+      ...['a replica was told to campaign', 'a group had a learner'],
+      'an operator acted right behind a change',
     ],
   };
 }

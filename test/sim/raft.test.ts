@@ -264,6 +264,49 @@ test('a leader that takes its lease to last until it hears of another is seen', 
   assertCaught('leases', () => trusting);
 });
 
+test('a lease that answers from before an applied write is seen', () => {
+  const early = onEffects((effect) =>
+    effect.type === 'readReady' ? { ...effect, index: effect.index - 1 } : effect,
+  );
+  assertCaught('leases', () => early);
+});
+
+test('a voter that takes every campaign for a hand-over breaks its promise', () => {
+  const careless = onMessages((message) =>
+    message.type === 'voteRequest' ? { ...message, transfer: true } : message,
+  );
+  assertCaught('promises', () => careless);
+});
+
+test('a candidate that counts refusals as votes is seen as it is elected', () => {
+  const hopeful = onMessages((message) =>
+    message.type === 'voteReply' ? { ...message, granted: true } : message,
+  );
+  assertCaught('elected-by-majority', () => hopeful, { heartbeatUs: 3_000, electionUs: 8_000 });
+});
+
+test('a replica that forgets the outgoing half of its membership is seen', () => {
+  const hasty = onEffects((effect) => {
+    if (effect.type !== 'configurationChanged') return effect;
+    return { ...effect, configuration: { ...effect.configuration, votersOutgoing: new Set() } };
+  });
+  assertCaught('membership-in-force', () => hasty);
+});
+
+test('a second change of the membership behind an uncommitted change is seen', () => {
+  const { configuration } = commitOf(1, 1, [[1], [1], [1], [1], [1]]);
+  const changed = ({ index, term }: Entry): Entry => ({
+    kind: 'configuration',
+    index,
+    term,
+    configuration,
+  });
+  const restless = onEffects((effect) =>
+    effect.type === 'persist' ? { ...effect, entries: effect.entries.map(changed) } : effect,
+  );
+  assertCaught('one-change', () => restless);
+});
+
 test('a replica that writes entries under another term than theirs breaks log matching', () => {
   const blind = onEffects((effect) => {
     if (effect.type !== 'persist') return effect;

@@ -4,19 +4,25 @@ import type { RaftChecker } from './watch.ts';
 /**
  * A lease rests on a majority that elects nobody else for an election time-out after it heard the leader, each by
  * its own clock (Raft thesis, 6.4.1). Whoever answers by one that is over tells what was true once, as soon as
- * another leads and has committed a write.
+ * another leads and has committed a write. The answer also has to hold all that any replica has applied.
  */
 export function leases(): RaftChecker {
   let newest = { id: 0, term: 0 };
+  let applied = 0;
   return {
     name: 'leases',
+    applied: (_replica, { index }) => {
+      applied = Math.max(applied, index);
+      return null;
+    },
     elected: ({ id }, term) => {
       if (term > newest.term) newest = { id, term };
       return null;
     },
-    leased: ({ leader: { id }, term, configuration, isProtectedBy }) => {
+    leased: ({ leader: { id }, term, index, configuration, isProtectedBy }) => {
       const answered = `${id} answered by its lease of term ${term}`;
       if (term < newest.term) return `${answered}, and ${newest.id} leads term ${newest.term}`;
+      if (index < applied) return `${answered} from ${index}, and ${applied} was applied`;
       if (isOfMajority(configuration, isProtectedBy)) return null;
       return `${answered}, and a majority would elect another`;
     },

@@ -10,11 +10,15 @@ import { appliedOnce } from './applied-once.ts';
 import { commitNeverRegresses } from './commit-never-regresses.ts';
 import { commitment } from './commitment.ts';
 import { committedSurvives } from './committed-survives.ts';
+import { electedByMajority } from './elected-by-majority.ts';
 import { electionSafety } from './election-safety.ts';
 import { leaderCompleteness } from './leader-completeness.ts';
 import { leases } from './leases.ts';
 import { logMatching } from './log-matching.ts';
 import { membershipChanges } from './membership-changes.ts';
+import { membershipInForce } from './membership-in-force.ts';
+import { oneChange } from './one-change.ts';
+import { promises } from './promises.ts';
 import { stateMachineSafety } from './state-machine-safety.ts';
 import { votes } from './votes.ts';
 
@@ -40,6 +44,16 @@ export interface RaftChecker {
   readonly promised?: (replica: Replica, durable: HardState, vote: Vote) => string | null;
   /** A voter whose log ends in `last` gives its vote; it leaves once it is durable. */
   readonly granted?: (voter: Replica, last: LogEnd, request: VoteRequest) => string | null;
+  /** A voter gives a vote for the first time. Its promise to a leader lasts another `owedUs`. */
+  readonly voted?: (voter: Replica, request: VoteRequest, owedUs: number) => string | null;
+  /** A candidate became leader while `written` was the newest membership in its log. */
+  readonly won?: (leader: Replica, term: number, written: Configuration) => string | null;
+  /** After a step that wrote: the membership that a replica uses, and the newest in its log. */
+  readonly counts?: (
+    replica: Replica,
+    used: Configuration,
+    written: Configuration,
+  ) => string | null;
   /** A leader answers a read by its lease, as soon as it is asked. */
   readonly leased?: (lease: Lease) => string | null;
   /** A state machine did a command for the first time in its view. */
@@ -64,6 +78,8 @@ export interface Lease {
   readonly leader: Replica;
   readonly term: number;
   readonly configuration: Configuration;
+  /** The index that the read is answered from. */
+  readonly index: number;
   /** Whether a voter owes it to elect nobody else yet. */
   readonly isProtectedBy: (id: number) => boolean;
 }
@@ -89,7 +105,8 @@ export function raftCheckers(): readonly RaftChecker[] {
   return [
     ...[electionSafety(), logMatching(), leaderCompleteness(), stateMachineSafety()],
     ...[commitNeverRegresses(), committedSurvives(), appliedOnce(), votes(), commitment()],
-    ...[membershipChanges(), leases()],
+    ...[membershipChanges(), leases(), promises(), electedByMajority()],
+    ...[membershipInForce(), oneChange()],
   ];
 }
 
@@ -118,6 +135,9 @@ export class RaftWatch {
       vowed: looksOf(checkers, 'vowed'),
       promised: looksOf(checkers, 'promised'),
       granted: looksOf(checkers, 'granted'),
+      voted: looksOf(checkers, 'voted'),
+      won: looksOf(checkers, 'won'),
+      counts: looksOf(checkers, 'counts'),
       leased: looksOf(checkers, 'leased'),
       did: looksOf(checkers, 'did'),
     };

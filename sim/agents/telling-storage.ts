@@ -1,0 +1,70 @@
+/** The stores of a simulated agent. They tell the scenario of each failure, after which an operator restarts the agent. */
+import type { OpenRaftLog } from '../../src/actors/consensus/engine.ts';
+import type { RaftLog } from '../../src/ports/raft-log.ts';
+import type { Storage } from '../../src/ports/storage.ts';
+import { openEraDisk } from '../../src/storage/era-disk.ts';
+import { openRaftLog } from '../../src/storage/raft-log/open.ts';
+import { DiskStorage } from '../../src/storage/records.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import type { SimHost } from '../world/host.ts';
+import { sha256 } from './group.ts';
+
+/** `fails` draws whether one record fails on a disk that otherwise works. Such a record may be there all the same. */
+export function tellingStorage(host: SimHost, fails: () => boolean, onError: () => void): Storage {
+  const storage = new DiskStorage(host.disk);
+  const told =
+    <T>(done: Completion<T>): Completion<T> =>
+    (outcome) => {
+      if (!outcome.ok) onError();
+      done(outcome);
+    };
+  const change = (
+    key: string,
+    work: (done: Completion<void>) => void,
+    done: Completion<void>,
+  ): void => {
+    if (!fails()) return work(told(done));
+    host.world.sometimes('one record alone failed');
+    const error = new DwcpError('ERR_DWCP_STORAGE', `the record ${key} failed`, { errno: 'EIO' });
+    const fail = (): void => told(done)(failed(error));
+    if (host.random('failed record').below(2) === 0) work(fail);
+    else host.after(0, 'failed record', fail);
+  };
+  return {
+    put: (key, value, done) => change(key, (next) => storage.put(key, value, next), done),
+    remove: (key, done) => change(key, (next) => storage.remove(key, next), done),
+    list: (prefix, done) => storage.list(prefix, told(done)),
+  };
+}
+
+export function tellingLogs({ disk }: SimHost, onError: () => void): OpenRaftLog {
+  return (era, identity, founding, done) => {
+    const opened: typeof done = (outcome) => {
+      if (!outcome.ok) onError();
+      done(
+        outcome.ok
+          ? succeeded({ ...outcome.value, log: tellingLog(outcome.value.log, onError) })
+          : outcome,
+      );
+    };
+    openEraDisk(disk, era, 'raft', (own) =>
+      own.ok ? openRaftLog(own.value, identity, founding, sha256, opened) : opened(own),
+    );
+  };
+}
+
+/** A replica halts when its log fails. The host goes on without the replica until its restart. */
+function tellingLog(log: RaftLog, onError: () => void): RaftLog {
+  return {
+    write: (write, done) =>
+      log.write(write, (outcome) => {
+        if (!outcome.ok) onError();
+        done(outcome);
+      }),
+    saveSnapshot: (snapshot, data, done) => log.saveSnapshot(snapshot, data, done),
+    readSnapshot: (snapshot, offset, lengthBytes, done) =>
+      log.readSnapshot(snapshot, offset, lengthBytes, done),
+    verifySnapshot: (snapshot, done) => log.verifySnapshot(snapshot, done),
+    close: (done) => log.close(done),
+  };
+}

@@ -1,0 +1,17 @@
+import type { Configuration } from '../../../src/protocols/raft/types.ts';
+import type { RaftChecker } from './watch.ts';
+
+/** A replica counts by the newest membership in its log, committed or not, also after a cut, a snapshot or a restart. */
+export function membershipInForce(): RaftChecker {
+  return {
+    name: 'membership-in-force',
+    counts: ({ id }, used, written) =>
+      used === written || textOf(used) === textOf(written)
+        ? null
+        : `${id} counts by ${textOf(used)}, and its log says ${textOf(written)}`,
+  };
+}
+
+function textOf({ voters, votersOutgoing, learners }: Configuration): string {
+  return [voters, votersOutgoing, learners].map((ids) => `(${[...ids].sort().join(' ')})`).join('');
+}

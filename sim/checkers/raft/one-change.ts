@@ -1,0 +1,24 @@
+import type { RaftChecker } from './watch.ts';
+
+/** A leader changes the membership only once its change before is committed: majorities two changes apart need not meet. */
+export function oneChange(): RaftChecker {
+  let committed = 0;
+  /** By term, the index of its newest change. */
+  const changes = new Map<number, number>();
+  return {
+    name: 'one-change',
+    committed: ({ through }) => {
+      committed = through;
+      return null;
+    },
+    wrote: ({ id }, { kind, index, term }) => {
+      if (kind !== 'configuration') return null;
+      const before = changes.get(term) ?? 0;
+      if (index <= before) return null;
+      changes.set(term, index);
+      return before > committed
+        ? `${id} changes the membership at ${index}, and ${before} is not committed`
+        : null;
+    },
+  };
+}
