@@ -1,5 +1,6 @@
 // Two real engines on loopback move regions and byte streams while their streams are killed and
 // strangers, some of them joined, send damaged frames. Every page and byte must arrive.
+// The file is long because it is a whole program, with the part that JavaScript plays elsewhere.
 // Built with sanitizers by scripts/sanitize.mjs. Usage: engine_faults SECONDS [SEED]
 #include <arpa/inet.h>
 #include <poll.h>

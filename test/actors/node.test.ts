@@ -1,3 +1,4 @@
+/** The node's actor, from a wish to its receipt. The file is long because each test tells a whole move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { SimulatedHypervisor } from '../../sim/hypervisor/simulated-hypervisor.ts';

@@ -1,3 +1,5 @@
+// Unpacks the arguments of every call of the engine. The file is long because it mirrors one
+// interface, that of src/native/engine.ts, method by method.
 #include "binding/engine/engine_wrap.h"
 
 #include <errno.h>

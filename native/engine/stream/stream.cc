@@ -1,3 +1,5 @@
+// A stream's socket: joining, reading frames, writing frames. The file is long because these three
+// share one state machine, and each may close the stream under the others.
 #include "engine/stream/stream.h"
 
 #include <errno.h>
