@@ -12,7 +12,7 @@ import type {
   MigrationMessage,
 } from '../../src/protocols/migration/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
-import { GONE, REFERENCE, type WorldOptions } from './migration-script.ts';
+import { GONE, REFERENCE, type WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';
 
 export class DestinationSide {

@@ -25,12 +25,12 @@ import { DwcpError, succeeded } from '../../src/util/errors.ts';
 import { Agenda } from './agenda.ts';
 import { DestinationSide } from './destination-side.ts';
 import { GuestModel, type HostName } from './guest-model.ts';
-import type { Fault, WorldOptions } from './migration-script.ts';
+import type { Fault, WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 import { OwnershipLog } from './ownership-log.ts';
 import { PostcopyStream } from './postcopy-stream.ts';
 import { SourceSide } from './source-side.ts';
 
-export { FAULTS, type Fault, type WorldOptions } from './migration-script.ts';
+export { FAULTS, type Fault, type WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 
 const LINK_LOST = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link was lost');
 

@@ -15,7 +15,7 @@ import {
   REFERENCE,
   STALLED,
   type WorldOptions,
-} from './migration-script.ts';
+} from '../../test/protocols/migration-world/migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';
 
 const ABORT: OwnershipCommand = {

@@ -1,7 +1,7 @@
 /** A QEMU's move when an agent dies in its rounds: its stream is lost, and the same move begins another one. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { REFERENCE } from '../../sim/hypervisor/migration-script.ts';
+import { REFERENCE } from './migration-world/migration-script.ts';
 import { MigrationWorld } from '../../sim/hypervisor/migration-world.ts';
 import {
   type DestinationInput,

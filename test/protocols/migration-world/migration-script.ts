@@ -4,17 +4,17 @@ import type {
   GuestKind,
   GuestReference,
   RoundReport,
-} from '../../src/ports/hypervisor.ts';
-import type { DestinationEffect } from '../../src/protocols/migration/destination.ts';
-import type { LadderHelp } from '../../src/protocols/migration/ladder.ts';
+} from '../../../src/ports/hypervisor.ts';
+import type { DestinationEffect } from '../../../src/protocols/migration/destination.ts';
+import type { LadderHelp } from '../../../src/protocols/migration/ladder.ts';
 import type {
   SourceEffect,
   SourceInput,
   SourceOptions,
-} from '../../src/protocols/migration/source.ts';
-import type { VerifyMode } from '../../src/protocols/migration/types.ts';
-import { DwcpError, type Outcome } from '../../src/util/errors.ts';
-import type { MigrationWorld } from './migration-world.ts';
+} from '../../../src/protocols/migration/source.ts';
+import type { VerifyMode } from '../../../src/protocols/migration/types.ts';
+import { DwcpError, type Outcome } from '../../../src/util/errors.ts';
+import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
 
 export interface WorldOptions {
   readonly verify: VerifyMode;
