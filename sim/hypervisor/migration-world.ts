@@ -28,7 +28,7 @@ import { GuestModel, type HostName } from './guest-model.ts';
 import type { Fault, WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 import { OwnershipLog } from './ownership-log.ts';
 import { PostcopyStream } from './postcopy-stream.ts';
-import { SourceSide } from './source-side.ts';
+import { SourceSide } from '../../test/protocols/migration-world/source-side.ts';
 
 export { FAULTS, type Fault, type WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 

@@ -1,22 +1,22 @@
 /** The host that a guest leaves: its session, what a crash leaves of it, and what its node does beside it. */
-import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../src/ports/memory.ts';
+import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../../src/ports/memory.ts';
 import {
   type SourceEffect,
   type SourceInput,
   SourceMachine,
   type Verification,
-} from '../../src/protocols/migration/source.ts';
-import type { FenceRecord } from '../../src/protocols/migration/types.ts';
-import type { OwnershipCommand, VmOwnership } from '../../src/protocols/ownership/types.ts';
-import { failed, type Outcome, succeeded } from '../../src/util/errors.ts';
+} from '../../../src/protocols/migration/source.ts';
+import type { FenceRecord } from '../../../src/protocols/migration/types.ts';
+import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
+import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import {
   GONE,
   POSTCOPY_LADDER,
   REFERENCE,
   STALLED,
   type WorldOptions,
-} from '../../test/protocols/migration-world/migration-script.ts';
-import type { MigrationWorld } from './migration-world.ts';
+} from './migration-script.ts';
+import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
 
 const ABORT: OwnershipCommand = {
   ...({ type: 'abort', vm: 'vm', epoch: 1, migrationId: 'm1', host: 'a' } as const),
