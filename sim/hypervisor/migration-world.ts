@@ -23,7 +23,7 @@ import type {
 import type { OwnershipCommand, VmOwnership } from '../../src/protocols/ownership/types.ts';
 import { DwcpError, succeeded } from '../../src/util/errors.ts';
 import { Agenda } from './agenda.ts';
-import { DestinationSide } from './destination-side.ts';
+import { DestinationSide } from '../../test/protocols/migration-world/destination-side.ts';
 import { GuestModel, type HostName } from './guest-model.ts';
 import type { Fault, WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
 import { OwnershipLog } from './ownership-log.ts';

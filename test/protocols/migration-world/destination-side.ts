@@ -1,19 +1,19 @@
 /** The host that a guest comes to: its session, what a crash leaves of it, and what its node answers beside it. */
-import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
+import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import {
   type DestinationEffect,
   type DestinationInput,
   DestinationMachine,
   type DestinationOptions,
-} from '../../src/protocols/migration/destination.ts';
+} from '../../../src/protocols/migration/destination.ts';
 import type {
   ArrivalRecord,
   IncomingRecord,
   MigrationMessage,
-} from '../../src/protocols/migration/types.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
-import { GONE, REFERENCE, type WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
-import type { MigrationWorld } from './migration-world.ts';
+} from '../../../src/protocols/migration/types.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
+import { GONE, REFERENCE, type WorldOptions } from './migration-script.ts';
+import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
 
 export class DestinationSide {
   machine: DestinationMachine | null = null;
