@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { REFERENCE } from './migration-world/migration-script.ts';
-import { MigrationWorld } from '../../sim/hypervisor/migration-world.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 import {
   type DestinationInput,
   DestinationMachine,

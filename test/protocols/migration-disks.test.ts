@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MigrationWorld } from '../../sim/hypervisor/migration-world.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { assertMoved } from './migration-scenes.ts';
 

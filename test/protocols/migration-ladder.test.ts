@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MigrationWorld, type WorldOptions } from '../../sim/hypervisor/migration-world.ts';
+import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import {

@@ -6,7 +6,7 @@ import {
   type Fault,
   MigrationWorld,
   type WorldOptions,
-} from '../../sim/hypervisor/migration-world.ts';
+} from './migration-world/migration-world.ts';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';

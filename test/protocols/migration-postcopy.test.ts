@@ -7,7 +7,7 @@ import {
   type Fault,
   MigrationWorld,
   type WorldOptions,
-} from '../../sim/hypervisor/migration-world.ts';
+} from './migration-world/migration-world.ts';
 import type { SourceEffect } from '../../src/protocols/migration/source.ts';
 
 function newWorld(options: Partial<WorldOptions> = {}): MigrationWorld {

@@ -1,6 +1,6 @@
 /** Where the tests of broken moves begin, and what all of them must end with. */
 import assert from 'node:assert/strict';
-import type { MigrationWorld } from '../../sim/hypervisor/migration-world.ts';
+import type { MigrationWorld } from './migration-world/migration-world.ts';
 
 export function advanceTo(phase: string, world: MigrationWorld): MigrationWorld {
   while (world.source.phase !== phase) assert.ok(world.advance(0), `it gets to ${phase}`);

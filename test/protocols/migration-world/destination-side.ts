@@ -13,7 +13,7 @@ import type {
 } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { GONE, REFERENCE, type WorldOptions } from './migration-script.ts';
-import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
+import type { MigrationWorld } from './migration-world.ts';
 
 export class DestinationSide {
   machine: DestinationMachine | null = null;

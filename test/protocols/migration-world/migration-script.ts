@@ -14,7 +14,7 @@ import type {
 } from '../../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, type Outcome } from '../../../src/util/errors.ts';
-import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
+import type { MigrationWorld } from './migration-world.ts';
 
 export interface WorldOptions {
   readonly verify: VerifyMode;

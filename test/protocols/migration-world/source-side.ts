@@ -16,7 +16,7 @@ import {
   STALLED,
   type WorldOptions,
 } from './migration-script.ts';
-import type { MigrationWorld } from '../../../sim/hypervisor/migration-world.ts';
+import type { MigrationWorld } from './migration-world.ts';
 
 const ABORT: OwnershipCommand = {
   ...({ type: 'abort', vm: 'vm', epoch: 1, migrationId: 'm1', host: 'a' } as const),

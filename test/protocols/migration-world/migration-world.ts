@@ -8,29 +8,29 @@ import type {
   DestinationEffect,
   DestinationInput,
   DestinationMachine,
-} from '../../src/protocols/migration/destination.ts';
+} from '../../../src/protocols/migration/destination.ts';
 import type {
   SourceEffect,
   SourceInput,
   SourceMachine,
   Verification,
-} from '../../src/protocols/migration/source.ts';
+} from '../../../src/protocols/migration/source.ts';
 import type {
   MigrationMessage,
   MigrationRecord,
   MigrationTerms,
-} from '../../src/protocols/migration/types.ts';
-import type { OwnershipCommand, VmOwnership } from '../../src/protocols/ownership/types.ts';
-import { DwcpError, succeeded } from '../../src/util/errors.ts';
-import { Agenda } from './agenda.ts';
-import { DestinationSide } from '../../test/protocols/migration-world/destination-side.ts';
-import { GuestModel, type HostName } from './guest-model.ts';
-import type { Fault, WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
-import { OwnershipLog } from './ownership-log.ts';
-import { PostcopyStream } from './postcopy-stream.ts';
-import { SourceSide } from '../../test/protocols/migration-world/source-side.ts';
+} from '../../../src/protocols/migration/types.ts';
+import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
+import { DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { Agenda } from '../../../sim/hypervisor/agenda.ts';
+import { DestinationSide } from './destination-side.ts';
+import { GuestModel, type HostName } from '../../../sim/hypervisor/guest-model.ts';
+import type { Fault, WorldOptions } from './migration-script.ts';
+import { OwnershipLog } from '../../../sim/hypervisor/ownership-log.ts';
+import { PostcopyStream } from '../../../sim/hypervisor/postcopy-stream.ts';
+import { SourceSide } from './source-side.ts';
 
-export { FAULTS, type Fault, type WorldOptions } from '../../test/protocols/migration-world/migration-script.ts';
+export { FAULTS, type Fault, type WorldOptions } from './migration-script.ts';
 
 const LINK_LOST = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link was lost');
 
