@@ -22,7 +22,7 @@ import type {
 } from '../../../src/protocols/migration/types.ts';
 import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
-import { Agenda } from '../../../sim/hypervisor/agenda.ts';
+import { Agenda } from './agenda.ts';
 import { DestinationSide } from './destination-side.ts';
 import { GuestModel, type HostName } from '../../../sim/hypervisor/guest-model.ts';
 import type { Fault, WorldOptions } from './migration-script.ts';
