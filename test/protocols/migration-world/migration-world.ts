@@ -26,7 +26,7 @@ import { Agenda } from './agenda.ts';
 import { DestinationSide } from './destination-side.ts';
 import { GuestModel, type HostName } from '../../../sim/hypervisor/guest-model.ts';
 import type { Fault, WorldOptions } from './migration-script.ts';
-import { OwnershipLog } from '../../../sim/hypervisor/ownership-log.ts';
+import { OwnershipLog } from './ownership-log.ts';
 import { PostcopyStream } from '../../../sim/hypervisor/postcopy-stream.ts';
 import { SourceSide } from './source-side.ts';
 

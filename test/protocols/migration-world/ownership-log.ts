@@ -3,14 +3,14 @@
  * commands in the same order at its own pace, and starts over from the first after a restart. What
  * happens next, and when, is the world's choice.
  */
-import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../src/protocols/ownership/types.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
-import type { HostName } from './guest-model.ts';
+} from '../../../src/protocols/ownership/types.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
+import type { HostName } from '../../../sim/hypervisor/guest-model.ts';
 
 export type Answered = (outcome: Outcome<OwnershipAnswer>) => void;
 
