@@ -27,7 +27,7 @@ import { DestinationSide } from './destination-side.ts';
 import { GuestModel, type HostName } from '../../../sim/hypervisor/guest-model.ts';
 import type { Fault, WorldOptions } from './migration-script.ts';
 import { OwnershipLog } from './ownership-log.ts';
-import { PostcopyStream } from '../../../sim/hypervisor/postcopy-stream.ts';
+import { PostcopyStream } from './postcopy-stream.ts';
 import { SourceSide } from './source-side.ts';
 
 export { FAULTS, type Fault, type WorldOptions } from './migration-script.ts';
