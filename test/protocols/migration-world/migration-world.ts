@@ -24,7 +24,7 @@ import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/owner
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { Agenda } from './agenda.ts';
 import { DestinationSide } from './destination-side.ts';
-import { GuestModel, type HostName } from '../../../sim/hypervisor/guest-model.ts';
+import { GuestModel, type HostName } from './guest-model.ts';
 import type { Fault, WorldOptions } from './migration-script.ts';
 import { OwnershipLog } from './ownership-log.ts';
 import { PostcopyStream } from './postcopy-stream.ts';

@@ -10,7 +10,7 @@ import type {
   VmOwnership,
 } from '../../../src/protocols/ownership/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
-import type { HostName } from '../../../sim/hypervisor/guest-model.ts';
+import type { HostName } from './guest-model.ts';
 
 export type Answered = (outcome: Outcome<OwnershipAnswer>) => void;
 

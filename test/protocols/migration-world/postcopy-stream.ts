@@ -9,7 +9,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../src/util/errors.ts';
-import type { GuestModel, HostName } from '../../../sim/hypervisor/guest-model.ts';
+import type { GuestModel, HostName } from './guest-model.ts';
 
 const LOST = new DwcpError('ERR_DWCP_GUEST_FAILED', 'the stream is gone');
 const DONE: Outcome<void> = succeeded(undefined);
