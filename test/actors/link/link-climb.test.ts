@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { dwcp } from '#wire';
-import { onWorld, SECOND_US, streamsOf, ups, type World } from '../links-world.ts';
+import { onWorld, SECOND_US, streamsOf, ups, type World } from './links-world.ts';
 
 const MEGABYTE = 1e6;
 /** One stream reaches 100 MB/s, all together 650 MB/s: seven streams are worth it, eight are not. */

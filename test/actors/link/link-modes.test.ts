@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { LinkModeStatus, LinkReport } from '../../../src/actors/link/reports.ts';
 import type { ModeRules } from '../../../src/actors/link/spawn.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
-import { onWorld, SECOND_US, streamsOf, type TestNode, ups, type World } from '../links-world.ts';
+import { onWorld, SECOND_US, streamsOf, type TestNode, ups, type World } from './links-world.ts';
 
 /** As shipped, but for the times. */
 const RULES: ModeRules = {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { onWorld, received, SECOND_US, send, streamsOf, ups, World } from '../links-world.ts';
+import { onWorld, received, SECOND_US, send, streamsOf, ups, World } from './links-world.ts';
 
 onWorld('two nodes find each other once, with every bulk stream, and talk both ways', (world) => {
   const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];

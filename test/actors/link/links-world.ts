@@ -1,14 +1,14 @@
 /** Hosts with real link actors in the simulator's world. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { randomOf } from '../../sim/agents/group.ts';
-import { createSimActorHost } from '../../sim/models/actor-host.ts';
-import { simControl } from '../../sim/transport/control.ts';
-import type { ActorHost, ActorRef } from '../../src/actors/host/system.ts';
-import type { LinkReport } from '../../src/actors/link/reports.ts';
-import { type LinksOptions, type ModeRules, spawnLinks } from '../../src/actors/link/spawn.ts';
-import type { BulkKeys, BulkLink, BulkTransport } from '../../src/ports/transport.ts';
-import { CONTROL_PORT, LinksNetwork } from './links-network.ts';
+import { randomOf } from '../../../sim/agents/group.ts';
+import { createSimActorHost } from '../../../sim/models/actor-host.ts';
+import { simControl } from '../../../sim/transport/control.ts';
+import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
+import type { LinkReport } from '../../../src/actors/link/reports.ts';
+import { type LinksOptions, type ModeRules, spawnLinks } from '../../../src/actors/link/spawn.ts';
+import type { BulkKeys, BulkLink, BulkTransport } from '../../../src/ports/transport.ts';
+import { CONTROL_PORT, LinksNetwork } from '../links-network.ts';
 
 export const SECOND_US: number = 1_000_000;
 
