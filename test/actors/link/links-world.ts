@@ -8,7 +8,7 @@ import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkReport } from '../../../src/actors/link/reports.ts';
 import { type LinksOptions, type ModeRules, spawnLinks } from '../../../src/actors/link/spawn.ts';
 import type { BulkKeys, BulkLink, BulkTransport } from '../../../src/ports/transport.ts';
-import { CONTROL_PORT, LinksNetwork } from '../links-network.ts';
+import { CONTROL_PORT, LinksNetwork } from './links-network.ts';
 
 export const SECOND_US: number = 1_000_000;
 

@@ -1,9 +1,9 @@
 /** What tests of links do to the simulator's network: cuts, resets, a firewall, latency and load. */
-import { calmPlan, type SimHost, World } from '../../sim/index.ts';
-import { LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
-import { simBulk } from '../../sim/transport/bulk.ts';
-import { SimTcp, type TcpEnd } from '../../sim/transport/tcp.ts';
-import type { BulkLink, BulkTransport } from '../../src/ports/transport.ts';
+import { calmPlan, type SimHost, World } from '../../../sim/index.ts';
+import { LocalSockets } from '../../../sim/transport/bulk/local-socket.ts';
+import { simBulk } from '../../../sim/transport/bulk.ts';
+import { SimTcp, type TcpEnd } from '../../../sim/transport/tcp.ts';
+import type { BulkLink, BulkTransport } from '../../../src/ports/transport.ts';
 
 export const CONTROL_PORT = 1;
 const CLOSED_PORT = 9;
