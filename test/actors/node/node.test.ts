@@ -1,13 +1,13 @@
 /** The node's actor, from a wish to its receipt. The file is long because each test tells a whole move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimulatedHypervisor } from '../../sim/hypervisor/simulated-hypervisor.ts';
-import type { InstantOwnership } from '../../sim/ownership/instant-ownership.ts';
-import { encodeRecordValue } from '../../src/actors/migration/records.ts';
-import { upgrade } from '../../src/actors/node/upgrade.ts';
-import type { Storage } from '../../src/ports/storage.ts';
-import { DwcpError } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { SimulatedHypervisor } from '../../../sim/hypervisor/simulated-hypervisor.ts';
+import type { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
+import { upgrade } from '../../../src/actors/node/upgrade.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { promised } from '../../../src/util/promised.ts';
 import {
   ask,
   claimBy,
@@ -22,7 +22,7 @@ import {
   stop,
   stored,
   until,
-} from './node-world.ts';
+} from '../node-world.ts';
 
 it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
   const log = newLog();
