@@ -12,7 +12,7 @@ import {
   stop,
   type TestNode,
   until,
-} from './node-world.ts';
+} from './node/node-world.ts';
 
 const NAMES = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 

@@ -22,7 +22,7 @@ import {
   stop,
   stored,
   until,
-} from '../node-world.ts';
+} from './node-world.ts';
 
 it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
   const log = newLog();

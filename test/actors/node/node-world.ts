@@ -1,22 +1,22 @@
 /** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
-import { SimulatedHypervisor } from '../../sim/hypervisor/simulated-hypervisor.ts';
-import { InstantOwnership } from '../../sim/ownership/instant-ownership.ts';
-import { MemoryStorage } from '../../sim/storage/memory-storage.ts';
-import { createNactHost } from '../../src/actors/host/nact-host.ts';
-import type { ActorHost, ActorRef } from '../../src/actors/host/system.ts';
-import type { LinkCommand } from '../../src/actors/link/reports.ts';
-import { type NodeMessage, nodeActor } from '../../src/actors/node/node.ts';
-import { type Recovery, recover } from '../../src/actors/node/recovery.ts';
-import { NodeView } from '../../src/actors/node/view.ts';
-import type { ClaimReceipt, MigrateOptions, MigrationReceipt } from '../../src/api.ts';
-import { NO_RDMA_COUNTERS } from '../../src/ports/rdma.ts';
-import type { Storage } from '../../src/ports/storage.ts';
-import type { BulkLink } from '../../src/ports/transport.ts';
-import { systemClock } from '../../src/system/clock.ts';
-import { type Completion, DwcpError } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { SimulatedHypervisor } from '../../../sim/hypervisor/simulated-hypervisor.ts';
+import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { MemoryStorage } from '../../../sim/storage/memory-storage.ts';
+import { createNactHost } from '../../../src/actors/host/nact-host.ts';
+import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
+import type { LinkCommand } from '../../../src/actors/link/reports.ts';
+import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
+import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
+import { NodeView } from '../../../src/actors/node/view.ts';
+import type { ClaimReceipt, MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
+import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import type { BulkLink } from '../../../src/ports/transport.ts';
+import { systemClock } from '../../../src/system/clock.ts';
+import { type Completion, DwcpError } from '../../../src/util/errors.ts';
+import { promised } from '../../../src/util/promised.ts';
 
 export interface TestNode {
   readonly host: ActorHost;
