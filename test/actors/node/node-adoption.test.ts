@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimulatedHypervisor } from '../../sim/hypervisor/simulated-hypervisor.ts';
-import { InstantOwnership } from '../../sim/ownership/instant-ownership.ts';
-import { votersOf } from '../../src/actors/consensus/voters.ts';
-import type { ActorRef } from '../../src/actors/host/system.ts';
-import { Adoption } from '../../src/actors/node/adoption.ts';
-import type { NodeMessage } from '../../src/actors/node/messages.ts';
-import { NodeView } from '../../src/actors/node/view.ts';
-import type { Guest } from '../../src/ports/hypervisor.ts';
+import { SimulatedHypervisor } from '../../../sim/hypervisor/simulated-hypervisor.ts';
+import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { votersOf } from '../../../src/actors/consensus/voters.ts';
+import type { ActorRef } from '../../../src/actors/host/system.ts';
+import { Adoption } from '../../../src/actors/node/adoption.ts';
+import type { NodeMessage } from '../../../src/actors/node/messages.ts';
+import { NodeView } from '../../../src/actors/node/view.ts';
+import type { Guest } from '../../../src/ports/hypervisor.ts';
 import {
   type Completion,
   DwcpError,
   failed,
   type Outcome,
   succeeded,
-} from '../../src/util/errors.ts';
+} from '../../../src/util/errors.ts';
 
 type Adopt = Extract<NodeMessage, { readonly type: 'adopt' }>;
 
