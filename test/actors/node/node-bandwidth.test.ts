@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ActorRef } from '../../src/actors/host/system.ts';
-import type { LinkCommand } from '../../src/actors/link/reports.ts';
-import { BandwidthTable } from '../../src/actors/node/bandwidth.ts';
-import { type CpuBudget, LinkGovernor } from '../../src/actors/node/governor.ts';
-import { LinkTable } from '../../src/actors/node/links.ts';
-import type { NodeContext } from '../../src/actors/node/messages.ts';
-import { NodeView } from '../../src/actors/node/view.ts';
-import type { BulkLink } from '../../src/ports/transport.ts';
+import type { ActorRef } from '../../../src/actors/host/system.ts';
+import type { LinkCommand } from '../../../src/actors/link/reports.ts';
+import { BandwidthTable } from '../../../src/actors/node/bandwidth.ts';
+import { type CpuBudget, LinkGovernor } from '../../../src/actors/node/governor.ts';
+import { LinkTable } from '../../../src/actors/node/links.ts';
+import type { NodeContext } from '../../../src/actors/node/messages.ts';
+import { NodeView } from '../../../src/actors/node/view.ts';
+import type { BulkLink } from '../../../src/ports/transport.ts';
 
 interface Wire {
   readonly view: NodeView;
