@@ -4,8 +4,8 @@ import {
   acceptBandwidth,
   acceptMigrateOptions,
   acceptNodeOptions,
-} from '../../src/actors/node/limits.ts';
-import type { StartNodeOptions } from '../../src/api.ts';
+} from '../../../src/actors/node/limits.ts';
+import type { StartNodeOptions } from '../../../src/api.ts';
 
 const MINIMAL: StartNodeOptions = {
   id: 'a',
