@@ -4,11 +4,11 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { saveNode } from '../../src/identity/files.ts';
-import { type DwcpNode, memoryGuest, type StartNodeOptions, startNode } from '../../src/index.ts';
-import { NodeDisk } from '../../src/storage/node-disk.ts';
-import { DiskStorage } from '../../src/storage/records.ts';
+import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { saveNode } from '../../../src/identity/files.ts';
+import { type DwcpNode, memoryGuest, type StartNodeOptions, startNode } from '../../../src/index.ts';
+import { NodeDisk } from '../../../src/storage/node-disk.ts';
+import { DiskStorage } from '../../../src/storage/records.ts';
 
 const MEMORY_BYTES = 4 * 2 ** 20;
 let directory = '';
