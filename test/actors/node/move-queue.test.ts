@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { MigrationReceipt } from '../../src/api.ts';
+import type { MigrationReceipt } from '../../../src/api.ts';
 import {
   ask,
   connect,
@@ -12,7 +12,7 @@ import {
   stop,
   type TestNode,
   until,
-} from './node/node-world.ts';
+} from './node-world.ts';
 
 const NAMES = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 
