@@ -1,7 +1,7 @@
 /** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
-import { SimulatedHypervisor } from '../../../sim/hypervisor/simulated-hypervisor.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
 import { MemoryStorage } from '../../../sim/storage/memory-storage.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';

@@ -1,7 +1,7 @@
 /** The node's actor, from a wish to its receipt. The file is long because each test tells a whole move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimulatedHypervisor } from '../../../sim/hypervisor/simulated-hypervisor.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 import type { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import { upgrade } from '../../../src/actors/node/upgrade.ts';

@@ -10,9 +10,9 @@ import type {
   IncomingOptions,
   OutgoingMigration,
   RoundReport,
-} from '../../src/ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+} from '../../../src/ports/hypervisor.ts';
+import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 /** One copy of a guest on one host: what a process would be. */
 export interface SimulatedCopy {
