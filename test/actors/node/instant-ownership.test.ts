@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { InstantOwnership } from './instant-ownership.ts';
 import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
 
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { InstantOwnership } from './instant-ownership.ts';
 import { votersOf } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import { Adoption } from '../../../src/actors/node/adoption.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import { InstantOwnership } from './instant-ownership.ts';
 import { MemoryStorage } from '../../../sim/storage/memory-storage.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';

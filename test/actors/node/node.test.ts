@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import type { InstantOwnership } from '../../../sim/ownership/instant-ownership.ts';
+import type { InstantOwnership } from './instant-ownership.ts';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import { upgrade } from '../../../src/actors/node/upgrade.ts';
 import type { Storage } from '../../../src/ports/storage.ts';

@@ -2,16 +2,16 @@
  * One ownership machine that several hosts share: a log without a log, for tests of what stands on
  * the {@link Ownership} port. A command is applied when `defer` lets it, in the order of proposals.
  */
-import type { GroupView, Ownership } from '../../src/ports/ownership.ts';
-import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
-import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import type { GroupView, Ownership } from '../../../src/ports/ownership.ts';
+import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../src/protocols/ownership/types.ts';
-import { assert } from '../../src/util/assert.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+} from '../../../src/protocols/ownership/types.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 export interface InstantOwnershipOptions {
   readonly hosts: readonly string[];
