@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { dwcp } from '#wire';
-import { MemoryRaftLog } from '../../sim/raft/memory-raft-log.ts';
+import { MemoryRaftLog } from './memory-raft-log.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import { calmPlan, World } from '../../sim/index.ts';
-import { MemoryRaftLog } from '../../sim/raft/memory-raft-log.ts';
+import { MemoryRaftLog } from './memory-raft-log.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';

@@ -12,7 +12,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../src/util/errors.ts';
-import type { RaftStore } from './store.ts';
+import type { RaftStore } from '../../sim/raft/store.ts';
 
 export class MemoryRaftLog implements RaftLog {
   readonly #store: RaftStore;
