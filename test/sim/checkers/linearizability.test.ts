@@ -2,17 +2,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { checkLinearizability } from '../../sim/checkers/linearizability.ts';
+import { checkLinearizability } from '../../../sim/checkers/linearizability.ts';
 import {
   type CasRegisterInput,
   type KvInput,
   type Model,
   models,
   type RegisterInput,
-} from '../../sim/checkers/models.ts';
-import { type Operation, placed } from '../../sim/checkers/operation.ts';
-import { RepeatingSearch } from '../../sim/checkers/repeating-search.ts';
-import { Xoshiro } from '../../sim/world/random.ts';
+} from '../../../sim/checkers/models.ts';
+import { type Operation, placed } from '../../../sim/checkers/operation.ts';
+import { RepeatingSearch } from '../../../sim/checkers/repeating-search.ts';
+import { Xoshiro } from '../../../sim/world/random.ts';
 
 const MAX_MS = 5_000;
 
