@@ -1,8 +1,8 @@
 /** What the checker of keys and nonces says of one encryption after another. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Nonces } from '../../sim/checkers/nonces.ts';
-import { SimOpener, SimSealer } from '../../sim/transport/bulk/seal.ts';
+import { Nonces } from '../../../sim/checkers/nonces.ts';
+import { SimOpener, SimSealer } from '../../../sim/transport/bulk/seal.ts';
 
 const SECRET = 'aa';
 
