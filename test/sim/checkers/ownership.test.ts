@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkOwnership, type RunInterval } from '../../sim/checkers/ownership.ts';
+import { checkOwnership, type RunInterval } from '../../../sim/checkers/ownership.ts';
 
 const run = (
   host: string,
