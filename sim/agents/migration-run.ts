@@ -4,20 +4,14 @@ import type { NodeMessage } from '../../src/actors/node/node.ts';
 import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { Outcome } from '../../src/util/errors.ts';
-import { type AgentOptions, SimAgents } from './agents.ts';
-import { checkers } from '../checkers/checkers.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
-import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
+import { type SettledView, unsettled } from '../checkers/settled.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import { nodeState } from '../viewer/node-state.ts';
-import type { ClientCall } from '../world/clients.ts';
-import type { LabelledStream } from '../world/decisions.ts';
-import type { Fault, FaultKind } from '../world/fault-plan.ts';
+import type { Fault } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
-import type { Run, Scenario } from '../world/scenario.ts';
-import type { Checker } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
+import { type AgentOptions, SimAgents } from './agents.ts';
 
 export const SLOTS: readonly {
   readonly name: string;
@@ -372,4 +366,3 @@ export class MigrationRun {
     process.kill();
   }
 }
-

@@ -1,25 +1,21 @@
 /** Depth `migration`: whole agents, two VMs that are moved around by operators, faults of every model. */
 
-import type { ActorRef } from '../../src/actors/host/system.ts';
-import type { NodeMessage } from '../../src/actors/node/node.ts';
-import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
-import type { GuestKind } from '../../src/ports/hypervisor.ts';
-import type { Outcome } from '../../src/util/errors.ts';
-import { type AgentOptions, SimAgents } from '../agents/agents.ts';
+import {
+  type MigrationInput,
+  type MigrationOptions,
+  MigrationRun,
+  SLOTS,
+} from '../agents/migration-run.ts';
 import { checkers } from '../checkers/checkers.ts';
-import { GuestWrites } from '../checkers/guest-writes.ts';
-import { OneRunner } from '../checkers/one-runner.ts';
-import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
-import type { GuestProcess } from '../hypervisor/guest-process.ts';
+import { lostVms, unsettled } from '../checkers/settled.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import type { Fault, FaultKind } from '../world/fault-plan.ts';
+import type { FaultKind } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Run, Scenario } from '../world/scenario.ts';
 import type { Checker } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
-import { type MigrationInput, type MigrationOptions, MigrationRun, SLOTS } from '../agents/migration-run.ts';
 
 export type { MigrationInput, MigrationOptions };
 

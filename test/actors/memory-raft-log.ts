@@ -2,6 +2,8 @@
  * A Raft log without a format: records in a {@link RaftStore}, made durable when `sync` says so. For
  * whoever tests what stands on a log, and not the log.
  */
+
+import type { RaftStore } from '../../sim/raft/store.ts';
 import type { RaftLog, RaftWrite, SnapshotDigest } from '../../src/ports/raft-log.ts';
 import type { Snapshot } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -12,7 +14,6 @@ import {
   type Outcome,
   succeeded,
 } from '../../src/util/errors.ts';
-import type { RaftStore } from '../../sim/raft/store.ts';
 
 export class MemoryRaftLog implements RaftLog {
   readonly #store: RaftStore;

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { dwcp } from '#wire';
-import { MemoryRaftLog } from './memory-raft-log.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
@@ -12,6 +11,7 @@ import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
+import { MemoryRaftLog } from './memory-raft-log.ts';
 import { Recorder, sha256 } from './replica-world.ts';
 
 const NAMES = ['a', 'b', 'c'];

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import { calmPlan, World } from '../../sim/index.ts';
-import { MemoryRaftLog } from './memory-raft-log.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
@@ -15,6 +14,7 @@ import type { Application } from '../../src/protocols/consensus/application.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import type { Outcome } from '../../src/util/errors.ts';
+import { MemoryRaftLog } from './memory-raft-log.ts';
 
 export const GROUP = 'owners';
 export const SECOND_US: number = 1_000_000;

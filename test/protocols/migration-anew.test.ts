@@ -1,8 +1,6 @@
 /** A QEMU's move when an agent dies in its rounds: its stream is lost, and the same move begins another one. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { REFERENCE } from './migration-world/migration-script.ts';
-import { MigrationWorld } from './migration-world/migration-world.ts';
 import {
   type DestinationInput,
   DestinationMachine,
@@ -10,6 +8,8 @@ import {
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError, succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMoved } from './migration-scenes.ts';
+import { REFERENCE } from './migration-world/migration-script.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const PAGES = 20_000;
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MigrationWorld } from './migration-world/migration-world.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { assertMoved } from './migration-scenes.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
 /** The first ends within a page, the second is more than one block of digests. */

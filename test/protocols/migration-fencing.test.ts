@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MigrationWorld } from './migration-world/migration-world.ts';
 import { assertMoved } from './migration-scenes.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 
 /** Of what may happen next, which one does. */
 const orders = fc.array(fc.nat(6), { minLength: 100, maxLength: 100 });

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MigrationWorld } from './migration-world/migration-world.ts';
 import { ReturnLog, ReturnReader } from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 
 /** Before these there is nothing worth a wait, and while the two compare the guest stands still. */
 const GIVEN_UP_IN: ReadonlySet<string> = new Set([

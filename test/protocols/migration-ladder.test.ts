@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import {
@@ -11,6 +10,7 @@ import {
 } from '../../src/protocols/migration/ladder.ts';
 import { LOW_POINT_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
+import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
 const MB = 1e6;
 const MEMORY = 1000 * MB;

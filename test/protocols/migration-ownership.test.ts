@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import type { GuestKind } from '../../src/ports/hypervisor.ts';
+import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
+import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import {
   FAULTS,
   type Fault,
   MigrationWorld,
   type WorldOptions,
 } from './migration-world/migration-world.ts';
-import type { GuestKind } from '../../src/ports/hypervisor.ts';
-import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
-import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 
 const PAGES = 20_000;
 const FENCED = { type: 'fenced', epoch: 2, postcopy: false } as const;

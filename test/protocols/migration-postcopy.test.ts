@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import type { SourceEffect } from '../../src/protocols/migration/source.ts';
 import {
   FAULTS,
   type Fault,
   MigrationWorld,
   type WorldOptions,
 } from './migration-world/migration-world.ts';
-import type { SourceEffect } from '../../src/protocols/migration/source.ts';
 
 function newWorld(options: Partial<WorldOptions> = {}): MigrationWorld {
   return new MigrationWorld({ verify: 'off', pageCount: 64, postcopy: true, ...options });

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MigrationWorld } from './migration-world/migration-world.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { advanceTo, assertMoved } from './migration-scenes.ts';
+import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const PAGES = 20_000;
 

@@ -3,7 +3,11 @@ import { after, before, test } from 'node:test';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost } from '../../../src/actors/host/system.ts';
 import type { LinkReport } from '../../../src/actors/link/reports.ts';
-import { type LinksOptions, type ListeningPorts, spawnLinks } from '../../../src/actors/link/spawn.ts';
+import {
+  type LinksOptions,
+  type ListeningPorts,
+  spawnLinks,
+} from '../../../src/actors/link/spawn.ts';
 import { type Authority, createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../../src/native.ts';
 import type { BulkTransport, HostPort } from '../../../src/ports/transport.ts';

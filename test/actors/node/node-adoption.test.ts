@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import { InstantOwnership } from './instant-ownership.ts';
 import { votersOf } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import { Adoption } from '../../../src/actors/node/adoption.ts';
@@ -15,6 +13,8 @@ import {
   type Outcome,
   succeeded,
 } from '../../../src/util/errors.ts';
+import { InstantOwnership } from './instant-ownership.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 type Adopt = Extract<NodeMessage, { readonly type: 'adopt' }>;
 

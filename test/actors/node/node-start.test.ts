@@ -6,7 +6,12 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { saveNode } from '../../../src/identity/files.ts';
-import { type DwcpNode, memoryGuest, type StartNodeOptions, startNode } from '../../../src/index.ts';
+import {
+  type DwcpNode,
+  memoryGuest,
+  type StartNodeOptions,
+  startNode,
+} from '../../../src/index.ts';
 import { NodeDisk } from '../../../src/storage/node-disk.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 

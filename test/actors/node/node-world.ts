@@ -1,8 +1,6 @@
 /** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
-import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import { InstantOwnership } from './instant-ownership.ts';
 import { MemoryStorage } from '../../../sim/storage/memory-storage.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
@@ -17,6 +15,8 @@ import type { BulkLink } from '../../../src/ports/transport.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
 import { promised } from '../../../src/util/promised.ts';
+import { InstantOwnership } from './instant-ownership.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 export interface TestNode {
   readonly host: ActorHost;

@@ -1,13 +1,12 @@
 /** The node's actor, from a wish to its receipt. The file is long because each test tells a whole move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-import type { InstantOwnership } from './instant-ownership.ts';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import { upgrade } from '../../../src/actors/node/upgrade.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { promised } from '../../../src/util/promised.ts';
+import type { InstantOwnership } from './instant-ownership.ts';
 import {
   ask,
   claimBy,
@@ -23,6 +22,7 @@ import {
   stored,
   until,
 } from './node-world.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
   const log = newLog();
