@@ -5,7 +5,7 @@ export interface Placement {
   propose(goal: PlanGoal): Promise<Plan>;
   /** Whether each host could have `vm`, and what it would cost there; the best first. */
   explain(vm: string): Promise<readonly HostVerdict[]>;
-  /** Rules for `vm`, known to every host within seconds; null takes them back. */
+  /** Puts rules for `vm` into the group's log; null takes them back. Rejects as `Vms.define` does. */
   setRules(vm: string, rules: VmRules | null): Promise<void>;
   rules(): ReadonlyMap<string, VmRules>;
   /** What the links that stand will carry. */

@@ -44,15 +44,7 @@ export type RolloutOrder =
   | { readonly type: 'start'; readonly flag: Flag; readonly terms?: Partial<RolloutTerms> }
   | { readonly type: (typeof ROLLOUT_ORDERS)[number]; readonly flag: Flag };
 
-/** Of two states that hosts reached at once, the later in this list counts. */
-export const ROLLOUT_PHASES = [
-  'soaking',
-  'completed',
-  'paused',
-  'rolledBack',
-  'aborted',
-  'cleared',
-] as const;
+export const ROLLOUT_PHASES = ['soaking', 'completed', 'paused', 'rolledBack', 'aborted'] as const;
 export type RolloutPhase = (typeof ROLLOUT_PHASES)[number];
 
 export interface RolloutDecision {
@@ -87,8 +79,9 @@ export interface Flags {
   /** Replaces this host's rules until the node stops. Throws `ERR_DWCP_CONFIG`, and changes nothing, for wrong rules. */
   setRules(rules: FlagRules): void;
   /**
-   * Resolves when the order is durable on this host. Rejects with `ERR_DWCP_USAGE` for wrong terms or a wrong moment,
-   * `ERR_DWCP_NO_QUORUM` for a start without a leader, and `ERR_DWCP_UNSUPPORTED` in a `pbft` group.
+   * Resolves when the order is in the group's log. Rejects with `ERR_DWCP_USAGE` for wrong terms or a wrong moment,
+   * `ERR_DWCP_NO_QUORUM`, `ERR_DWCP_UNSUPPORTED` until all hosts are upgraded, and `ERR_DWCP_CONSENT` until enough voters of a
+   * `pbft` group were given the same order.
    */
   order(order: RolloutOrder, operator: string): Promise<void>;
 }

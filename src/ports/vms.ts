@@ -1,13 +1,14 @@
-/** VMs that the group can start by name: what an operator may ask of any agent of a group whose hosts trust each other. */
+/** VMs that the group can start by name. Under `pbft` an agent starts and stops VMs on its own host only. */
 
 export interface Vms {
   /**
-   * Resolves once a majority of the voters has stored the definition; null removes the definition. A running VM is not
+   * Resolves once the group's log has the definition; null removes the definition. A running VM is not
    * touched. Rejects with `ERR_DWCP_USAGE`, `ERR_DWCP_LOCAL_DISK` for an undeclared writable disk, or `ERR_DWCP_NO_QUORUM`,
-   * after which the definition may still come to count.
+   * after which the definition may still come to count. `ERR_DWCP_UNSUPPORTED` names hosts that need an upgrade first, and
+   * `ERR_DWCP_CONSENT` says how many more voters of a `pbft` group must define the same.
    */
   define(vm: string, definition: VmSpec | null): Promise<void>;
-  /** The definitions that this host has stored, by name. */
+  /** The definitions in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedVm[]>;
   /**
    * Starts `vm` on `host`, by default where placement says. Rejects with `ERR_DWCP_GUEST_STATE` while the VM runs,

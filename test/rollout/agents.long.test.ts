@@ -60,8 +60,9 @@ class Group {
     assert.equal(all.filter(({ value }) => value).length, hostsOn);
   }
 
-  order(order: RolloutOrder): void {
-    this.#ask((done) => this.#flags.get(this.world.hostAt(0))?.order(order, 'ann', done));
+  order(order: RolloutOrder, at = 0): void {
+    const host = this.world.hostAt(at);
+    this.#ask((done) => this.#flags.get(host)?.order(order, `operator-${host.name}`, done));
   }
 
   /** Five moves from each host; `bytesPerSecIfOn` is the planted slowdown. */
@@ -137,35 +138,39 @@ test('a roll-out goes 10, 50, 100 % although each step loses its leader', () => 
 test('a planted slowdown takes a roll-out back, and no restart forgets that', () => {
   const group = new Group();
   group.circle(100_000);
+  group.restart(group.world.hosts);
+  group.pass(3);
+  assert.match(group.status().rollout?.evidence ?? '', /on: 5 moves.*off: 10 moves/);
   group.killLeaderAndAwaitVerdict();
   group.expect('rolledBack', 0, 0);
   group.restart(group.world.hosts);
-  group.pass(1);
+  group.pass(3);
   group.expect('rolledBack', 0, 0);
 });
 
-test('without moves a roll-out pauses, and an abort needs no majority', () => {
+test('without moves a roll-out pauses, and a host that was cut off learns of an abort', () => {
   const group = new Group();
   group.pass(17);
   group.expect('paused', 10, 1);
   assert.throws(() => group.order({ type: 'start', flag }), /is paused/);
   group.order({ type: 'promote', flag });
   group.world.network.cut([0], false, 1);
-  group.order({ type: 'abort', flag });
-  assert.equal(group.status().value, false);
+  assert.throws(() => group.order({ type: 'promote', flag }), { code: 'ERR_DWCP_NO_QUORUM' });
+  group.order({ type: 'abort', flag }, 1);
   group.world.network.cut([0], false, -1);
-  group.pass(2);
+  group.pass(10);
   group.expect('aborted', 0, 0);
   group.order({ type: 'clear', flag });
   assert.deepEqual(group.status(), { flag, value: true, reason: 'DEFAULT', rollout: null });
 });
 
-test("after a change to PBFT no host takes another's word for a flag", () => {
+test('a roll-out outlasts a change to PBFT, and then takes the orders of two voters', () => {
   const group = new Group(['a', 'b', 'c', 'd']);
   group.changeToPbft();
-  assert.throws(() => group.order({ type: 'promote', flag }), { code: 'ERR_DWCP_UNSUPPORTED' });
-  group.order({ type: 'abort', flag });
-  group.pass(2);
-  const phases = group.world.hosts.map((host) => group.status(host).rollout?.phase);
-  assert.deepEqual(phases, ['aborted', 'soaking', 'soaking', 'soaking']);
+  assert.throws(() => group.order({ type: 'promote', flag }), { code: 'ERR_DWCP_CONSENT' });
+  assert.throws(() => group.order({ type: 'abort', flag }, 1), { code: 'ERR_DWCP_CONSENT' });
+  group.expect('soaking', 10, 1);
+  group.order({ type: 'promote', flag }, 2);
+  group.pass(1);
+  group.expect('soaking', 50, 2);
 });

@@ -3,23 +3,15 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { pino } from 'pino';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
-import { acceptOrder, decodeRollout, encodeRollout } from '../../src/actors/rollout/forms.ts';
+import { acceptOrder, ROLLOUTS } from '../../src/actors/rollout/forms.ts';
 import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
-import { type FlagRule, ROLLOUT_PHASES } from '../../src/ports/rollout.ts';
+import type { FlagRule } from '../../src/ports/rollout.ts';
 import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
 import { evaluate } from '../../src/protocols/rollout/evaluation.ts';
 import { DEFAULT_TERMS, obey } from '../../src/protocols/rollout/orders.ts';
-import {
-  atStep,
-  decided,
-  merge,
-  type Rollout,
-  type SeenMove,
-  withMoves,
-} from '../../src/protocols/rollout/rollout.ts';
+import { type Rollout, type SeenMove, withMoves } from '../../src/protocols/rollout/rollout.ts';
 import { judge } from '../../src/protocols/rollout/verdict.ts';
 import { OpenCalls } from '../../src/util/open-calls.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
@@ -27,12 +19,12 @@ import { seededStream } from '../../src/util/seeded-stream.ts';
 const flag = 'encoding-v3';
 
 function started(): Rollout {
-  const outcome = obey(
-    undefined,
-    { order: { type: 'start', flag }, operator: 'ann', hosts: ['a', 'b'], leader: 'a' },
-    'a',
-  );
-  assert.ok(outcome.ok);
+  const outcome = obey(null, {
+    order: { type: 'start', flag },
+    operator: 'ann',
+    hosts: ['a', 'b'],
+  });
+  assert.ok(outcome.ok && outcome.value);
   return outcome.value;
 }
 
@@ -84,34 +76,14 @@ test('a verdict needs more moves the closer the result is to the tolerance', () 
   }
 });
 
-test('hosts end with the same roll-out in whatever order they hear each other', () => {
-  const bit = fc.nat(1);
-  const rollouts = fc
-    .tuple(
-      fc.record({ run: bit, orders: bit, step: bit, phase: fc.constantFrom(...ROLLOUT_PHASES) }),
-      fc.subarray([...movesOf(3, 1)]),
-    )
-    .map(([fields, moves]) => withMoves({ ...started(), ...fields }, moves));
-  const property = fc.property(rollouts, rollouts, rollouts, (a, b, c) => {
-    assert.deepEqual(merge(merge(a, b), c), merge(a, merge(c, merge(b, a))));
-  });
-  fc.assert(property, { seed: 1, numRuns: 1000 });
-});
-
-test("a roll-back outranks another leader's steps forward", () => {
-  const back = decided(started(), 'rolledBack', 'a', '');
-  assert.equal(merge({ ...atStep(started(), 2, 'b', ''), orders: 5 }, back), back);
-});
-
-test('a roll-out crosses the wire whole, and an impossible roll-out not at all', () => {
+test('a roll-out is read from the log whole, and an impossible roll-out not at all', () => {
   const rollout = withMoves(
     { ...started(), terms: { ...DEFAULT_TERMS, tolerancePercent: 0 } },
     movesOf(300, 1, 2),
   );
   assert.equal(rollout.moves.length, 500);
-  assert.deepEqual(decodeRollout(encodeRollout(rollout)), rollout);
-  assert.equal(decodeRollout(encodeRollout({ ...rollout, step: 2 })), null);
-  assert.equal(decodeRollout(Uint8Array.of(255)), null);
+  assert.deepEqual(ROLLOUTS.schema.parse(JSON.parse(JSON.stringify(rollout))), rollout);
+  assert.equal(ROLLOUTS.schema.safeParse({ ...rollout, step: 2 }).success, false);
   assert.throws(
     () => acceptOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
     /rise to 100/,

@@ -4,6 +4,7 @@
  */
 import type { Random } from '../../ports/random.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
+import { UPGRADED_MARK } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 
 /** One start of the agent; see `begin` in `protocols/ownership/types.ts`. */
@@ -63,7 +64,8 @@ export function beginLife(
       });
     }
     const isJoined = place.isJoined || place.founders?.includes(host) === true;
-    const next = { life: life + 1, nonce: hex(random.bytes(NONCE_BYTES)) };
+    const nonce = UPGRADED_MARK + hex(random.bytes(NONCE_BYTES)).slice(UPGRADED_MARK.length);
+    const next = { life: life + 1, nonce };
     keepLife(storage, next, (kept) => {
       done(kept.ok ? succeeded({ ...next, ...place, isJoined }) : kept);
     });

@@ -35,7 +35,7 @@ export type OwnerMessage =
       readonly proposal: Proposal;
       readonly outcome: Outcome<Uint8Array>;
     }
-  /** The era had ended: the next one may have begun by now. */
+  /** The log could not take the proposal yet. */
   | { readonly type: 'again'; readonly proposal: Proposal }
   /** Patience is over for one that still waits for `begin`. */
   | { readonly type: 'expired'; readonly proposal: Proposal }
@@ -54,6 +54,7 @@ interface Proposal {
 type Context = ActorContext<OwnerMessage>;
 
 const NEXT_ERA_US = 50_000;
+const UPGRADE_US = 500_000;
 const MAILBOX_LIMIT = 4096;
 /** Proposals of this host that nobody answered yet. */
 const PROPOSALS_MAX = 1024;
@@ -159,18 +160,28 @@ class Owner {
       return this.#send(proposal, context);
     }
     const answer = outcome.ok ? answerOf(outcome.value) : outcome;
-    if (answer.ok && !answer.value.ok && answer.value.code === 'eraOver') {
-      return this.#awaitNextEra(proposal, context);
+    const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
+    if (refusal === 'eraOver')
+      return this.#retry(proposal, NEXT_ERA_US, failed(betweenEras()), context);
+    // A founder that is just starting has not yet told the log of its version.
+    if (refusal === 'unknownVm' && proposal.command.type === 'barrier') {
+      return this.#retry(proposal, UPGRADE_US, answer, context);
     }
     if (proposal === this.#join) return this.#joined(answer, context);
     if (proposal === this.#begin) return this.#begun(answer, context);
     context.effect(() => proposal.done(answer));
   }
 
-  #awaitNextEra(proposal: Proposal, context: Context): void {
-    const againUs = context.nowUs() + NEXT_ERA_US;
-    if (againUs > (proposal.deadlineUs ?? againUs)) {
-      return context.effect(() => proposal.done(failed(betweenEras())));
+  /** `last` is the answer once too little patience is left for another try. */
+  #retry(
+    proposal: Proposal,
+    afterUs: number,
+    last: Outcome<OwnershipAnswer>,
+    context: Context,
+  ): void {
+    const againUs = context.nowUs() + afterUs;
+    if (proposal.deadlineUs !== null && againUs + afterUs > proposal.deadlineUs) {
+      return context.effect(() => proposal.done(last));
     }
     this.#sent += 1;
     context.setTimer(`again-${proposal.id}`, againUs, { type: 'again', proposal });

@@ -8,14 +8,15 @@ import type {
   PlanGoal,
   VmRules,
 } from '../../ports/placement.ts';
+import { NO_RULES } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { Judge } from '../../protocols/placement/judge.ts';
-import type { RuleBook } from '../../protocols/placement/rule-book.ts';
 import { verdicts } from '../../protocols/placement/verdicts.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
+import type { Shelf } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
 import type { LinkRates } from './link-rates.ts';
@@ -29,7 +30,7 @@ import type { PlacementParts } from './spawn.ts';
 export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementNews>;
   readonly plans: PlanTable;
-  readonly book: RuleBook;
+  readonly rules: Shelf<VmRules>;
   readonly history: MoveHistory;
   readonly rates: LinkRates;
   /** For the actor of defined VMs, which only a node with real hypervisors spawns. */
@@ -95,19 +96,16 @@ export class PlacementFace implements Placement {
   }
 
   setRules(vm: string, rules: VmRules | null): Promise<void> {
-    return this.#ask<void>((done) => {
-      const parsed = rules === null ? null : parseRules(JSON.stringify(rules));
-      return {
-        type: 'setRules',
-        vm: accept(guestName, 'the name of a VM', vm),
-        rules: parsed,
-        done,
-      };
+    return this.#calls.begin<void>((done) => {
+      const name = accept(guestName, 'the name of a VM', vm);
+      const parsed = parseRules(JSON.stringify(rules ?? NO_RULES));
+      const isEmpty = JSON.stringify(parsed) === JSON.stringify(NO_RULES);
+      this.#placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
     });
   }
 
   rules(): ReadonlyMap<string, VmRules> {
-    return this.#placement.book.rules();
+    return this.#placement.rules.all();
   }
 
   forecasts(): readonly PeerForecast[] {

@@ -2,11 +2,10 @@
  * The actor of placement: answers what this host has and runs, plans over what all hosts say, runs plans, and moves the
  * VMs of this host that somebody's plan asks for.
  */
-import type { Plan, PlanGoal, VmRules } from '../../ports/placement.ts';
-import type { StoredRecord } from '../../ports/storage.ts';
+import type { Plan, PlanGoal } from '../../ports/placement.ts';
+import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import type { MoveReport } from '../../protocols/placement/plan-run.ts';
-import type { RuleBook } from '../../protocols/placement/rule-book.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
@@ -14,7 +13,6 @@ import { HostTable } from './hosts.ts';
 import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
 import type { PlanTable } from './plans.ts';
-import { type RuleNews, RuleTable, type RuleTableParts } from './rules.ts';
 import {
   type Attempt,
   decodePlacement,
@@ -36,19 +34,12 @@ type Question =
 
 export type PlacementCommand =
   | Question
-  | { readonly type: 'stop'; readonly planId: string; readonly done: Completion<Plan> }
-  | {
-      readonly type: 'setRules';
-      readonly vm: string;
-      readonly rules: VmRules | null;
-      readonly done: Completion<void>;
-    };
+  | { readonly type: 'stop'; readonly planId: string; readonly done: Completion<Plan> };
 
 export type PlacementNews =
   | PeerNews
   | PlacementCommand
   | MoveEnded
-  | RuleNews
   /** Only a plan that outlives this agent begins. */
   | {
       readonly type: 'planStored';
@@ -59,7 +50,8 @@ export type PlacementNews =
   | { readonly type: 'plansRead'; readonly outcome: Outcome<readonly StoredRecord[]> }
   | { readonly type: 'beat' };
 
-export interface PlacementOptions extends OrderedMovesParts, Omit<RuleTableParts, 'tell'> {
+export interface PlacementOptions extends OrderedMovesParts {
+  readonly storage: Storage;
   /** Of the configuration. */
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
@@ -67,7 +59,7 @@ export interface PlacementOptions extends OrderedMovesParts, Omit<RuleTableParts
   readonly send: (peer: string, body: Uint8Array) => void;
   /** Of this host; read by others, changed here. */
   readonly plans: PlanTable;
-  readonly book: RuleBook;
+  readonly rules: () => Cluster['rules'];
 }
 
 type Context = ActorContext<PlacementNews>;
@@ -101,29 +93,24 @@ class PlacementRoom {
   readonly #hosts: HostTable;
   readonly #moves: OrderedMoves;
   readonly #plans: PlanTable;
-  readonly #rules: RuleTable;
   readonly #records: PlanRecords;
   /** For the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
+  /** A restarted agent knows no rules before that, and so checks no step. */
+  #hasReadLog = false;
 
   constructor(options: PlacementOptions, context: Context) {
-    const { peers, ownFacts, book } = options;
+    const { peers, ownFacts, rules } = options;
     this.#options = options;
     this.#hosts = new HostTable({
       peers,
       own: ownFacts,
-      rules: () => book.rules(),
+      rules,
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
     this.#moves = new OrderedMoves(options);
     this.#plans = options.plans;
-    const tell: RuleTableParts['tell'] = (entries, to) => {
-      for (const peer of to === null ? this.#hosts.linked : [to]) {
-        this.#send(peer, { type: 'ruleNews', entries });
-      }
-    };
-    this.#rules = new RuleTable({ ...options, tell }, book, context);
     this.#records = new PlanRecords(options.storage);
     const read = context.completion<readonly StoredRecord[]>((outcome) => {
       return { type: 'plansRead', outcome };
@@ -137,8 +124,7 @@ class PlacementRoom {
   receive(news: PlacementNews, context: Context): void {
     switch (news.type) {
       case 'linkUp':
-        this.#hosts.up(news.peer);
-        return this.#rules.greet(news.peer, context);
+        return this.#hosts.up(news.peer);
       case 'linkDown':
         return this.#hosts.down(news.peer);
       case 'envelope': {
@@ -167,11 +153,6 @@ class PlacementRoom {
         context.effect(() => this.#records.save(this.#plans.list()));
         return context.effect(() => news.done(stopped));
       }
-      case 'setRules':
-        return this.#rules.set(news.vm, news.rules, news.done, context);
-      case 'rulesRead':
-      case 'rulesStored':
-        return this.#rules.receive(news, context);
       case 'plansRead': {
         const records = news.outcome.ok ? news.outcome.value : [];
         for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
@@ -196,14 +177,14 @@ class PlacementRoom {
         return this.#report(peer, message, this.#moves.order(message, peer, context), context);
       case 'moveReport':
         return this.#reported(peer, message, message.report, context);
-      case 'ruleNews':
-        return this.#rules.heard(message.entries, context);
     }
   }
 
   #beat(context: Context): void {
     this.#answerWaiting(context);
-    if (this.#plans.isRunning) {
+    const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
+    this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
+    if (this.#plans.isRunning && this.#hasReadLog) {
       const cluster = this.#hosts.cluster(context.nowUs());
       for (const { from, move } of this.#plans.beat(context.nowUs(), cluster)) {
         this.#order(from, move, context);

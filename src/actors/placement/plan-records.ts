@@ -2,7 +2,8 @@
 import type { Plan } from '../../ports/placement.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Completion } from '../../util/errors.ts';
-import { planSchema, readJson } from './schemas.ts';
+import { readJson } from '../../util/input/json.ts';
+import { planSchema } from './schemas.ts';
 
 const PREFIX = 'plans/';
 /** A VM has a refusal for each host, and a record must stay small. */

@@ -1,7 +1,9 @@
-/** Rules of a VM as JSON: what operators, peers and the disk say is checked here. */
+/** Rules of a VM as JSON: what operators and the log say is checked here. */
 import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
-import { checked, readJson } from './schemas.ts';
+import { readJson } from '../../util/input/json.ts';
+import type { DocumentKind } from '../consensus/shelf.ts';
+import { checked } from './schemas.ts';
 
 const word = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
 
@@ -22,6 +24,8 @@ const schema: z.ZodType<VmRules> = z.strictObject({
   maxDowntimeMs: z.number().int().min(1).max(3_600_000).nullable(),
   priority: z.enum(['urgent', 'normal', 'background']).default('normal'),
 });
+
+export const RULES: DocumentKind<VmRules> = { prefix: 'rules/', schema };
 
 const JSON_MAX = 10_000;
 

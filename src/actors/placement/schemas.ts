@@ -135,12 +135,3 @@ export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hi
   const words = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
   throw new DwcpError('ERR_DWCP_USAGE', words.join(': '), { hint });
 }
-
-/** Null for text that is no JSON. */
-export function readJson(json: string): unknown {
-  try {
-    return JSON.parse(json);
-  } catch {
-    return null;
-  }
-}

@@ -1,7 +1,7 @@
 /** Placement among the other actors of a node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import { NO_LIMITS } from '../../ports/placement.ts';
-import { RuleBook } from '../../protocols/placement/rule-book.ts';
+import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import type { ActorHost } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { capacityGauge } from './capacity-gauge.ts';
@@ -11,10 +11,12 @@ import { MoveHistory } from './move-history.ts';
 import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
 import { type PlacementOptions, placementActor } from './placement.ts';
 import { PlanTable } from './plans.ts';
+import { RULES } from './rules-json.ts';
 
 export interface PlacementParts
   extends Pick<OwnFactsParts, 'self' | 'labels'>,
-    Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'log'> {
+    Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage'>,
+    Pick<ShelfParts, 'applied'> {
   readonly options: Pick<
     StartNodeOptions,
     'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth'
@@ -32,7 +34,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const { peers, links, router, options } = parts;
   const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
-  const book = new RuleBook();
+  const rules = new Shelf(parts, RULES);
   const history = new MoveHistory();
   const rates = new LinkRates(parts.view, history, migrationBandwidth);
   const limits = { ...NO_LIMITS, ...options.placement };
@@ -43,7 +45,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
     placementActor({
       ...parts,
       plans,
-      book,
+      rules: () => rules.all(),
       history,
       migrationBandwidth,
       peers: () => peers.list().map(({ id }) => id),
@@ -52,5 +54,5 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
     }),
   );
   router.register(PREFIX, actor, 'lose');
-  return { actor, plans, book, history, rates, host, parts };
+  return { actor, plans, rules, history, rates, host, parts };
 }

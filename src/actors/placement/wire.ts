@@ -3,15 +3,12 @@ import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { MoveOrder, MoveReport } from '../../protocols/placement/plan-run.ts';
-import type { RuleEntry } from '../../protocols/placement/rule-book.ts';
-import { decodeEntry, encodeEntry } from './rules.ts';
 import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMove)
-  | { readonly type: 'ruleNews'; readonly entries: readonly RuleEntry[] }
   | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt);
 
 /** One try of one move of a plan. */
@@ -55,8 +52,6 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
       return { hostReply: replyToWire(message.facts) };
     case 'moveOrder':
       return { moveOrder: message };
-    case 'ruleNews':
-      return { ruleNews: { entries: message.entries.map(encodeEntry) } };
     case 'moveReport': {
       const { report } = message;
       const {
@@ -85,14 +80,10 @@ function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties
 }
 
 function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
-  const { hostQuery, hostReply, moveOrder, moveReport, ruleNews } = wire;
+  const { hostQuery, hostReply, moveOrder, moveReport } = wire;
   if (hostQuery) return { type: 'hostQuery' };
   if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
   if (moveOrder) return { type: 'moveOrder', ...orderSchema.parse(moveOrder) };
-  if (ruleNews) {
-    const entries = (ruleNews.entries ?? []).map(decodeEntry).filter((entry) => entry !== null);
-    return { type: 'ruleNews', entries };
-  }
   if (!moveReport) return null;
   const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;
   const report: MoveReport =

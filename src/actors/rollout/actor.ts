@@ -1,99 +1,46 @@
 /** The shell of the roll-out core. */
-import type { RolloutOrder } from '../../ports/rollout.ts';
-import type { StoredRecord } from '../../ports/storage.ts';
-import type { RolloutCore, RolloutEffect, RolloutInput } from '../../protocols/rollout/core.ts';
-import { type Completion, failed, type Outcome } from '../../util/errors.ts';
+import { FLAGS, type Flag } from '../../ports/rollout.ts';
+import { RolloutCore } from '../../protocols/rollout/core.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
 import type { Moved } from './choices.ts';
-import { decodeRollout, encodeRollout } from './forms.ts';
+import type { Rollouts } from './rollouts.ts';
 
-/** On `full` an order is refused by its sender, and a move is left out of the evidence. */
-export type RolloutMessage =
-  | PeerNews
-  | Moved
-  | {
-      readonly type: 'order';
-      readonly order: RolloutOrder;
-      readonly operator: string;
-      readonly done: Completion<void>;
-    }
-  | { readonly type: 'read'; readonly records: Outcome<readonly StoredRecord[]> }
-  | { readonly type: 'timer' };
+/** On `full` a move is left out of the evidence. */
+export type RolloutMessage = PeerNews | Moved | { readonly type: 'look' };
 
-const RECORDS = 'rollout/';
+const LOOK_EVERY_US = 1_000_000;
 
 export function rolloutActor(
-  core: RolloutCore,
-  parts: ProtocolParts,
+  rollouts: Rollouts,
+  { self, ownership, log }: ProtocolParts,
 ): SpawnOptions<RolloutCore, RolloutMessage> {
-  const complain: Completion<void> = (outcome) => {
-    if (!outcome.ok) parts.log({ code: outcome.error.code }, 'a roll-out was not stored');
+  // A liar's evidence could carry any verdict.
+  const trustsPeers = (): boolean => ownership.group().consensus?.engine !== 'pbft';
+  const review = (core: RolloutCore, flag: Flag, nowUs: number): void => {
+    const rollout = rollouts.withEvidence(flag);
+    const revision = rollouts.document(flag)?.revision ?? 0;
+    const isJudge = rollout !== null && ownership.group().leader === self && trustsPeers();
+    for (const effect of core.step({ flag, revision, rollout, isJudge, nowUs })) {
+      // A verdict that the log does not take is reached again at the next look.
+      if (effect.type === 'propose') rollouts.put(flag, effect.rollout, () => {});
+      else log({ audit: 'rollout', flag, ...rollout?.decisions.at(-1) }, 'a roll-out changed');
+    }
+  };
+  const look = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
+    for (const flag of FLAGS) review(core, flag, context.nowUs());
+    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+    return core;
   };
   return {
     name: 'rollout',
     mailboxLimit: 4096,
-    initialState: (context) => {
-      const read = context.completion<readonly StoredRecord[]>((records) => ({
-        type: 'read',
-        records,
-      }));
-      context.effect(() => parts.storage.list(RECORDS, read));
-      return core;
-    },
-    behavior: (state, message, context) => {
-      const done = message.type === 'order' ? message.done : complain;
-      for (const input of inputsOf(message, parts)) {
-        const effects = state.step({ ...input, nowUs: context.nowUs() });
-        for (const effect of effects) perform(effect, parts, done, context);
-      }
-      return state;
+    initialState: (context) => look(new RolloutCore(self), context),
+    behavior: (core, message, context) => {
+      if (message.type === 'moved' && trustsPeers())
+        context.effect(() => rollouts.witness(message));
+      return message.type === 'look' ? look(core, context) : core;
     },
   };
-}
-
-/** A roll-out takes every host at its word, and so stands still for as long as the group runs PBFT. */
-export function trustsPeers({ ownership }: ProtocolParts): boolean {
-  return ownership.group().consensus?.engine !== 'pbft';
-}
-
-function inputsOf(message: RolloutMessage, parts: ProtocolParts): readonly RolloutInput[] {
-  const { group, ownership } = parts;
-  switch (message.type) {
-    case 'order':
-      return [{ ...message, hosts: group.hosts(), leader: ownership.group().leader }];
-    case 'timer':
-      return [{ type: 'timer', leader: trustsPeers(parts) ? ownership.group().leader : null }];
-    case 'read':
-      // Peers tell again what this disk has lost.
-      return message.records.ok ? message.records.value.flatMap(({ value }) => heard(value)) : [];
-    case 'envelope':
-      if (!trustsPeers(parts)) return [];
-      return group.hosts().includes(message.peer) ? heard(message.envelope.body) : [];
-    default:
-      return [message];
-  }
-}
-
-function heard(bytes: Uint8Array | null | undefined): readonly RolloutInput[] {
-  const rollout = bytes && decodeRollout(bytes);
-  return rollout ? [{ type: 'heard', rollout }] : [];
-}
-
-function perform(
-  effect: RolloutEffect,
-  { storage, send, log }: ProtocolParts,
-  done: Completion<void>,
-  context: ActorContext<RolloutMessage>,
-): void {
-  if (effect.type === 'setTimer') return context.setTimer('gossip', effect.atUs, { type: 'timer' });
-  context.effect(() => {
-    if (effect.type === 'refuse') return done(failed(effect.error));
-    const { flag, decisions } = effect.rollout;
-    if (effect.type === 'audit')
-      return log({ audit: 'rollout', flag, ...decisions.at(-1) }, 'a roll-out changed');
-    if (effect.type === 'send') return send(effect.peer, encodeRollout(effect.rollout));
-    storage.put(`${RECORDS}${flag}`, encodeRollout(effect.rollout), done);
-  });
 }

@@ -1,13 +1,17 @@
 /** The flags that moves from this host began with, kept until each move ends and becomes evidence. */
 import type { MigrationStatus } from '../../api.ts';
 import type { Flag } from '../../ports/rollout.ts';
-import type { RolloutInput } from '../../protocols/rollout/core.ts';
+import type { SeenMove } from '../../protocols/rollout/rollout.ts';
 
 /** More than can wait and run at once. A move that is refused never reports an end. */
 const REMEMBERED_MAX = 2048;
 const GIB = 2 ** 30;
 
-export type Moved = Extract<RolloutInput, { readonly type: 'moved' }>;
+export interface Moved {
+  readonly type: 'moved';
+  readonly flag: Flag;
+  readonly move: SeenMove;
+}
 
 export class FlagChoices {
   /** Every flag is on in a node that speaks no roll-outs. */
@@ -30,7 +34,7 @@ export class FlagChoices {
     this.#chosen.delete(id);
     if (phase === 'cancelled') return [];
     const isSound = receipt !== null && receipt.differentPages === 0;
-    const msPerGib = isSound ? (receipt.totalMs * GIB) / Math.max(1, totalBytes) : null;
+    const msPerGib = isSound ? Math.round((receipt.totalMs * GIB) / Math.max(1, totalBytes)) : null;
     return [...chosen].map(([flag, isOn]) => ({
       type: 'moved',
       flag,

@@ -1,4 +1,4 @@
-/** The flags of one node: its own rules, the group's roll-outs, and the protocol that keeps the roll-outs. */
+/** The flags of one node: its own rules and the group's roll-outs. */
 import {
   FLAGS,
   type Flag,
@@ -9,19 +9,21 @@ import {
   type RolloutOrder,
   type RolloutStatus,
 } from '../../ports/rollout.ts';
-import { RolloutCore } from '../../protocols/rollout/core.ts';
 import { evaluate } from '../../protocols/rollout/evaluation.ts';
+import { obey } from '../../protocols/rollout/orders.ts';
 import { includes, isOpen, percentOf } from '../../protocols/rollout/rollout.ts';
 import { judge } from '../../protocols/rollout/verdict.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { assert } from '../../util/assert.ts';
+import type { Completion } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
-import { type RolloutMessage, rolloutActor, trustsPeers } from './actor.ts';
+import { rolloutActor } from './actor.ts';
 import { acceptOrder, acceptRules } from './forms.ts';
+import { Rollouts } from './rollouts.ts';
 
 export class NodeFlags {
   readonly protocol: Protocol = {
@@ -29,14 +31,12 @@ export class NodeFlags {
     spawn: (host, parts) => this.#spawn(host, parts),
   };
   readonly #self: string;
-  readonly #core: RolloutCore;
   #rules: FlagRules = {};
   #parts: ProtocolParts | null = null;
-  #actor: ActorRef<RolloutMessage> | null = null;
+  #rollouts: Rollouts | null = null;
 
   constructor(self: string) {
     this.#self = self;
-    this.#core = new RolloutCore(self);
   }
 
   /** What an embedder holds; `calls` ends the open orders when the node stops. */
@@ -59,35 +59,33 @@ export class NodeFlags {
   }
 
   order(order: RolloutOrder, operator: string, done: Completion<void>): void {
-    const isRetreat = order.type === 'abort' || order.type === 'clear';
-    if (!isRetreat && this.#parts !== null && !trustsPeers(this.#parts)) {
-      const hint = 'Set the flag on each host, in its flagsFile.';
-      return done(
-        failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'a pbft group has no roll-outs', { hint })),
-      );
-    }
-    if (this.#actor?.tell({ type: 'order', order, operator, done }) === 'accepted') return;
-    done(failed(new DwcpError('ERR_DWCP_CLOSED', `node "${this.#self}" takes no order now`)));
+    const [parts, rollouts] = [this.#parts, this.#rollouts];
+    assert(parts !== null && rollouts !== null, 'the node has started');
+    parts.log({ audit: 'rollout', ...order, by: operator }, 'an order for a roll-out was given');
+    const next = () =>
+      obey(rollouts.withEvidence(order.flag), { order, operator, hosts: parts.group.hosts() });
+    rollouts.change(order.flag, next, done);
   }
 
   #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
     const { flags: choices, events$ } = parts.view;
     this.#parts = parts;
     choices.isOn = (flag) => this.#valueOf(flag).value;
-    this.#actor = host.spawn(rolloutActor(this.#core, parts));
+    this.#rollouts = new Rollouts(parts);
+    const actor = host.spawn(rolloutActor(this.#rollouts, parts));
     events$.subscribe((event) => {
       if (event.type !== 'migration') return;
-      for (const moved of choices.evidenceIn(event.status)) this.#actor?.tell(moved);
+      for (const moved of choices.evidenceIn(event.status)) actor.tell(moved);
     });
-    return this.#actor;
+    return actor;
   }
 
   #valueOf(flag: Flag): FlagValue {
-    return evaluate(flag, this.#self, this.#rules[flag] ?? {}, this.#core.rolloutOf(flag));
+    return evaluate(flag, this.#self, this.#rules[flag] ?? {}, this.#rollouts?.get(flag) ?? null);
   }
 
   #rolloutOf(flag: Flag): RolloutStatus | null {
-    const rollout = this.#core.rolloutOf(flag);
+    const rollout = this.#rollouts?.withEvidence(flag) ?? null;
     if (rollout === null) return null;
     const { terms, phase, moves, decisions } = rollout;
     const hosts = this.#parts?.group.hosts().filter((host) => includes(rollout, host)) ?? [];

@@ -1,6 +1,5 @@
-/** Rules, orders and roll-outs as they come from files, operators and peers: each is checked here, once. */
+/** Rules, orders and roll-outs as they come from files, operators and the log: each is checked here, once. */
 import { z } from 'zod';
-import { dwcp } from '#wire';
 import {
   FLAGS,
   type FlagRules,
@@ -9,9 +8,17 @@ import {
   type RolloutOrder,
 } from '../../ports/rollout.ts';
 import { DEFAULT_TERMS } from '../../protocols/rollout/orders.ts';
-import { DECISIONS_MAX, isOpen, MOVES_MAX, type Rollout } from '../../protocols/rollout/rollout.ts';
+import {
+  DECISIONS_MAX,
+  isOpen,
+  MOVES_MAX,
+  type Rollout,
+  type SeenMove,
+} from '../../protocols/rollout/rollout.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
 import { nodeId } from '../../util/input/name.ts';
+import type { DocumentKind } from '../consensus/shelf.ts';
 
 const SOAK_MS_MAX = 30 * 86_400_000;
 
@@ -54,11 +61,8 @@ const move = z.object({
 const rollout = z
   .object({
     flag,
-    run: count,
-    origin: host,
     terms,
     cuts: z.array(count),
-    orders: count,
     step: count,
     phase,
     decisions: z
@@ -70,6 +74,13 @@ const rollout = z
   // An open roll-out has a next step.
   .refine((each) => each.step + Number(isOpen(each)) < each.cuts.length);
 
+export const ROLLOUTS: DocumentKind<Rollout> = {
+  prefix: 'rollout/',
+  schema: rollout,
+  // An order bears the name of the operator who gave it first.
+  seconds: (own, draft) => unsigned(own) === unsigned(draft),
+};
+
 export function acceptRules(value: unknown): FlagRules {
   const hint = `The flags are ${FLAGS.join(', ')}; each takes enabled, deny, allow and percent.`;
   return accept(rules, value, 'ERR_DWCP_CONFIG', hint);
@@ -79,17 +90,14 @@ export function acceptOrder(value: unknown): RolloutOrder {
   return accept(order, value, 'ERR_DWCP_USAGE', 'See: dwcp rollout start --help');
 }
 
-export function encodeRollout(value: Rollout): Uint8Array {
-  return dwcp.Rollout.encode(value as unknown as dwcp.Rollout).finish();
+export function readMove(note: string): SeenMove | null {
+  return move.safeParse(readJson(note)).data ?? null;
 }
 
-/** Null for damaged bytes, and for a flag that only a newer release knows. */
-export function decodeRollout(bytes: Uint8Array): Rollout | null {
-  try {
-    return rollout.parse(dwcp.Rollout.decode(bytes));
-  } catch {
-    return null;
-  }
+function unsigned(value: Rollout): string {
+  const last = value.decisions.at(-1);
+  const decisions = value.decisions.map((each) => (each === last ? { ...each, by: '' } : each));
+  return JSON.stringify(rollout.parse({ ...value, decisions }));
 }
 
 function accept<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCode, hint: string): T {

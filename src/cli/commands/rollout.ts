@@ -14,7 +14,7 @@ const HELP = {
   pause: 'stay at this step',
   resume: 'soak a paused step again, with the moves seen so far',
   promote: 'take the next step without a verdict',
-  abort: 'turn the flag off for new moves; needs no majority',
+  abort: 'turn the flag off for new moves',
   clear: "forget an ended roll-out: each host's flags file counts again",
 } as const;
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };

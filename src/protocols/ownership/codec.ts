@@ -5,6 +5,7 @@
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
 import type {
+  DocumentDraft,
   OwnershipAnswer,
   OwnershipCommand,
   OwnershipOrigin,
@@ -31,6 +32,9 @@ const COMMANDS = [
   'vouch',
   'consent',
   'withdraw',
+  'put',
+  'annotate',
+  'barrier',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -52,6 +56,7 @@ const REFUSALS: readonly OwnershipRefusal[] = [
   'unfitMotion',
   'notFenced',
   'notVouched',
+  'otherRevision',
 ];
 
 /** The place of a seat is its byte. */
@@ -82,6 +87,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'begin':
       return writer.name(command.host).number(command.life).name(command.nonce).finish();
     case 'join':
+    case 'barrier':
       return writer.name(command.host).finish();
     case 'locate':
       return writer.name(command.host).name(command.address).finish();
@@ -100,6 +106,11 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writeConsent(writer.number(command.era), command).finish();
     case 'withdraw':
       return writer.number(command.era).name(command.host).finish();
+    case 'put':
+      return writeDraft(writer, command).finish();
+    case 'annotate':
+      writer.name(command.host).name(command.key).number(command.revision);
+      return writer.name(command.note).finish();
   }
 }
 
@@ -129,6 +140,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'begin':
       return { type, host: name(), life: reader.number(), nonce: name() };
     case 'join':
+    case 'barrier':
       return { type, host: name() };
     case 'locate':
       return { type, host: name(), address: name() };
@@ -143,6 +155,10 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, era: reader.number(), ...readConsent(reader) };
     case 'withdraw':
       return { type, era: reader.number(), host: name() };
+    case 'put':
+      return { type, ...readDraft(reader) };
+    case 'annotate':
+      return { type, host: name(), key: name(), revision: reader.number(), note: name() };
     default:
       return reader.damaged(null);
   }
@@ -221,4 +237,14 @@ export function readSeat(reader: ByteReader): {
     seat: SEATS[reader.byte()] ?? reader.damaged('none'),
     replaces: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
+}
+
+export function writeDraft(writer: ByteWriter, draft: DocumentDraft): ByteWriter {
+  writer.name(draft.host).name(draft.key).number(draft.revision);
+  return writer.optional(draft.text, (text) => writer.document(text));
+}
+
+export function readDraft(reader: ByteReader): DocumentDraft {
+  const [host, key, revision] = [reader.name(), reader.name(), reader.number()];
+  return { host, key, revision, text: reader.optional(() => reader.document()) };
 }

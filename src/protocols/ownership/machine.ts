@@ -4,16 +4,18 @@ import type { Application } from '../consensus/application.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
+import { Documents } from './documents.ts';
 import { HostTable } from './hosts.ts';
 import { rule, type VmCommand, type VmRecord } from './rules.ts';
 import { Testimonies } from './testimonies.ts';
-import type {
-  EngineName,
-  HostCommand,
-  OwnershipAnswer,
-  OwnershipCommand,
-  OwnershipRefusal,
-  VmOwnership,
+import {
+  type EngineName,
+  type HostCommand,
+  type OwnershipAnswer,
+  type OwnershipCommand,
+  type OwnershipRefusal,
+  UPGRADED_MARK,
+  type VmOwnership,
 } from './types.ts';
 
 /** Part of the replicated state's meaning: the same on every replica. */
@@ -57,6 +59,7 @@ export class OwnershipMachine implements Application {
   readonly hosts: HostTable;
   readonly charter: Charter;
   readonly testimonies: Testimonies;
+  readonly documents: Documents;
   #vms: Map<string, VmRecord> = new Map();
   #lives: Map<string, HostLife> = new Map();
   /** The highest epoch of a VM that is gone: a namesake begins above it, so no epoch ever returns. */
@@ -69,6 +72,7 @@ export class OwnershipMachine implements Application {
     this.hosts = new HostTable(options.founders ?? [], this.#limits.hosts);
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
+    this.documents = new Documents(this.hosts, this.charter);
   }
 
   get(vm: string): VmOwnership | null {
@@ -82,6 +86,14 @@ export class OwnershipMachine implements Application {
 
   lifeOf(host: string): HostLife | null {
     return this.#lives.get(host) ?? null;
+  }
+
+  /** The hosts that may still run the first version. That version could only found a group, and only under Raft. */
+  notUpgraded(): readonly string[] {
+    const { number, engine } = this.charter.era;
+    if (number > 1 || engine === 'pbft') return [];
+    const founders = this.hosts.founders.filter((host) => this.hosts.has(host));
+    return founders.filter((host) => !this.lifeOf(host)?.nonce.startsWith(UPGRADED_MARK));
   }
 
   /** Bytes that are no command of ours change nothing, and are answered like a VM nobody knows. */
@@ -104,6 +116,12 @@ export class OwnershipMachine implements Application {
       case 'fence':
       case 'vouch':
         return answerOf(this.testimonies.apply(command, this.get(command.vm)));
+      case 'put':
+      case 'annotate':
+      case 'barrier':
+        // The first version answers so to a command that it does not know, and snapshots hold answers.
+        if (this.notUpgraded().length > 0) return refused('unknownVm');
+        return answerOf(this.documents.apply(command));
       default:
         return this.#applyToVm(command);
     }
@@ -195,11 +213,12 @@ export class OwnershipMachine implements Application {
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
     }
-    // The first version knows neither, and reads the state as long as it ends here.
-    if (!this.charter.isFounding || !this.testimonies.isEmpty) {
+    // The first version knows nothing of what follows, and reads the state as long as it ends here.
+    if (!this.charter.isFounding || !this.testimonies.isEmpty || !this.documents.isUnused) {
       this.charter.write(writer);
       this.testimonies.write(writer);
     }
+    if (!this.documents.isUnused) this.documents.write(writer);
     return writer.finish();
   }
 
@@ -228,6 +247,7 @@ export class OwnershipMachine implements Application {
       this.charter.read(reader);
       this.testimonies.read(reader);
     }
+    this.documents.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
     this.#tellDifferences(before);

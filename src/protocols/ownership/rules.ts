@@ -3,6 +3,7 @@
  * late, repeated or from an earlier life changes nothing, and an aborted migration stays aborted.
  */
 import type {
+  DocumentCommand,
   EraCommand,
   HostCommand,
   OwnershipCommand,
@@ -22,7 +23,7 @@ const ABORTED_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<
   OwnershipCommand,
-  HostCommand | EraCommand | Testimony | { readonly type: 'begin' }
+  HostCommand | EraCommand | Testimony | DocumentCommand | { readonly type: 'begin' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

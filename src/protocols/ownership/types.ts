@@ -115,6 +115,28 @@ export interface Testimony {
   readonly inFavourOf: string;
 }
 
+/** The text that `host` wants the document `key` to have; null removes the document. */
+export interface DocumentDraft {
+  readonly host: string;
+  readonly key: string;
+  /** The revision that is replaced; 0 for a new document. */
+  readonly revision: number;
+  readonly text: string | null;
+}
+
+export type DocumentCommand =
+  | ({ readonly type: 'put' } & DocumentDraft)
+  /** Adds a note, no longer than a name, to a revision. */
+  | ({ readonly type: 'annotate'; readonly note: string } & Omit<DocumentDraft, 'text'>)
+  /** Changes nothing. A host that has applied its barrier has applied all that was decided before. */
+  | { readonly type: 'barrier'; readonly host: string };
+
+/**
+ * Begins the nonce of an agent that knows documents. The first version keeps a nonce without reading it, so replicas of both
+ * versions agree on which hosts were upgraded. Nonces of the first version are hexadecimal.
+ */
+export const UPGRADED_MARK = 'v2';
+
 /**
  * Every command is idempotent: proposed twice, it answers the second time what it answered the first,
  * as long as nothing else happened to the VM.
@@ -123,6 +145,7 @@ export type OwnershipCommand =
   | HostCommand
   | EraCommand
   | Testimony
+  | DocumentCommand
   /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
   /** Its guest ended on the host that owns it. A prepared migration must be aborted first. */
@@ -187,7 +210,7 @@ export type OwnershipRefusal =
   | 'notDestination'
   | 'sameHost'
   | 'clonedDirectory'
-  /** The table of VMs or hosts has its most entries. */
+  /** The table of VMs, hosts or documents has its most entries. */
   | 'full'
   /** No host of the group, or none any more. */
   | 'unknownHost'
@@ -202,8 +225,10 @@ export type OwnershipRefusal =
   | 'unfitMotion'
   /** The log does not have the source's fence yet. */
   | 'notFenced'
-  /** Too few voters vouch for the claim. */
-  | 'notVouched';
+  /** Too few voters vouch for the claim, or for the text of a document. */
+  | 'notVouched'
+  /** The document changed meanwhile. */
+  | 'otherRevision';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */
 export type OwnershipAnswer =

@@ -11,8 +11,10 @@ export const DEFAULT_TERMS: RolloutTerms = {
   tolerancePercent: 10,
 };
 
-/** The phases in which each order is taken. A flag that never had a roll-out counts as `cleared`. */
-const TAKEN_IN: Readonly<Record<RolloutOrder['type'], readonly RolloutPhase[]>> = {
+type Phase = RolloutPhase | 'cleared';
+
+/** The phases in which each order is taken. A flag without a roll-out is `cleared`. */
+const TAKEN_IN: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> = {
   start: ['completed', 'rolledBack', 'aborted', 'cleared'],
   pause: ['soaking', 'paused'],
   resume: ['paused'],
@@ -24,52 +26,36 @@ const LEADS_TO = {
   pause: 'paused',
   resume: 'soaking',
   abort: 'aborted',
-  clear: 'cleared',
 } as const;
 
 export interface GivenOrder {
   readonly order: RolloutOrder;
   readonly operator: string;
-  /** The hosts of the group, and its leader. */
+  /** The hosts of the group. */
   readonly hosts: readonly string[];
-  readonly leader: string | null;
 }
 
-export function obey(
-  known: Rollout | undefined,
-  given: GivenOrder,
-  self: string,
-): Outcome<Rollout> {
+/** Null stands for no roll-out, before and after. */
+export function obey(known: Rollout | null, given: GivenOrder): Outcome<Rollout | null> {
   const { order, operator } = given;
+  const { type } = order;
   const phase = known?.phase ?? 'cleared';
-  if (!TAKEN_IN[order.type].includes(phase)) return failed(wrongMoment(order, phase));
-  if (order.type === 'start' || known === undefined)
-    return start((known?.run ?? 0) + 1, given, self);
-  const ordered = { ...known, orders: known.orders + 1 };
-  if (order.type === 'promote')
-    return succeeded(atStep(ordered, known.step + 1, operator, order.type));
-  return succeeded(decided(ordered, LEADS_TO[order.type], operator, order.type));
+  if (!TAKEN_IN[type].includes(phase)) return failed(wrongMoment(order, phase));
+  if (type === 'start' || known === null) return succeeded(start(given));
+  if (type === 'clear') return succeeded(null);
+  if (type === 'promote') return succeeded(atStep(known, known.step + 1, operator, type));
+  return succeeded(decided(known, LEADS_TO[type], operator, type));
 }
 
-function start(
-  run: number,
-  { order, operator, hosts, leader }: GivenOrder,
-  origin: string,
-): Outcome<Rollout> {
-  if (leader === null) {
-    const hint = '"dwcp status" names the hosts that are not heard.';
-    return failed(
-      new DwcpError('ERR_DWCP_NO_QUORUM', 'no leader would judge the roll-out', { hint }),
-    );
-  }
+function start({ order, operator, hosts }: GivenOrder): Rollout {
   const { flag } = order;
   const terms = { ...DEFAULT_TERMS, ...('terms' in order && order.terms) };
   const cuts = terms.steps.map((percent) => cutFor(flag, hosts, percent));
-  const blank = { orders: 0, step: 0, phase: 'soaking', decisions: [], moves: [] } as const;
-  return succeeded(atStep({ flag, run, origin, terms, cuts, ...blank }, 0, operator, 'start'));
+  const blank = { step: 0, phase: 'soaking', decisions: [], moves: [] } as const;
+  return atStep({ flag, terms, cuts, ...blank }, 0, operator, 'start');
 }
 
-function wrongMoment({ type, flag }: RolloutOrder, phase: RolloutPhase): DwcpError {
+function wrongMoment({ type, flag }: RolloutOrder, phase: Phase): DwcpError {
   const state =
     phase === 'cleared' ? `${flag} has no roll-out` : `the roll-out of ${flag} is ${phase}`;
   const possible = Object.entries(TAKEN_IN).filter(([, phases]) => phases.includes(phase));

@@ -1,14 +1,5 @@
-/**
- * A roll-out is a value that hosts merge. Merging is commutative, associative and idempotent, so hosts agree once they have
- * heard each other. Taking a roll-out back outranks every step forward, and so needs no majority.
- */
-import {
-  type Flag,
-  ROLLOUT_PHASES,
-  type RolloutDecision,
-  type RolloutPhase,
-  type RolloutTerms,
-} from '../../ports/rollout.ts';
+/** A roll-out: its terms, its step, and the evidence so far. The group's log holds one for each flag. */
+import type { Flag, RolloutDecision, RolloutPhase, RolloutTerms } from '../../ports/rollout.ts';
 import { bucketOf } from './buckets.ts';
 
 /** Kept with the flag, and as many without. */
@@ -17,15 +8,9 @@ export const DECISIONS_MAX = 32;
 
 export interface Rollout {
   readonly flag: Flag;
-  /** Counts the starts for this flag. */
-  readonly run: number;
-  /** The host that took the start; tells two starts of the same moment apart. */
-  readonly origin: string;
   readonly terms: RolloutTerms;
   /** For each step, the bucket below which hosts have the flag. Fixed at the start, so a joining host changes no other. */
   readonly cuts: readonly number[];
-  /** Counts operators' orders, which outrank what a leader decided meanwhile. */
-  readonly orders: number;
   /** Index into `terms.steps`. */
   readonly step: number;
   readonly phase: RolloutPhase;
@@ -84,25 +69,4 @@ export function withMoves(rollout: Rollout, more: readonly SeenMove[]): Rollout 
   const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   const arm = (isOn: boolean) => sorted.filter((move) => move.isOn === isOn).slice(0, MOVES_MAX);
   return { ...rollout, moves: [...arm(true), ...arm(false)] };
-}
-
-export function merge(a: Rollout, b: Rollout): Rollout {
-  if (isLater(a, b)) return a;
-  return isLater(b, a) ? b : withMoves(a, b.moves);
-}
-
-export function isLater(a: Rollout, b: Rollout): boolean {
-  const others = rankOf(b);
-  for (const [index, own] of rankOf(a).entries()) {
-    const other = others[index] ?? own;
-    if (own !== other) return own > other;
-  }
-  return false;
-}
-
-function rankOf(rollout: Rollout): readonly (number | string)[] {
-  const { run, origin, orders, step, decisions } = rollout;
-  const phase = ROLLOUT_PHASES.indexOf(rollout.phase);
-  const words = decisions.map(({ by, reason }) => `${by} ${reason}`).join();
-  return [run, origin, isTakenBack(rollout) ? phase : 0, orders, step, phase, words];
 }

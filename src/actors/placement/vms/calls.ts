@@ -8,9 +8,9 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
+import { readJson } from '../../../util/input/json.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { PeerNews } from '../../router.ts';
-import { readJson } from '../schemas.ts';
 
 interface Call {
   readonly type: 'call';
@@ -36,7 +36,6 @@ export interface CallParts {
   readonly send: (peer: string, body: Uint8Array) => void;
   /** `request` is unchecked. */
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
-  readonly onLink: (peer: string) => void;
 }
 
 type Context = ActorContext<CallNews>;
@@ -75,7 +74,7 @@ class Calls {
       case 'linkDown':
         return this.#giveUp((call) => call.peer === news.peer, context);
       case 'linkUp':
-        return context.effect(() => this.#parts.onLink(news.peer));
+        return;
       case 'envelope':
         return this.#heard(news.peer, news.envelope.body ?? new Uint8Array(), context);
       case 'served':

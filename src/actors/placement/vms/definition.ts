@@ -15,6 +15,7 @@ import type { VmSpec } from '../../../ports/vms.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
+import type { DocumentKind } from '../../consensus/shelf.ts';
 import { amount, checked, name, text } from '../schemas.ts';
 
 export interface Definition {
@@ -42,10 +43,18 @@ const specSchema: z.ZodType<VmSpec> = z
   ])
   .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
 
-export const definitionSchema: z.ZodType<Definition> = z.object({
-  spec: specSchema,
-  images: z.object({ host: name, epoch: amount }).nullable(),
-});
+export const DEFINITIONS: DocumentKind<Definition> = {
+  prefix: 'vm/',
+  schema: z.object({
+    spec: specSchema,
+    images: z.object({ host: name, epoch: amount }).nullable(),
+  }),
+  // Local disks are those of the voter that defined the VM first.
+  seconds: (own, { spec, images }, voter) =>
+    own.images !== null &&
+    images?.host === voter &&
+    JSON.stringify(spec) === JSON.stringify(own.spec),
+};
 
 /** Checked when a VM is defined, and again by the host that starts the VM. Throws a coded error. */
 export function acceptSpec(said: unknown): VmSpec {

@@ -9,20 +9,14 @@ import { DwcpError } from '../../../util/errors.ts';
 import { accept } from '../../../util/input/form.ts';
 import { guestName, shellWord } from '../../../util/input/name.ts';
 import type { OpenCalls } from '../../../util/open-calls.ts';
-import { complete } from '../../../util/promised.ts';
+import { complete, promised } from '../../../util/promised.ts';
 import type { ActorRef } from '../../host/system.ts';
 import type { SpawnedNode } from '../../node/spawn.ts';
 import { unknownVm } from '../plans.ts';
 import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
 import { chooseHost, refuseSecondCopy } from './choice.ts';
 import { acceptSpec, checkImages, factsOf } from './definition.ts';
-import {
-  type DefinitionHosts,
-  entrySchema,
-  readDefinition,
-  writeDefinition,
-} from './definitions.ts';
-import { ENTRIES_PER_WRITE, VmHost, type VmHostParts, type VmRequest } from './vm-host.ts';
+import { undefinedVm, VmHost, type VmHostParts, type VmRequest } from './vm-host.ts';
 
 const PREFIX = 'vms';
 const APPLIED_WITHIN_MS = 20_000;
@@ -33,13 +27,6 @@ export class VmsFace implements Vms {
   readonly #calls: OpenCalls;
   readonly #host: VmHost;
   readonly #actor: ActorRef<CallNews>;
-  readonly #hosts: DefinitionHosts = {
-    all: () => [this.#self, ...this.#node.peers.list().map(({ id }) => id)],
-    voters: () => this.#node.ownership.group().voters,
-    read: async (host, vm) =>
-      entrySchema.nullable().parse(await this.#ask(host, { type: 'read', vm })),
-    write: (host, entry) => this.#ask(host, { type: 'write', entries: [entry] }),
-  };
 
   constructor(parts: VmHostParts, calls: OpenCalls) {
     const { placement } = parts.node;
@@ -51,56 +38,50 @@ export class VmsFace implements Vms {
     this.#actor = placement.host.spawn(
       callActor({
         send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
-        serve: (request, done) => complete(() => this.#host.serve(request), done),
-        // A peer that misses the greeting is told when a definition is next read.
-        onLink: (peer) => void this.#greet(peer).catch(() => {}),
+        serve: (request, done) => complete(() => this.#host.servePeer(request), done),
       }),
     );
     router.register(PREFIX, this.#actor, 'lose');
   }
 
-  async define(vm: string, said: VmSpec | null): Promise<void> {
-    this.#check(vm);
-    const spec = said === null ? null : acceptSpec(said);
-    if (spec === null && (await readDefinition(this.#hosts, vm)) === null) throw undefinedVm(vm);
-    const hasImages = spec?.kind === 'qemu' && spec.localDisks.length > 0;
-    const images = hasImages ? { host: this.#self, epoch: this.#host.lastEpoch(vm) } : null;
-    const author = `${this.#self} ${this.#newId()}`;
-    await writeDefinition(this.#hosts, { vm, author, definition: spec && { spec, images } });
+  define(vm: string, said: VmSpec | null): Promise<void> {
+    const { definitions } = this.#host;
+    return this.#run(async () => {
+      accept(guestName, 'the name of a VM', vm);
+      const spec = said === null ? null : acceptSpec(said);
+      await promised<void>((done) => definitions.catchUp(done));
+      if (spec === null && definitions.document(vm) === undefined) throw undefinedVm(vm);
+      const hasImages = spec?.kind === 'qemu' && spec.localDisks.length > 0;
+      const images = hasImages ? { host: this.#self, epoch: this.#host.lastEpoch(vm) } : null;
+      await promised<void>((done) => definitions.put(vm, spec && { spec, images }, done));
+    });
   }
 
-  async list(): Promise<readonly DefinedVm[]> {
-    const entries = [...(await this.#host.store.entries()).values()];
-    entries.sort((a, b) => (a.vm < b.vm ? -1 : 1));
-    return entries.flatMap(({ vm, definition }) => {
-      if (definition === null) return [];
-      const { spec } = definition;
+  list(): Promise<readonly DefinedVm[]> {
+    const defined = [...this.#host.definitions.all()].map(([vm, { spec }]) => {
       const owner = this.#node.ownership.get(vm)?.owner ?? null;
-      return [{ vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes }];
+      return { vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes };
     });
+    return Promise.resolve(defined);
   }
 
   async start(vm: string, options: { readonly host?: string } = {}): Promise<VmPlace> {
-    this.#check(vm);
-    const definition = await readDefinition(this.#hosts, vm);
-    if (definition === null) throw undefinedVm(vm);
-    const cluster = await this.#calls.begin<Cluster>((done) => {
-      const told = this.#node.placement.actor.tell({ type: 'survey', done });
-      if (told !== 'accepted') throw tooManyCalls();
-    });
+    accept(guestName, 'the name of a VM', vm);
+    const definition = await this.#run(() => this.#host.definition(vm));
+    const cluster = await this.#survey();
     const { owner = null, epoch = 0 } = this.#node.ownership.get(vm) ?? {};
     refuseSecondCopy(vm, owner, cluster);
-    const wanted = options.host ?? definition.images?.host;
+    const wanted = options.host ?? (this.#host.trustsPeers ? definition.images?.host : this.#self);
     const host = chooseHost(factsOf(vm, definition.spec), wanted, cluster);
     checkImages(vm, definition, host, epoch);
     if (owner !== null && owner !== host) await this.#ask(owner, { type: 'giveUp', vm });
-    await this.#ask(host, { type: 'start', vm, definition });
+    await this.#ask(host, { type: 'start', vm });
     await this.#applied(() => this.#node.ownership.get(vm)?.owner === host, notApplied(vm, host));
     return { vm, host };
   }
 
   async stop(vm: string, { force = false }: { readonly force?: boolean } = {}): Promise<VmPlace> {
-    this.#check(vm);
+    accept(guestName, 'the name of a VM', vm);
     const { ownership } = this.#node;
     const host = ownership.get(vm)?.owner;
     if (host === undefined) throw unknownVm(vm, []);
@@ -116,20 +97,20 @@ export class VmsFace implements Vms {
   #applied(holds: () => boolean, late: DwcpError): Promise<unknown> {
     const inTime = timeout({ first: APPLIED_WITHIN_MS, with: () => throwError(() => late) });
     const held$ = this.#node.view.events$.pipe(startWith(null), filter(holds), inTime);
-    return this.#calls.begin((done) => complete(() => firstValueFrom(held$), done));
+    return this.#run(() => firstValueFrom(held$));
   }
 
-  async #greet(peer: string): Promise<void> {
-    const entries = [...(await this.#host.store.entries()).values()];
-    while (entries.length > 0) {
-      await this.#call(peer, { type: 'write', entries: entries.splice(0, ENTRIES_PER_WRITE) });
-    }
+  #survey(): Promise<Cluster> {
+    return this.#calls.begin((done) => {
+      const told = this.#node.placement.actor.tell({ type: 'survey', done });
+      if (told !== 'accepted') throw tooManyCalls();
+    });
   }
 
   #ask(host: string, request: VmRequest): Promise<unknown> {
     if (this.#node.view.links.has(host)) return this.#call(host, request);
     if (host !== this.#self) return Promise.reject(unanswered(host));
-    return this.#calls.begin((done) => complete(() => this.#host.serve(request), done));
+    return this.#run(() => this.#host.serve(request));
   }
 
   #call(peer: string, request: VmRequest): Promise<unknown> {
@@ -139,20 +120,14 @@ export class VmsFace implements Vms {
     });
   }
 
-  #check(vm: string): void {
-    this.#host.checkTrust();
-    accept(guestName, 'the name of a VM', vm);
+  /** Rejects when the node stops, whatever `work` waits for. */
+  #run<T>(work: () => Promise<T>): Promise<T> {
+    return this.#calls.begin((done) => complete(work, done));
   }
 
   #newId(): string {
     return Buffer.from(this.#node.placement.parts.random.bytes(8)).toString('hex');
   }
-}
-
-function undefinedVm(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
-    hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
-  });
 }
 
 function stillOn(vm: string): DwcpError {

@@ -1,4 +1,4 @@
-/** What this host does for whichever agent was asked to define, start or stop a VM. */
+/** What this host does for whichever agent was asked to start or stop a VM. */
 import { z } from 'zod';
 import type { StartNodeOptions } from '../../../api.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
@@ -6,28 +6,21 @@ import { DEFAULT_QEMU } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed } from '../../../util/errors.ts';
 import { promised } from '../../../util/promised.ts';
+import { Shelf } from '../../consensus/shelf.ts';
 import type { SpawnedNode } from '../../node/spawn.ts';
 import { checked, vmName } from '../schemas.ts';
 import { tooManyCalls } from './calls.ts';
-import { checkImages, type Definition, definitionSchema, guestOf } from './definition.ts';
-import { type DefinitionEntry, DefinitionStore, entrySchema } from './definitions.ts';
+import { checkImages, DEFINITIONS, type Definition, guestOf } from './definition.ts';
 
 export type VmRequest =
-  | { readonly type: 'read'; readonly vm: string }
-  | { readonly type: 'write'; readonly entries: readonly DefinitionEntry[] }
   /** To the host that claimed a VM which is to start elsewhere. */
   | { readonly type: 'giveUp'; readonly vm: string }
-  | { readonly type: 'start'; readonly vm: string; readonly definition: Definition }
+  | { readonly type: 'start'; readonly vm: string }
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean };
 
-/** So many of the largest definitions fit into a frame. */
-export const ENTRIES_PER_WRITE = 8;
-
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
-  z.object({ type: z.literal('read'), vm: vmName }),
-  z.object({ type: z.literal('write'), entries: z.array(entrySchema).max(ENTRIES_PER_WRITE) }),
   z.object({ type: z.literal('giveUp'), vm: vmName }),
-  z.object({ type: z.literal('start'), vm: vmName, definition: definitionSchema }),
+  z.object({ type: z.literal('start'), vm: vmName }),
   z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean() }),
 ]);
 
@@ -38,30 +31,34 @@ export interface VmHostParts {
 }
 
 export class VmHost {
-  readonly store: DefinitionStore;
+  readonly definitions: Shelf<Definition>;
   readonly #parts: VmHostParts;
 
   constructor(parts: VmHostParts) {
     this.#parts = parts;
-    this.store = new DefinitionStore(parts.node.placement.parts.storage);
+    this.definitions = new Shelf(parts.node.placement.parts, DEFINITIONS);
   }
 
-  async serve(said: unknown): Promise<unknown> {
-    this.checkTrust();
+  get trustsPeers(): boolean {
+    return this.#parts.node.ownership.group().consensus?.engine === 'raft';
+  }
+
+  /** Without trust, the word of one host must not start or end a guest on another host. */
+  async servePeer(said: unknown): Promise<unknown> {
     const request = checked(requestSchema, said, 'a request about a VM', 'Update all agents.');
-    const { options, node, adopt } = this.#parts;
+    if (this.trustsPeers) return await this.serve(request);
+    const { id } = this.#parts.options;
+    const what = `"${id}" takes no orders from other hosts while the group runs pbft`;
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: `Ask the agent of ${id}.` });
+  }
+
+  async serve(request: VmRequest): Promise<unknown> {
+    const { node } = this.#parts;
     switch (request.type) {
-      case 'read':
-        return (await this.store.entries()).get(request.vm) ?? null;
-      case 'write':
-        return Promise.all(request.entries.map((entry) => this.store.keep(entry)));
       case 'giveUp':
         return promised((done) => node.adoption.giveUp(request.vm, done));
-      case 'start': {
-        const { vm, definition } = request;
-        checkImages(vm, definition, options.id, this.lastEpoch(vm));
-        return adopt(guestOf(vm, definition.spec, options.qemu ?? DEFAULT_QEMU));
-      }
+      case 'start':
+        return this.#parts.adopt(await this.#guest(request.vm));
       case 'stop':
         return promised<void>((done) => {
           const { vm: guestName, force } = request;
@@ -78,11 +75,24 @@ export class VmHost {
     return Math.max(node.ownership.get(vm)?.epoch ?? 0, ...images.map(({ epoch }) => epoch));
   }
 
-  /** Without trust, the word of one host must not start or end a guest on another host. */
-  checkTrust(): void {
-    if (this.#parts.node.ownership.group().consensus?.engine === 'raft') return;
-    const what = 'hosts that do not trust each other define, start and stop no VMs for each other';
-    const hint = 'Start QEMU on its host, and then: dwcp vm adopt';
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+  /** The latest definition: no VM starts from a definition that was replaced before the call. */
+  async definition(vm: string): Promise<Definition> {
+    await promised<void>((done) => this.definitions.catchUp(done));
+    const definition = this.definitions.get(vm);
+    if (definition === null) throw undefinedVm(vm);
+    return definition;
   }
+
+  async #guest(vm: string): Promise<GuestHandle> {
+    const { id, qemu = DEFAULT_QEMU } = this.#parts.options;
+    const definition = await this.definition(vm);
+    checkImages(vm, definition, id, this.lastEpoch(vm));
+    return guestOf(vm, definition.spec, qemu);
+  }
+}
+
+export function undefinedVm(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
+    hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
+  });
 }

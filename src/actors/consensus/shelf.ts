@@ -1,0 +1,142 @@
+/** A shelf: the documents of one kind in the group's log, as checked values by name. */
+import type { z } from 'zod';
+import type { Ownership } from '../../ports/ownership.ts';
+import type { LoggedDocument } from '../../protocols/ownership/documents.ts';
+import type { DocumentCommand, OwnershipRefusal } from '../../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import type { AppliedLog } from './applied-log.ts';
+import { notTaken } from './change-errors.ts';
+
+export interface ShelfParts {
+  readonly self: string;
+  readonly ownership: Pick<Ownership, 'propose'>;
+  readonly applied: Pick<AppliedLog, 'machine'>;
+}
+
+export interface DocumentKind<T> {
+  /** Begins the keys in the log, and has at most 15 bytes. */
+  readonly prefix: string;
+  /** A document that does not fit counts as absent. */
+  readonly schema: z.ZodType<T>;
+  /** Whether the draft of `voter` means the same as `own`. Voters need equal texts, so this host then repeats that draft. */
+  readonly seconds?: (own: T, draft: T, voter: string) => boolean;
+}
+
+const PATIENCE_MS = 10_000;
+
+export class Shelf<T> {
+  readonly #parts: ShelfParts;
+  readonly #kind: DocumentKind<T>;
+  readonly #values = new WeakMap<LoggedDocument, T | null>();
+
+  constructor(parts: ShelfParts, kind: DocumentKind<T>) {
+    this.#parts = parts;
+    this.#kind = kind;
+  }
+
+  document(name: string): LoggedDocument | undefined {
+    return this.#parts.applied.machine.documents.byKey.get(this.#kind.prefix + name);
+  }
+
+  /** As far as this host has applied the log; see {@link Shelf.catchUp}. */
+  get(name: string): T | null {
+    const document = this.document(name);
+    if (document === undefined) return null;
+    if (!this.#values.has(document)) this.#values.set(document, this.#parse(document.text));
+    return this.#values.get(document) ?? null;
+  }
+
+  /** Sorted by name. */
+  all(): ReadonlyMap<string, T> {
+    const { prefix } = this.#kind;
+    const keys = [...this.#parts.applied.machine.documents.byKey.keys()];
+    const all = new Map<string, T>();
+    for (const key of keys.filter((each) => each.startsWith(prefix)).sort()) {
+      const name = key.slice(prefix.length);
+      const value = this.get(name);
+      if (value !== null) all.set(name, value);
+    }
+    return all;
+  }
+
+  /** Completes once this host has applied all that the group had decided before the call. */
+  catchUp(done: Completion<void>): void {
+    this.#propose({ type: 'barrier', host: this.#parts.self }, done);
+  }
+
+  /** Catches up, and puts what `next` answers then. */
+  change(name: string, next: () => Outcome<T | null>, done: Completion<void>): void {
+    this.catchUp((caughtUp) => {
+      const value = caughtUp.ok ? next() : caughtUp;
+      if (value.ok) this.put(name, value.value, done);
+      else done(value);
+    });
+  }
+
+  /** Replaces the revision that this host sees now, and fails if the log has a later revision. Null removes the document. */
+  put(name: string, value: T | null, done: Completion<void>): void {
+    const about = this.#about(name);
+    const text = value === null ? null : this.#textOf(about.key, value);
+    this.#propose({ type: 'put', ...about, text }, done);
+  }
+
+  annotate(name: string, note: string, done: Completion<void>): void {
+    this.#propose({ type: 'annotate', ...this.#about(name), note }, done);
+  }
+
+  #about(name: string) {
+    const revision = this.document(name)?.revision ?? 0;
+    return { host: this.#parts.self, key: this.#kind.prefix + name, revision };
+  }
+
+  #textOf(key: string, value: T): string {
+    const { self, applied } = this.#parts;
+    const seconded = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
+      const draft = host === self ? null : this.#parse(text ?? '');
+      return draft !== null && this.#kind.seconds?.(value, draft, host);
+    });
+    return JSON.stringify(
+      seconded ? this.#parse(seconded.text ?? '') : this.#kind.schema.parse(value),
+    );
+  }
+
+  #parse(text: string): T | null {
+    return this.#kind.schema.safeParse(readJson(text)).data ?? null;
+  }
+
+  #propose(command: DocumentCommand, done: Completion<void>): void {
+    this.#parts.ownership.propose(command, PATIENCE_MS, (outcome) => {
+      if (!outcome.ok) return done(outcome);
+      const answer = outcome.value;
+      done(answer.ok ? succeeded(undefined) : failed(this.#explain(answer.code, command)));
+    });
+  }
+
+  #explain(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
+    const { self, applied } = this.#parts;
+    if (code === 'unknownVm') {
+      const hosts = applied.machine.notUpgraded().join(', ');
+      const what = `the log takes no definitions, rules or roll-outs until this release has run on ${hosts}`;
+      const hint =
+        'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
+      return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+    }
+    if (code === 'notVouched' && command.type === 'put') {
+      const missing = Math.max(1, applied.machine.documents.votersMissing(command));
+      const what = `the word of ${self} is noted, but under consensus "pbft" no single host is believed`;
+      const hint = `Run the same command on ${missing} more of the voters.`;
+      return new DwcpError('ERR_DWCP_CONSENT', what, { hint });
+    }
+    if (code === 'otherRevision') {
+      const hint = 'Look at that change, and repeat yours if it is still wanted.';
+      return new DwcpError('ERR_DWCP_USAGE', 'another change of the same thing came first', {
+        hint,
+      });
+    }
+    if (code !== 'full') return notTaken(code);
+    return new DwcpError('ERR_DWCP_LIMIT', 'the log has no room for more definitions and rules', {
+      hint: 'Remove those of VMs that are gone: "dwcp vm undefine VM" and "dwcp vm set VM --clear".',
+    });
+  }
+}

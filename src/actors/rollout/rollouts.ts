@@ -1,0 +1,26 @@
+/** The roll-outs in the group's log: a document for each flag, and a note for each move that ended since the last decision. */
+import type { Flag } from '../../ports/rollout.ts';
+import { isOpen, type Rollout, withMoves } from '../../protocols/rollout/rollout.ts';
+import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import type { Moved } from './choices.ts';
+import { ROLLOUTS, readMove } from './forms.ts';
+
+export class Rollouts extends Shelf<Rollout> {
+  constructor(parts: ShelfParts) {
+    super(parts, ROLLOUTS);
+  }
+
+  withEvidence(flag: Flag): Rollout | null {
+    const rollout = this.get(flag);
+    const noted = this.document(flag)?.notes.flatMap((note) => readMove(note) ?? []);
+    return rollout && withMoves(rollout, noted ?? []);
+  }
+
+  /** Only moves that belong to the sample cost an entry. A note that the log does not take makes the sample smaller. */
+  witness({ flag, move }: Moved): void {
+    const rollout = this.withEvidence(flag);
+    if (rollout === null || !isOpen(rollout)) return;
+    const isSampled = withMoves(rollout, [move]).moves.includes(move);
+    if (isSampled) this.annotate(flag, JSON.stringify(move), () => {});
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * Documents: named texts in the group's log, such as definitions of VMs and roll-outs. The log does not read a text, so a new
+ * kind of document needs no new kind of entry.
+ *
+ * A change names the revision that it replaces. Under PBFT a change stays a draft until more voters than may lie have put the
+ * same text.
+ */
+import { weakQuorumOf } from '../pbft/quorum.ts';
+import type { ByteReader, ByteWriter } from './bytes.ts';
+import type { Charter } from './charter.ts';
+import { readDraft, writeDraft } from './codec.ts';
+import type { HostTable } from './hosts.ts';
+import type { DocumentCommand, DocumentDraft, OwnershipRefusal } from './types.ts';
+
+export interface LoggedDocument {
+  /** From 1 on. No two changes of any documents get the same revision. */
+  readonly revision: number;
+  readonly text: string;
+  /** Remarks that hosts added to this revision, the oldest first. */
+  readonly notes: readonly string[];
+}
+
+/** Sizes count characters. Every snapshot holds all documents. */
+const SIZE_MAX = 8 << 20;
+/** Of one voter, whose oldest drafts make room. */
+const DRAFTS_SIZE_MAX = 256 << 10;
+/** Counted for each document and draft, so that empty texts are bounded too. */
+const OVERHEAD = 300;
+const NOTES_MAX = 4096;
+
+export class Documents {
+  readonly #hosts: HostTable;
+  readonly #charter: Charter;
+  #byKey = new Map<string, LoggedDocument>();
+  /** In the order of the log; a voter has one draft a key. */
+  #drafts: readonly DocumentDraft[] = [];
+  #lastRevision = 0;
+  #size = 0;
+
+  constructor(hosts: HostTable, charter: Charter) {
+    this.#hosts = hosts;
+    this.#charter = charter;
+  }
+
+  get isUnused(): boolean {
+    return this.#lastRevision === 0 && this.#drafts.length === 0;
+  }
+
+  get byKey(): ReadonlyMap<string, LoggedDocument> {
+    return this.#byKey;
+  }
+
+  draftsOf(key: string): readonly DocumentDraft[] {
+    return this.#drafts.filter((draft) => draft.key === key);
+  }
+
+  /** How many more voters must put `text` under PBFT. */
+  votersMissing({ key, text }: DocumentDraft): number {
+    const voters = this.#hosts.voters();
+    const equal = this.draftsOf(key).filter((draft) => draft.text === text);
+    return weakQuorumOf(voters.length) - equal.filter(({ host }) => voters.includes(host)).length;
+  }
+
+  /** Null when the command took effect, now or before. */
+  apply(command: DocumentCommand): OwnershipRefusal | null {
+    if (command.type === 'barrier') return null;
+    return command.type === 'put' ? this.#put(command) : this.#annotate(command);
+  }
+
+  #put({ host, key, revision, text }: DocumentDraft): OwnershipRefusal | null {
+    const known = this.#byKey.get(key);
+    this.#drafts = this.#drafts.filter((draft) => draft.key !== key || draft.host !== host);
+    if (text === (known?.text ?? null)) return null;
+    if (revision !== (known?.revision ?? 0)) return 'otherRevision';
+    const unbacked = this.#isWary ? this.#draft({ host, key, revision, text }) : null;
+    if (unbacked !== null) return unbacked;
+    const next = text === null ? undefined : { revision: this.#lastRevision + 1, text, notes: [] };
+    if (!this.#replace(key, next)) return 'full';
+    this.#lastRevision += 1;
+    this.#drafts = this.#drafts.filter((draft) => draft.key !== key);
+    return null;
+  }
+
+  #draft(draft: DocumentDraft): OwnershipRefusal | null {
+    const voters = this.#hosts.voters();
+    if (!voters.includes(draft.host)) return 'otherSeat';
+    let ownSize = 0;
+    const isKept = ({ host, text }: DocumentDraft): boolean => {
+      if (host !== draft.host) return voters.includes(host);
+      ownSize += OVERHEAD + (text?.length ?? 0);
+      return ownSize <= DRAFTS_SIZE_MAX;
+    };
+    this.#drafts = [...this.#drafts, draft].reverse().filter(isKept).reverse();
+    return this.votersMissing(draft) > 0 ? 'notVouched' : null;
+  }
+
+  #annotate({
+    key,
+    revision,
+    note,
+  }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
+    // A note is the word of a single host.
+    if (this.#isWary) return 'notVouched';
+    const known = this.#byKey.get(key);
+    if (known?.revision !== revision) return 'otherRevision';
+    if (known.notes.includes(note)) return null;
+    const notes = [...known.notes, note];
+    return notes.length <= NOTES_MAX && this.#replace(key, { ...known, notes }) ? null : 'full';
+  }
+
+  /** False, and nothing changes, where `next` has no room. */
+  #replace(key: string, next: LoggedDocument | undefined): boolean {
+    const size = this.#size - sizeOf(this.#byKey.get(key)) + sizeOf(next);
+    if (size > SIZE_MAX) return false;
+    this.#size = size;
+    if (next === undefined) this.#byKey.delete(key);
+    else this.#byKey.set(key, next);
+    return true;
+  }
+
+  get #isWary(): boolean {
+    return this.#charter.era.engine === 'pbft';
+  }
+
+  /** The order of the keys follows from the log, and so is the same on every replica. */
+  write(writer: ByteWriter): void {
+    writer.number(this.#lastRevision).list([...this.#byKey], ([key, { revision, text, notes }]) => {
+      writer.name(key).number(revision).document(text);
+      writer.list(notes, (note) => writer.name(note));
+    });
+    writer.list(this.#drafts, (draft) => writeDraft(writer, draft));
+  }
+
+  /** A state that ends here has no documents. */
+  read(reader: ByteReader): void {
+    this.#byKey = new Map();
+    this.#drafts = [];
+    this.#lastRevision = 0;
+    this.#size = 0;
+    if (reader.isWhole) return;
+    this.#lastRevision = reader.number();
+    reader.list(() => {
+      const [key, revision, text] = [reader.name(), reader.number(), reader.document()];
+      this.#replace(key, { revision, text, notes: reader.list(() => reader.name()) });
+    });
+    this.#drafts = reader.list(() => readDraft(reader));
+  }
+}
+
+function sizeOf(document: LoggedDocument | undefined): number {
+  if (document === undefined) return 0;
+  return document.notes.reduce((sum, { length }) => sum + length, OVERHEAD + document.text.length);
+}

@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import {
+  type EngineName,
+  type OwnershipCommand,
+  UPGRADED_MARK,
+} from '../../../src/protocols/ownership/types.ts';
+
+const HOSTS = ['a', 'b', 'c', 'd'];
+
+function founded(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
+  const machine = new OwnershipMachine({ engine, founders: HOSTS });
+  for (const host of upgraded)
+    machine.apply({ type: 'begin', host, life: 1, nonce: UPGRADED_MARK });
+  return machine;
+}
+
+function put(host: string, revision: number, text: string | null, key = 'k'): OwnershipCommand {
+  return { type: 'put', host, key, revision, text };
+}
+
+function answers(machine: OwnershipMachine, ...commands: readonly OwnershipCommand[]): string {
+  const all = commands.map((command) => decodeAnswer(machine.execute(encodeCommand(command))));
+  return all.map((answer) => (answer?.ok ? 'ok' : answer?.code)).join(' ');
+}
+
+test('until every founder is upgraded, a document is to the log what unknown bytes are', () => {
+  const machine = founded('raft', ['a', 'b']);
+  machine.apply({ type: 'begin', host: 'c', life: 1, nonce: 'c0ffee' });
+  assert.deepEqual(machine.notUpgraded(), ['c', 'd']);
+  const before = machine.encode();
+  for (const command of [put('a', 0, 'x'), { type: 'barrier', host: 'a' } as const]) {
+    assert.deepEqual(machine.execute(encodeCommand(command)), machine.execute(Uint8Array.of(200)));
+  }
+  assert.deepEqual(machine.encode(), before);
+  machine.apply({ type: 'begin', host: 'c', life: 2, nonce: UPGRADED_MARK });
+  machine.apply({ type: 'dismiss', host: 'd', isFenced: false });
+  assert.equal(answers(machine, put('a', 0, 'x')), 'ok');
+  machine.restore(before);
+  assert.deepEqual(machine.encode(), before);
+});
+
+test('of two changes to one revision the first wins, and notes belong to their revision', () => {
+  const machine = founded('raft');
+  const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
+  assert.equal(answers(machine, put('a', 0, 'x'), put('b', 0, 'y')), 'ok otherRevision');
+  assert.equal(answers(machine, note, note, put('a', 0, 'x')), 'ok ok ok');
+  assert.deepEqual(machine.documents.byKey.get('k'), { revision: 1, text: 'x', notes: ['n'] });
+  assert.equal(answers(machine, put('a', 1, null), put('a', 0, 'x'), note), 'ok ok otherRevision');
+});
+
+test('under PBFT no single voter writes or removes a document', () => {
+  const machine = founded('pbft');
+  answers(machine, put('a', 0, 'x'), put('a', 0, 'x'), put('b', 0, 'y'));
+  assert.equal(machine.documents.byKey.size, 0);
+  assert.equal(answers(machine, put('c', 0, 'x')), 'ok');
+  assert.equal(answers(machine, put('d', 1, 'y'), put('d', 1, null)), 'notVouched notVouched');
+});
+
+test('documents are bounded, and a voter crowds out only its own drafts', () => {
+  const flood = Array.from({ length: 150 }, (_, at) => put('d', 0, 'x'.repeat(60_000), `${at}`));
+  const [raft, pbft] = [founded('raft'), founded('pbft')];
+  assert.match(answers(raft, ...flood, put('a', 1, null, '0'), ...flood.slice(-1)), /full ok ok$/);
+  assert.match(answers(pbft, put('a', 0, 'x'), ...flood, put('b', 0, 'x')), /notVouched ok$/);
+  assert.ok(pbft.encode().length < 300_000);
+});
+
+test('a replica that is restored before every entry stays equal to a replica that never is', () => {
+  const command: fc.Arbitrary<OwnershipCommand> = fc.record({
+    type: fc.constantFrom('put', 'annotate'),
+    host: fc.constantFrom(...HOSTS),
+    key: fc.constantFrom('k', 'l'),
+    revision: fc.nat(2),
+    text: fc.constantFrom('x', 'ü', null),
+    note: fc.constantFrom('m', 'n'),
+  });
+  const engines = fc.constantFrom('raft', 'pbft');
+  const property = fc.property(engines, fc.array(command, { minLength: 30 }), (engine, log) => {
+    const steady = founded(engine);
+    for (const entry of log) {
+      const restored = founded(engine);
+      restored.restore(steady.encode());
+      assert.equal(answers(restored, entry), answers(steady, entry));
+      assert.deepEqual(restored.documents.byKey, steady.documents.byKey);
+      assert.deepEqual(restored.encode(), steady.encode());
+    }
+  });
+  fc.assert(property, { seed: 18, numRuns: 30 });
+});
