@@ -7,6 +7,7 @@ import type { Notary } from '../ports/notary.ts';
 import type { Ownership } from '../ports/ownership.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
+import type { AppliedLog } from './consensus/applied-log.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
 import { membershipProtocol } from './membership/membership.ts';
 import type { NodeView } from './node/view.ts';
@@ -26,6 +27,7 @@ export interface ProtocolParts {
   readonly random: Random;
   readonly storage: Storage;
   readonly ownership: Ownership;
+  readonly applied: Pick<AppliedLog, 'machine'>;
   readonly view: NodeView;
   readonly notary: Notary;
   readonly labels: Readonly<Record<string, string>>;

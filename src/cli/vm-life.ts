@@ -37,7 +37,7 @@ function addDefineCommand(parent: Command): void {
   const command = addCommand(
     parent,
     'define <vm> [qemu-arguments...]',
-    'store what a VM is made of on the hosts of the group',
+    'store what a VM is made of in the log of the group',
     'dwcp vm define vm1 --shared-disk /san/vm1 --config agent.yaml -- -m 2G -display none -drive file=/san/vm1,format=raw',
   )
     .option('--shared-disk <path...>', 'a writable disk that every host sees')

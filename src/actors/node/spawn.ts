@@ -173,7 +173,7 @@ function spawnActors(
       neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
-    report.register(prefix, spawn(host, given), 'lose');
+    report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
   const planner = spawnPlacement(host, {
     self: options.id,
@@ -184,8 +184,8 @@ function spawnActors(
     router: report,
     node: actor,
     ownership,
+    applied: log,
     view,
-    log: options.log,
     random: parts.random,
     capacity: parts.capacity,
     storage: parts.storage,
