@@ -46,3 +46,18 @@ export interface DefinedVm {
   /** Null while the VM runs nowhere. */
   readonly owner: string | null;
 }
+
+/** How this host makes sure that a dead host is off, before this host restarts a VM of that host. */
+export interface Fencing {
+  /**
+   * A program and its arguments, run without a shell; `@HOST@` stands for the dead host. Exit status 0 must mean that no guest
+   * runs there any more. Empty: this host restarts nothing.
+   */
+  readonly command: readonly string[];
+  /** How long the host must have been dead, and the pause after a failed command. */
+  readonly afterMs: number;
+  /** A command that takes longer is killed, and has failed. */
+  readonly timeoutMs: number;
+}
+
+export const NO_FENCING: Fencing = { command: [], afterMs: 120_000, timeoutMs: 60_000 };

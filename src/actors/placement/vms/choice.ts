@@ -23,9 +23,18 @@ export function refuseSecondCopy(vm: string, owner: string | null, cluster: Clus
 }
 
 /** The reserve guides the choice but forbids no start: starts after a failure are what the reserve is kept for. */
-export function chooseHost(vm: VmFacts, wanted: string | undefined, cluster: Cluster): string {
-  const hosts = verdictsOnStart(vm, cluster).filter(({ host }) => host === (wanted ?? host));
-  if (hosts.length === 0) {
+export function chooseHost(
+  vm: VmFacts,
+  cluster: Cluster,
+  {
+    wanted,
+    avoided,
+  }: { readonly wanted?: string | undefined; readonly avoided?: string | undefined },
+): string {
+  const hosts = verdictsOnStart(vm, cluster).filter(
+    ({ host }) => host === (wanted ?? host) && host !== avoided,
+  );
+  if (hosts.length === 0 && wanted !== undefined) {
     const hint = 'See who is there with: dwcp status';
     throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `no host "${wanted}" answers`, { hint });
   }

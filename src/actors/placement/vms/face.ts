@@ -2,7 +2,16 @@
  * Defines, starts and stops VMs anywhere in the group. Nothing here decides who may run a VM: the starting host registers the
  * VM in the log first, as for every guest, so of two starts at once only the first succeeds.
  */
-import { filter, firstValueFrom, startWith, throwError, timeout } from 'rxjs';
+import {
+  exhaustMap,
+  filter,
+  firstValueFrom,
+  interval,
+  map,
+  startWith,
+  throwError,
+  timeout,
+} from 'rxjs';
 import type { DefinedVm, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -16,9 +25,11 @@ import { unknownVm } from '../plans.ts';
 import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
 import { chooseHost, refuseSecondCopy } from './choice.ts';
 import { acceptSpec, checkImages, factsOf } from './definition.ts';
+import { Restarts } from './restarts.ts';
 import { undefinedVm, VmHost, type VmHostParts, type VmRequest } from './vm-host.ts';
 
 const PREFIX = 'vms';
+const LOOK_EVERY_MS = 1_000;
 const APPLIED_WITHIN_MS = 20_000;
 
 export class VmsFace implements Vms {
@@ -42,6 +53,7 @@ export class VmsFace implements Vms {
       }),
     );
     router.register(PREFIX, this.#actor, 'lose');
+    if (parts.options.fencing?.command?.length) this.#watchDeadHosts(parts);
   }
 
   define(vm: string, said: VmSpec | null): Promise<void> {
@@ -72,7 +84,7 @@ export class VmsFace implements Vms {
     const { owner = null, epoch = 0 } = this.#node.ownership.get(vm) ?? {};
     refuseSecondCopy(vm, owner, cluster);
     const wanted = options.host ?? (this.#host.trustsPeers ? definition.images?.host : this.#self);
-    const host = chooseHost(factsOf(vm, definition.spec), wanted, cluster);
+    const host = chooseHost(factsOf(vm, definition.spec), cluster, { wanted });
     checkImages(vm, definition, host, epoch);
     if (owner !== null && owner !== host) await this.#ask(owner, { type: 'giveUp', vm });
     await this.#ask(host, { type: 'start', vm });
@@ -91,6 +103,18 @@ export class VmsFace implements Vms {
       force ? notApplied(vm, host) : stillOn(vm),
     );
     return { vm, host };
+  }
+
+  #watchDeadHosts(parts: VmHostParts): void {
+    const restarts = new Restarts({
+      ...parts,
+      host: this.#host,
+      survey: () => this.#survey(),
+      ask: (host, request) => this.#ask(host, request),
+    });
+    const dead$ = interval(LOOK_EVERY_MS).pipe(map(() => this.#host.fence.look()));
+    const watch = dead$.pipe(exhaustMap((dead) => restarts.round(dead))).subscribe();
+    this.#node.view.events$.subscribe({ complete: () => watch.unsubscribe() });
   }
 
   /** Waits for this host's copy of the log, so that the caller's next command sees the change. */
