@@ -46,6 +46,14 @@ placement:
   # Keep room on other hosts for the VMs of this host, in case this host fails.
   reserve: false
 
+# Restarts the defined VMs of a dead host once this command has powered that host off (docs/placement.md).
+fencing:
+  # Such as [/etc/dwcp/power-off, "@HOST@"]. Empty: nothing restarts by itself.
+  command: []
+  # A host whose agent is away for so long is fenced, even if its guests run.
+  afterMs: 120000
+  timeoutMs: 60000
+
 identity:
   certFile: /etc/dwcp/host-a.cert.pem
   keyFile: /etc/dwcp/host-a.key.pem

@@ -22,7 +22,7 @@ import type { Flags } from './ports/rollout.ts';
 import type { SharedState } from './ports/shared-state.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
-import type { Vms } from './ports/vms.ts';
+import type { Fencing, Vms } from './ports/vms.ts';
 import type { DwcpError } from './util/errors.ts';
 import type { CallOptions } from './util/open-calls.ts';
 
@@ -52,6 +52,8 @@ export interface StartNodeOptions {
   readonly labels?: Readonly<Record<string, string>>;
   /** What plans may use of this host; default: all that the host has. */
   readonly placement?: Partial<HostLimits>;
+  /** Lets this host restart the defined VMs of dead hosts; default: nothing restarts by itself. */
+  readonly fencing?: Partial<Fencing>;
   /**
    * With whom this node founds its group, whose majority decides who runs which VM: the same on each of them. Absent
    * or empty: this node and all its peers. Peers without this node: it joins their group, and has no vote. A node that

@@ -97,6 +97,7 @@ function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
     dataDir: config.dataDir,
     labels: config.labels,
     ...(config.placement && { placement: config.placement }),
+    ...(config.fencing && { fencing: config.fencing }),
     identity: config.identity,
     bulkPort: config.bulkPort,
     linkMode: mode,

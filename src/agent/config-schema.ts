@@ -1,12 +1,14 @@
 /** What an agent's configuration may say; every refusal carries the sentence of what is allowed. */
 import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
+import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
 import { type HostLimits, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import type { QemuBinary } from '../ports/hypervisor.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
+import { type Fencing, NO_FENCING } from '../ports/vms.ts';
 import { address } from '../util/input/address.ts';
 import type { Form } from '../util/input/form.ts';
 import { nodeId, path } from '../util/input/name.ts';
@@ -32,6 +34,7 @@ export interface AgentConfig {
   /** What VMs may ask of their host. */
   readonly labels: Readonly<Record<string, string>>;
   readonly placement?: HostLimits;
+  readonly fencing?: Fencing;
   readonly identity: IdentityFiles;
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
   /** `hosts`: names under which scrapers and browsers reach it, besides its address. */
@@ -157,6 +160,13 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       cpus: of(HOST_LIMITS.cpus).default(0),
       uplinkBytesPerSec: of(HOST_LIMITS.uplinkBytesPerSec).default(0),
       reserve: of(HOST_LIMITS.reserve).default(false),
+    })
+    .prefault({}),
+  fencing: z
+    .strictObject({
+      command: of(FENCING.command).default([]),
+      afterMs: of(FENCING.afterMs).default(NO_FENCING.afterMs),
+      timeoutMs: of(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
     })
     .prefault({}),
   identity: z.strictObject({

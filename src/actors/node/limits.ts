@@ -22,6 +22,7 @@ import { diskChoices } from '../../util/input/disk-choices.ts';
 import { accept, type Form, list, record } from '../../util/input/form.ts';
 import { nodeId, path } from '../../util/input/name.ts';
 import { amount, either, flag, real, whole, word } from '../../util/input/number.ts';
+import { FENCING } from '../placement/vms/fencing-forms.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
@@ -139,6 +140,7 @@ const OTHERS = [
   'contentCache',
   'labels',
   'placement',
+  'fencing',
   'logger',
   'onFatal',
 ] as const;
@@ -147,7 +149,7 @@ const OTHERS = [
 export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
   refuseMisspelt(options, OTHERS);
   const ofOneValue = acceptAll<OneValue>('', options, NODE_FORMS, ['id', 'dataDir']);
-  const { listen, identity, peers, group, linkModeRules, placement } = options;
+  const { listen, identity, peers, group, linkModeRules, placement, fencing } = options;
   const files = ['certFile', 'keyFile', 'caFile'] as const;
   return {
     ...options,
@@ -157,6 +159,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
     peers: acceptPeers(peers, ofOneValue.id),
     ...(group && { group: { ...group, ...acceptAll('group', group, GROUP) } }),
     ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
+    ...(fencing && { fencing: acceptAll('fencing', fencing, FENCING) }),
     ...(linkModeRules && { linkModeRules: acceptAll('linkModeRules', linkModeRules, MODE_RULES) }),
   };
 }
