@@ -214,6 +214,7 @@ export const PLACEMENT_RULES = [
   'state', // the VM is in no state to be moved
   'answer', // the host says nothing of itself
   'leaving', // a plan empties the host
+  'quarantine', // the host is convicted, or under too much suspicion
   'machine', // the host lacks the machine type or the processor
   'room', // the host's memory is promised to others
   'cpu', // the host has as many virtual CPUs as it may

@@ -1,4 +1,5 @@
 /** The reader of hosts: what each of the group says of itself, asked for when somebody plans. */
+import type { HostRepute } from '../../ports/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 
 export interface HostReader {
@@ -17,6 +18,7 @@ export interface HostTableParts {
   readonly own: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
+  readonly reputes: () => readonly HostRepute[];
 }
 
 export class HostTable implements HostReader {
@@ -69,6 +71,9 @@ export class HostTable implements HostReader {
       else hosts.push(said.facts);
     }
     const byName = hosts.sort((a, b) => (a.name < b.name ? -1 : 1));
-    return { hosts: byName, silent, rules: this.#parts.rules() };
+    const quarantined = this.#parts
+      .reputes()
+      .flatMap((each) => (each.isQuarantined ? each.host : []));
+    return { hosts: byName, silent, quarantined, rules: this.#parts.rules() };
   }
 }

@@ -107,6 +107,7 @@ class PlacementRoom {
       peers,
       own: ownFacts,
       rules,
+      reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
     this.#moves = new OrderedMoves(options);

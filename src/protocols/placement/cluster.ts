@@ -66,6 +66,8 @@ export interface Cluster {
   readonly hosts: readonly HostFacts[];
   /** Members of the group that did not answer in time: nothing is planned with them. */
   readonly silent: readonly string[];
+  /** Hosts that the planning host keeps in quarantine: VMs may leave them, and none goes there. */
+  readonly quarantined?: readonly string[];
   /** Of VMs that have some. */
   readonly rules: ReadonlyMap<string, VmRules>;
 }

@@ -43,7 +43,8 @@ export class Judge {
   readonly #places: readonly Place[];
   readonly #vmAt: ReadonlyMap<string, number>;
   readonly #ties: readonly VmTie[];
-  readonly #leaving: ReadonlyMap<string, string>;
+  /** By host, why the host takes no VM at all. */
+  readonly #closed = new Map<string, HostRefusal>();
   readonly #reserve: ReserveTerms;
   /** The hosts that suit a VM, shared by VMs that ask for the same. */
   readonly #masks = new Map<string, Uint8Array>();
@@ -51,7 +52,13 @@ export class Judge {
   constructor(cluster: Cluster, { safeShare = SAFE_SHARE, planId = '', goal }: JudgeOptions = {}) {
     const { hosts, rules } = cluster;
     this.#hosts = hosts;
-    this.#leaving = leavingHosts(hosts, planId, goal);
+    for (const host of cluster.quarantined ?? []) {
+      this.#closed.set(host, { host, rule: 'quarantine', reason: 'the host is in quarantine' });
+    }
+    const leaving = leavingHosts(hosts, planId, goal);
+    for (const [host, plan] of leaving) {
+      this.#closed.set(host, { host, rule: 'leaving', reason: `${plan} empties the host` });
+    }
     this.#places = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
     );
@@ -60,10 +67,10 @@ export class Judge {
     this.#ties = ties.map(({ said }) => said);
     const suitable = this.#places.map((place) => this.#suitable(place));
     const isProtected = (host: number): boolean =>
-      this.#host(host).reserve && !this.isLeaving(host);
+      this.#host(host).reserve && !leaving.has(this.hostName(host));
     this.#reserve = {
       protectedHosts: goal?.usesReserve === true ? [] : [...hosts.keys()].filter(isProtected),
-      mayRestart: (vm, host) => suitable[vm]?.[host] === 1 && !this.isLeaving(host),
+      mayRestart: (vm, host) => suitable[vm]?.[host] === 1 && !this.isClosed(host),
     };
     this.evaluator = new Evaluator({
       resources: [
@@ -99,8 +106,8 @@ export class Judge {
     return this.#host(host).name;
   }
 
-  isLeaving(host: number): boolean {
-    return this.#leaving.has(this.hostName(host));
+  isClosed(host: number): boolean {
+    return this.#closed.has(this.hostName(host));
   }
 
   /** The rules of operators that `vm` breaks where it is. */
@@ -121,13 +128,11 @@ export class Judge {
     targets: ReadonlyMap<number, number> = new Map(),
   ): readonly HostRefusal[] {
     const { name } = this.#host(host);
-    const leavingBy = this.#leaving.get(name);
+    const closed = this.#closed.get(name);
     const breaches = this.evaluator.breaches(vm, host);
     const found = breaches.filter((breach) => !this.#isMended(breach, host, targets));
     const refusals = [
-      ...(leavingBy === undefined
-        ? []
-        : [{ host: name, rule: 'leaving', reason: `${leavingBy} empties the host` } as const]),
+      ...(closed === undefined ? [] : [closed]),
       ...found.flatMap((breach) => this.#explain(breach, vm, host)),
     ];
     // The reserve is by far the dearest rule, so it is asked last.

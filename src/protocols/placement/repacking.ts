@@ -15,7 +15,7 @@ export function repacked(judge: Judge, leaving: readonly number[]): readonly Cho
   const vms = problem.vms.map((vm, at) => {
     if (!leaving.includes(at)) return vm;
     const allowed = Uint8Array.from(problem.hosts, (_, host) =>
-      host === vm.host || judge.isLeaving(host) ? 0 : (vm.allowed?.[host] ?? 1),
+      host === vm.host || judge.isClosed(host) ? 0 : (vm.allowed?.[host] ?? 1),
     );
     return { ...vm, allowed };
   });

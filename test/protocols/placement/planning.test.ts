@@ -148,3 +148,13 @@ test('of two hosts that are to be emptied into each other, the second is refused
   const refused = second.run('q', 'bob', cluster([{ ...a, plans: first.running() }, b]), 0);
   assert.equal(!refused.ok && refused.error.message, 'plan p takes VMs of a to "b" now');
 });
+
+test('VMs leave a host in quarantine, and none goes there', () => {
+  const hosts = [host('a', 8, { vms: [vm('x', 1), vm('y', 4)] }), host('b', 64), host('c', 2)];
+  const plan = planned(
+    { ...cluster(hosts), quarantined: ['a', 'b'] },
+    { type: 'evacuate', subject: 'a' },
+  );
+  assert.deepEqual(ways(plan), ['x a>c']);
+  assert.deepEqual([...(plan.stays[0]?.conflict ?? [])].sort(), ['quarantine', 'room']);
+});
