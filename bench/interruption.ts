@@ -5,32 +5,39 @@ type CleanUp = () => Promise<void> | void;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 const EXIT_INTERRUPTED = 130;
 const cleanUps: CleanUp[] = [];
-let isEnding = false;
+let ending: Promise<never> | undefined;
 
-/** `cleanUp` runs once: after `work`, whatever it ended with, or when a signal comes before that. */
+/**
+ * `cleanUp` runs once: after `work`, whatever it ended with, or when a signal comes before that. After a signal the promise
+ * never settles, because a failure of `work` would end the process in the middle of the clean-ups.
+ */
 export async function cleanedUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Promise<T> {
   if (cleanUps.length === 0) for (const signal of SIGNALS) process.on(signal, interrupted);
-  cleanUps.push(cleanUp);
+  let cleaning: Promise<void> | undefined;
+  const once = (): Promise<void> => {
+    cleaning ??= Promise.resolve().then(cleanUp);
+    return cleaning;
+  };
+  cleanUps.push(once);
   try {
     return await work();
   } finally {
-    const at = cleanUps.indexOf(cleanUp);
-    if (at >= 0) {
-      cleanUps.splice(at, 1);
-      await cleanUp();
-    }
-    if (cleanUps.length === 0) for (const signal of SIGNALS) process.off(signal, interrupted);
+    await (ending ?? once()).finally(async () => {
+      await ending;
+      cleanUps.splice(cleanUps.indexOf(once), 1);
+      if (cleanUps.length === 0) for (const signal of SIGNALS) process.off(signal, interrupted);
+    });
   }
 }
 
-/**
- * The latest first: what was made last may stand on what was made before. Whoever ends a group of processes, as
- * timeout(1) does, says so twice to this one: the second time must not cut the first short.
- */
-async function interrupted(): Promise<void> {
-  if (isEnding) return;
-  isEnding = true;
-  for (const cleanUp of cleanUps.splice(0).reverse()) {
+/** Whoever ends a group of processes, as timeout(1) does, sends two signals: the second must not cut the first short. */
+function interrupted(): void {
+  ending ??= cleanUpAndExit();
+}
+
+/** The latest first: what was made last may stand on what was made before. */
+async function cleanUpAndExit(): Promise<never> {
+  for (let cleanUp = cleanUps.pop(); cleanUp !== undefined; cleanUp = cleanUps.pop()) {
     try {
       await cleanUp();
     } catch (error) {

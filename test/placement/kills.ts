@@ -27,8 +27,7 @@ await cleanedUp(cluster.stop, async () => {
   const guest = { memoryBytes: 8 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
   for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
   for (let seed = first; seed <= last; seed += 1) console.log(`seed ${seed}: ${await run(seed)}`);
-  // A signal makes the run fail, and that failure must not end the process before the guests are gone.
-}).finally(cluster.stop);
+});
 
 async function run(seed: number): Promise<string> {
   const chance = seededStream(seed);

@@ -1,0 +1,22 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+
+const MODULE = new URL('../../bench/interruption.js', import.meta.url);
+
+for (const [moment, cleanUp, work] of [
+  ['makes the work fail', '', 'await interrupt(); throw new Error();'],
+  ['comes during the clean-up', 'await interrupt();', ''],
+]) {
+  test(`a clean-up runs once and to its end when a signal ${moment}`, () => {
+    const script = `
+      import { cleanedUp } from ${JSON.stringify(MODULE)};
+      const interrupt = async () => process.emit('SIGTERM');
+      await cleanedUp(
+        async () => { ${cleanUp} await new Promise(setImmediate); console.log('clean'); },
+        async () => { ${work} },
+      );`;
+    const { status, stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', script]);
+    assert.deepEqual([status, String(stdout)], [130, 'clean\n']);
+  });
+}
