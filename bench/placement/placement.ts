@@ -6,9 +6,11 @@ import { join } from 'node:path';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../../src/protocols/placement/cluster.ts';
 import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
 import { plan } from '../../src/protocols/placement/planning.ts';
 import type { Problem } from '../../src/protocols/placement/problem.ts';
 import { Search } from '../../src/protocols/placement/search.ts';
+import { solveWithHighs } from '../../src/system/highs.ts';
 import { assert } from '../../src/util/assert.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
@@ -16,7 +18,6 @@ import { benchDocument, sideResult } from '../harness.ts';
 import { chosen } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
 import { dqnCost } from './dqn.ts';
-import { leastCost } from './exact.ts';
 import { type Reassignment, readReassignments } from './reassignment.ts';
 
 export const placementBench: Bench = {
@@ -44,7 +45,7 @@ async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<Be
   if (instances === '') onProgress('no DWCP_DATA and no --set instances=FOLDER: no instances');
   for (const each of instances === '' ? [] : readReassignments(instances)) {
     onProgress(`${each.name}: ${each.problem.vms.length} VMs, ${each.problem.hosts.length} hosts`);
-    results.push(await solved(each, Number(seconds), quick ? 1 : 3, onProgress));
+    results.push(await solved(each, Number(seconds), quick ? 1 : 3));
   }
   results.push(...(quick ? largeGroup(50, 500, 1) : largeGroup(1_000, 10_000, 3)));
   return benchDocument('placement', results);
@@ -54,7 +55,6 @@ async function solved(
   { name, problem, initialCost, lowerBound }: Reassignment,
   seconds: number,
   repetitions: number,
-  onProgress: BenchRunOptions['onProgress'],
 ): Promise<BenchResult> {
   const begun = new Evaluator(problem);
   assert(begun.broken === 0, 'an instance begins legal');
@@ -78,17 +78,16 @@ async function solved(
     ),
   ];
   if (problem.vms.length <= PROOF_VMS_MAX) {
-    const proof = await leastCost(problem, PROOF_SECONDS);
-    if (proof.type === 'proven') {
+    const proof = await solveWithHighs(linearModel(problem), PROOF_SECONDS);
+    if (proof?.isProven) {
       peers.push(
         pairwise(
           'proven least cost, HiGHS',
           costs,
-          costs.map(() => proof.cost),
+          costs.map(() => Math.round(proof.cost)),
         ),
       );
     }
-    if (proof.type === 'absent') onProgress('no proof: npm install --no-save highs');
   }
   const ours = summarize(costs);
   const bound = lowerBound ?? 0;

@@ -90,6 +90,11 @@ export interface Plan {
   readonly moves: readonly PlannedMove[];
   /** What the plan leaves where it is, and why. */
   readonly stays: readonly StayingVm[];
+  /**
+   * A solver proved of the proposal that no more VMs can leave while other hosts keep theirs, or that no rebalancing costs
+   * less. Absent: nothing was proven.
+   */
+  readonly isOptimal?: boolean | undefined;
 }
 
 export interface PlanGoal {

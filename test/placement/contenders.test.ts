@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dqnCost } from '../../bench/placement/dqn.ts';
-import { leastCost } from '../../bench/placement/exact.ts';
 import { Lstm, trainLstm } from '../../bench/placement/lstm.ts';
 import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
 import type { Problem } from '../../src/protocols/placement/problem.ts';
+import { solveWithHighs } from '../../src/system/highs.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
 /** Seven VMs crowd the first of four hosts. */
@@ -27,7 +28,8 @@ test('HiGHS proves the cost that trying all 65,536 placements finds', async () =
     for (const vm of CROWDED.vms.keys()) evaluator.move(vm, (placement >> (2 * vm)) & 3);
     if (evaluator.broken === 0) cost = Math.min(cost, evaluator.cost);
   }
-  assert.deepEqual(await leastCost(CROWDED, 600), { type: 'proven', cost });
+  const proof = await solveWithHighs(linearModel(CROWDED), 600);
+  assert.equal(proof?.isProven && Math.round(proof.cost), cost);
 });
 
 test('the Q-network learns to relieve a crowded host', () => {

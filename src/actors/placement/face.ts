@@ -9,13 +9,16 @@ import type {
   VmRules,
 } from '../../ports/placement.ts';
 import { NO_RULES } from '../../ports/placement.ts';
+import type { Solver } from '../../ports/solver.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { Judge } from '../../protocols/placement/judge.ts';
 import { verdicts } from '../../protocols/placement/verdicts.ts';
+import { solveWithHighs } from '../../system/highs.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
+import { complete } from '../../util/promised.ts';
 import type { Shelf } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
@@ -38,6 +41,10 @@ export interface SpawnedPlacement {
   readonly parts: PlacementParts;
 }
 
+/** An operator waits for the plan. */
+const SOLVE_SECONDS = 5;
+const solver: Solver = (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done);
+
 export class PlacementFace implements Placement {
   readonly #placement: SpawnedPlacement;
   readonly #calls: OpenCalls;
@@ -53,7 +60,7 @@ export class PlacementFace implements Placement {
   propose(goal: PlanGoal): Promise<Plan> {
     const hint = 'See what a plan may aim at with: dwcp evacuate --help';
     return this.#ask<Plan>((done) => {
-      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
+      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), solver, done };
     });
   }
 

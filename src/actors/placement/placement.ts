@@ -3,16 +3,19 @@
  * VMs of this host that somebody's plan asks for.
  */
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
+import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
+import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { MoveReport } from '../../protocols/placement/plan-run.ts';
+import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
 import { HostTable } from './hosts.ts';
 import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
-import type { PlanTable } from './plans.ts';
+import { type PlanTable, searchPlan } from './plans.ts';
 import {
   type Attempt,
   decodePlacement,
@@ -21,9 +24,17 @@ import {
   type PlacementMessage,
 } from './wire.ts';
 
+interface Proposing {
+  readonly type: 'propose';
+  readonly goal: PlanGoal;
+  /** Absent: the search alone makes the plan. */
+  readonly solver?: Solver;
+  readonly done: Completion<Plan>;
+}
+
 /** Answered once the hosts have said how things are. */
 type Question =
-  | { readonly type: 'propose'; readonly goal: PlanGoal; readonly done: Completion<Plan> }
+  | Proposing
   | { readonly type: 'survey'; readonly done: Completion<Cluster> }
   | {
       readonly type: 'run';
@@ -40,6 +51,7 @@ export type PlacementNews =
   | PeerNews
   | PlacementCommand
   | MoveEnded
+  | { readonly type: 'solved'; readonly question: Proposing; readonly planned: PlannedSteps }
   /** Only a plan that outlives this agent begins. */
   | {
       readonly type: 'planStored';
@@ -97,6 +109,8 @@ class PlacementRoom {
   /** For the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
+  /** A solver takes a core, so plans that are asked for meanwhile do without. */
+  #isSolving = false;
   /** A restarted agent knows no rules before that, and so checks no step. */
   #hasReadLog = false;
 
@@ -143,6 +157,9 @@ class PlacementRoom {
         this.#answerWaiting(context);
         return this.#keepBeating(context);
       }
+      case 'solved':
+        this.#isSolving = false;
+        return this.#propose(news.question, news.planned, context);
       case 'planStored': {
         const { plan, outcome, done } = news;
         if (!outcome.ok) this.#plans.stop(plan.id);
@@ -214,10 +231,7 @@ class PlacementRoom {
   #answer(question: Question, context: Context): void {
     const nowUs = context.nowUs();
     const cluster = this.#hosts.cluster(nowUs);
-    if (question.type === 'propose') {
-      const plan = this.#plans.propose(this.#newPlanId(), question.goal, cluster, nowUs);
-      return context.effect(() => question.done(plan));
-    }
+    if (question.type === 'propose') return this.#plan(question, cluster, context);
     if (question.type === 'survey') return context.effect(() => question.done(succeeded(cluster)));
     const { planId, operator, done } = question;
     const begun = this.#plans.run(planId, operator, cluster, nowUs);
@@ -226,6 +240,25 @@ class PlacementRoom {
       return { type: 'planStored', plan: begun.value, outcome, done };
     });
     context.effect(() => this.#records.put(begun.value, stored));
+  }
+
+  #plan(question: Proposing, cluster: Cluster, context: Context): void {
+    const { goal, solver, done } = question;
+    const searched = searchPlan(goal, cluster);
+    if (!searched.ok) return context.effect(() => done(searched));
+    const task = solver && !this.#isSolving && exactTask(goal, cluster, searched.value);
+    if (!task) return this.#propose(question, searched.value, context);
+    this.#isSolving = true;
+    const solved = context.completion<Solution | null>((outcome) => {
+      const planned = outcome.ok && outcome.value ? task.conclude(outcome.value) : searched.value;
+      return { type: 'solved', question, planned };
+    });
+    context.effect(() => solver(task.model, solved));
+  }
+
+  #propose({ goal, done }: Proposing, planned: PlannedSteps, context: Context): void {
+    const plan = this.#plans.propose(this.#newPlanId(), goal, planned, context.nowUs());
+    context.effect(() => done(succeeded(plan)));
   }
 
   #order(from: string, move: OrderedMove, context: Context): void {

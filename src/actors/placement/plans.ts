@@ -2,7 +2,7 @@
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
 import type { Cluster, MoveFacts, RunningPlan } from '../../protocols/placement/cluster.ts';
 import { type MoveReport, PlanRun } from '../../protocols/placement/plan-run.ts';
-import { plan as planFor } from '../../protocols/placement/planning.ts';
+import { type PlannedSteps, plan as planFor } from '../../protocols/placement/planning.ts';
 import { isOpen } from '../../protocols/placement/step-check.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Attempt, OrderedMove } from './wire.ts';
@@ -52,23 +52,18 @@ export class PlanTable {
     });
   }
 
-  propose(id: string, goal: PlanGoal, cluster: Cluster, nowUs: number): Outcome<Plan> {
-    const planned = planFor(goal, cluster);
-    if (planned === null) return failed(absent(goal, cluster));
-    const clash = clashOf(goal, cluster);
-    if (clash !== null) return failed(clash);
-    const { steps, stays } = planned;
+  propose(id: string, goal: PlanGoal, { steps, ...rest }: PlannedSteps, nowUs: number): Plan {
     const plan: Plan = {
       id,
       goal,
       state: 'proposed',
       operator: null,
-      stays,
+      ...rest,
       moves: steps.map((step) => ({ ...step, state: 'waiting', problem: null })),
     };
     this.#proposals.set(id, { plan, untilUs: nowUs + PROPOSAL_LASTS_US });
     trim(this.#proposals, () => true);
-    return succeeded(plan);
+    return plan;
   }
 
   run(id: string, operator: string, cluster: Cluster, nowUs: number): Outcome<Plan> {
@@ -119,6 +114,13 @@ export class PlanTable {
     if (move?.from !== from || (move.retries ?? 0) !== retries) return;
     run?.step({ type: 'report', vm, report });
   }
+}
+
+export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSteps> {
+  const planned = planFor(goal, cluster);
+  if (planned === null) return failed(absent(goal, cluster));
+  const clash = clashOf(goal, cluster);
+  return clash === null ? succeeded(planned) : failed(clash);
 }
 
 /** Two hosts that are emptied into each other are never empty. */

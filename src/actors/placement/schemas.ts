@@ -68,6 +68,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
       retries: amount.optional(),
     }),
   ),
+  isOptimal: z.boolean().optional(),
   stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
 });
 

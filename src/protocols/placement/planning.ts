@@ -1,5 +1,5 @@
 /** From a goal to moves, in an order in which each move is legal after those before. */
-import type { PlanGoal, PlannedMove, StayingVm } from '../../ports/placement.ts';
+import type { Plan, PlanGoal, PlannedMove, StayingVm } from '../../ports/placement.ts';
 import { type Choice, costOf, inLegalOrder } from './choices.ts';
 import type { Cluster, Way } from './cluster.ts';
 import { conflict } from './conflict.ts';
@@ -9,7 +9,7 @@ import { repacked } from './repacking.ts';
 import { aloneBytesPerSec, Demands } from './schedule/demands.ts';
 import { timetable } from './schedule/timetable.ts';
 
-export interface PlannedSteps {
+export interface PlannedSteps extends Pick<Plan, 'isOptimal'> {
   readonly steps: readonly Step[];
   readonly stays: readonly StayingVm[];
 }
@@ -24,8 +24,7 @@ const ENDLESS_MS = 1e9;
 /** Null when no host that answered knows the subject. */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   const { type, subject } = goal;
-  const even = type === 'rebalance' ? { safeShare: evenShare(cluster) } : {};
-  const judge = new Judge(cluster, { goal, ...even });
+  const judge = judgeFor(goal, cluster);
   const planner = new Planner(judge, cluster, goal);
   if (type === 'rebalance') planner.rebalance();
   else {
@@ -34,6 +33,18 @@ export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
     planner[type](index);
   }
   return planner.finish();
+}
+
+/** The plan for `choices`, which are legal in their order. */
+export function planOf(goal: PlanGoal, cluster: Cluster, choices: readonly Choice[]): PlannedSteps {
+  const planner = new Planner(judgeFor(goal, cluster), cluster, goal);
+  planner.follow(choices);
+  return planner.finish();
+}
+
+export function judgeFor(goal: PlanGoal, cluster: Cluster): Judge {
+  const even = goal.type === 'rebalance' ? { safeShare: evenShare(cluster) } : {};
+  return new Judge(cluster, { goal, ...even });
 }
 
 class Planner {
@@ -67,6 +78,14 @@ class Planner {
     this.#rewind();
     const movable = there.filter((vm) => moved.has(vm) || this.#best(vm) !== undefined);
     if (movable.length > moved.size) this.#choices = repacked(judge, movable) ?? this.#choices;
+  }
+
+  /** VMs that an evacuation leaves behind get their reasons. */
+  follow(choices: readonly Choice[]): void {
+    this.#take(choices);
+    if (this.#goal.type !== 'evacuate') return;
+    const from = this.#judge.host(this.#goal.subject);
+    for (const vm of this.#vms()) if (this.#judge.evaluator.hostOf(vm) === from) this.#moveAway(vm);
   }
 
   /** A VM stays where it is legal and cheapest already. */

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { machineNeeds } from '../../../src/actors/placement/own-facts.ts';
 import { PlanTable } from '../../../src/actors/placement/plans.ts';
 import { Judge } from '../../../src/protocols/placement/judge.ts';
+import { plan } from '../../../src/protocols/placement/planning.ts';
 import { verdicts } from '../../../src/protocols/placement/verdicts.ts';
 import { cluster, host, planned, vm, ways } from './scene.ts';
 
@@ -142,8 +143,9 @@ test('a VM that breaks a rule where it runs is moved, although moving costs', ()
 test('of two hosts that are to be emptied into each other, the second is refused when its plan is run', () => {
   const [a, b] = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9, { vms: [vm('v2', 1)] })];
   const [first, second] = [new PlanTable(), new PlanTable()];
-  first.propose('p', EMPTY_A, cluster([a, b]), 0);
-  second.propose('q', { type: 'evacuate', subject: 'b' }, cluster([a, b]), 0);
+  const emptyB = { type: 'evacuate', subject: 'b' } as const;
+  first.propose('p', EMPTY_A, plan(EMPTY_A, cluster([a, b])) ?? assert.fail(), 0);
+  second.propose('q', emptyB, plan(emptyB, cluster([a, b])) ?? assert.fail(), 0);
   first.run('p', 'ann', cluster([a, b]), 0);
   const refused = second.run('q', 'bob', cluster([{ ...a, plans: first.running() }, b]), 0);
   assert.equal(!refused.ok && refused.error.message, 'plan p takes VMs of a to "b" now');

@@ -2,9 +2,8 @@
  * A placement problem as a mixed-integer program, in the LP format that solvers read. A proof needs all of it: every rule and
  * every cost that the evaluator knows.
  */
-import type { Problem, Tie } from '../../src/protocols/placement/problem.ts';
+import type { Problem, Tie } from '../problem.ts';
 
-/** `x3_7` is 1 when VM 3 is on host 7. */
 export function linearModel(problem: Problem): string {
   const { hosts, vms, resources, balances, moveCosts, ties } = problem;
   const costs: string[] = [];
@@ -105,7 +104,8 @@ function tieRules(tie: Tie, at: number, zones: string[]): readonly string[] {
 
 type Term = readonly [number, string];
 
-function on(vm: number, host: number): string {
+/** The variable that is 1 when `vm` is on `host`. */
+export function on(vm: number, host: number): string {
   return `x${vm}_${host}`;
 }
 

@@ -1,0 +1,12 @@
+import type { Completion } from '../util/errors.ts';
+
+/** Solves a mixed-integer program in the LP format. Null: no solution was found in time. */
+export type Solver = (model: string, done: Completion<Solution | null>) => void;
+
+export interface Solution {
+  /** No solution costs less by 0.5 or more. False where time ran out first. */
+  readonly isProven: boolean;
+  readonly cost: number;
+  /** The variables that are 1. */
+  readonly ones: ReadonlySet<string>;
+}

@@ -1,0 +1,48 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { PlanGoal } from '../../src/ports/placement.ts';
+import type { Cluster } from '../../src/protocols/placement/cluster.ts';
+import { exactTask } from '../../src/protocols/placement/exact/exact-task.ts';
+import { plan } from '../../src/protocols/placement/planning.ts';
+import { solveWithHighs } from '../../src/system/highs.ts';
+import { cluster, host, vm } from '../protocols/placement/scene.ts';
+
+const EVACUATE = { type: 'evacuate', subject: 'a' } as const;
+const vmsOf = (...sizes: readonly number[]) => ({ vms: sizes.map((gib) => vm(`v${gib}`, gib)) });
+
+/** The VMs that the search moves, the VMs that the final plan moves, and whether that plan is proven. */
+async function solved(goal: PlanGoal, group: Cluster) {
+  const searched = plan(goal, group) ?? assert.fail();
+  const task = exactTask(goal, group, searched) ?? assert.fail();
+  const best = task.conclude((await solveWithHighs(task.model, 600)) ?? assert.fail());
+  const moved = [searched, best].map(({ steps }) =>
+    steps
+      .map((step) => step.vm)
+      .sort()
+      .join(),
+  );
+  return [...moved, best.isOptimal];
+}
+
+test('the solver takes more VMs off a host than largest-first, and proves that no more can go', async () => {
+  const group = cluster([host('a', 64, vmsOf(6, 4, 3)), host('b', 7), host('c', 64)]);
+  assert.deepEqual(await solved(EVACUATE, { ...group, quarantined: ['c'] }), ['v6', 'v3,v4', true]);
+});
+
+test('the solver finds a cheaper rebalancing than steepest-first', async () => {
+  const group = cluster([host('a', 100, vmsOf(30, 20, 19, 31)), host('b', 80)]);
+  assert.deepEqual(await solved({ type: 'rebalance', subject: '' }, group), [
+    'v19,v31',
+    'v19,v20',
+    true,
+  ]);
+});
+
+test('a solution that uses up the reserve is dropped, and proves nothing', async () => {
+  const group = cluster([
+    host('a', 8, vmsOf(4)),
+    host('b', 6),
+    host('c', 5, { ...vmsOf(5), reserve: true }),
+  ]);
+  assert.deepEqual(await solved(EVACUATE, group), ['', '', undefined]);
+});
