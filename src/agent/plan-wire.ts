@@ -103,6 +103,7 @@ export function planToWire(plan: Plan): dwcp.AdminPlan.$Properties {
     ...plan,
     goal: goalToWire(plan.goal),
     operator: plan.operator ?? '',
+    isOptimal: plan.isOptimal ?? false,
     moves: plan.moves.map((move) => ({
       ...move,
       estimate: move.estimate ?? null,
@@ -123,6 +124,7 @@ export function planFromWire(wire: dwcp.AdminPlan.$Properties): Plan {
     operator: wire.operator || null,
     moves: (wire.moves ?? []).map(moveFromWire),
     stays: (wire.stays ?? []).map(stayFromWire),
+    ...(wire.isOptimal ? { isOptimal: true } : {}),
   };
 }
 

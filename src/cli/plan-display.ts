@@ -30,6 +30,7 @@ export function describePlan(plan: Plan, now: Date): string {
     `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
     ...stays.flatMap(describeStay),
+    ...describeProof(plan),
     ...moves.filter(outrunsLink).map(({ vm }) => `${vm} writes faster than its link carries`),
     ...describeDeadline(plan, now),
   ].join('\n');
@@ -38,6 +39,12 @@ export function describePlan(plan: Plan, now: Date): string {
 /** The moves that miss the deadline, or of which nobody can tell. */
 export function lateMoves({ moves }: Plan): readonly PlannedMove[] {
   return moves.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
+}
+
+function describeProof({ isOptimal, goal, stays }: Plan): readonly string[] {
+  if (!isOptimal) return [];
+  if (goal.type === 'rebalance') return ['proven: no other plan costs less'];
+  return stays.length === 0 ? [] : ['proven: no more VMs can leave while other hosts keep theirs'];
 }
 
 function describeDeadline(plan: Plan, now: Date): readonly string[] {
