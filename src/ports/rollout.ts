@@ -1,10 +1,11 @@
 /** Feature flags, and roll-outs that turn a flag on host by host. */
 
 /**
- * A move takes its source's flags when it begins. Both flags are on by default.
+ * A move takes its source's flags when it begins. All flags are on by default.
  * `encoding-v3` off: pages travel by profile `v1`. `direct-memory` off: a QEMU guest's RAM travels in QEMU's stream.
+ * `prediction` off: plans and checks count on earlier moves instead of forecasts. `pbft` off: the host begins no change to PBFT.
  */
-export const FLAGS = ['encoding-v3', 'direct-memory'] as const;
+export const FLAGS = ['encoding-v3', 'direct-memory', 'prediction', 'pbft'] as const;
 export type Flag = (typeof FLAGS)[number];
 
 /** One host's own rule for a flag. The first field that applies decides; a roll-out ranks just before `percent`. */

@@ -166,6 +166,9 @@ test('without moves a roll-out pauses, and a host that was cut off learns of an 
 
 test('a roll-out outlasts a change to PBFT, and then takes the orders of two voters', () => {
   const group = new Group(['a', 'b', 'c', 'd']);
+  for (const type of ['start', 'abort'] as const) group.order({ type, flag: 'pbft' });
+  assert.throws(() => group.changeToPbft(), /the flag "pbft" is off on a/);
+  group.order({ type: 'clear', flag: 'pbft' });
   group.changeToPbft();
   assert.throws(() => group.order({ type: 'promote', flag }), { code: 'ERR_DWCP_CONSENT' });
   assert.throws(() => group.order({ type: 'abort', flag }, 1), { code: 'ERR_DWCP_CONSENT' });

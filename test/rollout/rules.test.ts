@@ -4,6 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pino } from 'pino';
+import { NodeView } from '../../src/actors/node/view.ts';
+import { LinkRates } from '../../src/actors/placement/link-rates.ts';
+import { MoveHistory } from '../../src/actors/placement/move-history.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import { acceptOrder, ROLLOUTS } from '../../src/actors/rollout/forms.ts';
 import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
@@ -88,6 +91,16 @@ test('a roll-out is read from the log whole, and an impossible roll-out not at a
     () => acceptOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
     /rise to 100/,
   );
+});
+
+test('a forecast counts only while the flag for prediction is on', () => {
+  const view = new NodeView();
+  const rates = new LinkRates(view, new MoveHistory(), 0);
+  const forecast = { bytesPerSec: 7, by: 'ewma', within80: null, within90: null } as const;
+  rates.forecasts = () => [{ peer: 'b', samples: 1, forecast }];
+  assert.equal(rates.expected('b'), 7);
+  view.flags.isOn = (name) => name !== 'prediction';
+  assert.equal(rates.expected('b'), 0);
 });
 
 test('the flags file is read again, and a wrong file changes nothing', (t) => {

@@ -62,6 +62,12 @@ export function distrusting(reason: string): DwcpError {
   });
 }
 
+export function pbftIsOff(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CONFIG', `the flag "pbft" is off on ${host}`, {
+    hint: 'See what decides the flag with: dwcp rollout status pbft',
+  });
+}
+
 export function unfinished(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',

@@ -11,6 +11,7 @@ import type { Restored } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Evidence, PbftParts } from '../pbft/options.ts';
+import type { FlagChoices } from '../rollout/choices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { OwnerSeat } from './owner-records.ts';
@@ -41,6 +42,8 @@ export interface EngineParts {
   /** The replica closes the log. */
   readonly openRaftLog: OpenRaftLog;
   readonly pbft: PbftParts;
+  /** Absent: every flag is on. */
+  readonly flags?: Pick<FlagChoices, 'isOn'>;
 }
 
 /** Where a host stands when an era begins. */

@@ -16,11 +16,13 @@ import {
   type OwnershipListener,
   type ReplicaHooks,
 } from './applied-log.ts';
+import { pbftIsOff } from './change-errors.ts';
+import type { EngineParts } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import { dismissed, keepDismissed, type OwnerLife } from './owner-records.ts';
 
-export interface SpawnOwnerOptions {
+export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly host: string;
   /** Those who founded the group; empty from a host that has not heard of it yet. */
   readonly voters: readonly string[];
@@ -71,14 +73,16 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const parts = { host, dataDir, life, isJoined, storage, replica, onHalt };
   const actor = spawner.spawn(ownerActor(parts));
   owner = actor;
-  return { ownership: new OwnerPort(log, actor), replica, log };
+  return { ownership: new OwnerPort(log, actor, options.flags), replica, log };
 }
 
 class OwnerPort implements Ownership {
   readonly #log: AppliedLog;
   readonly #owner: ActorRef<OwnerMessage>;
+  readonly #flags: EngineParts['flags'];
 
-  constructor(log: AppliedLog, owner: ActorRef<OwnerMessage>) {
+  constructor(log: AppliedLog, owner: ActorRef<OwnerMessage>, flags: EngineParts['flags']) {
+    this.#flags = flags;
     this.#log = log;
     this.#owner = owner;
   }
@@ -88,6 +92,10 @@ class OwnerPort implements Ownership {
     patienceMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void {
+    const leavesRaft =
+      command.type === 'consent' && this.#log.machine.charter.era.engine === 'raft';
+    if (leavesRaft && this.#flags?.isOn('pbft') === false)
+      return done(failed(pbftIsOff(command.host)));
     const told = this.#owner.tell({ type: 'propose', command, patienceMs, done });
     if (told === 'accepted') return;
     const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';

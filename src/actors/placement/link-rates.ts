@@ -23,21 +23,32 @@ export class LinkRates {
     this.#migrationBandwidth = migrationBandwidth;
   }
 
+  /** The forecasts that count: none while the flag `prediction` is off. */
+  #forecastsByPeer(): ReadonlyMap<string, PeerForecast['forecast']> {
+    const all = this.#view.flags.isOn('prediction') ? this.forecasts() : [];
+    return new Map(all.map(({ peer, forecast }) => [peer, forecast]));
+  }
+
+  /** Bytes per second, whatever limit is set; 0 where nothing is known. */
+  expected(peer: string): number {
+    return this.#forecastsByPeer().get(peer)?.bytesPerSec ?? this.#reached(peer);
+  }
+
   /** Bytes per second of the best of the last moves, since the others may have shared the link; 0 before any move. */
-  reached(peer: string): number {
+  #reached(peer: string): number {
     return Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
   }
 
   /** Links of which nothing is known are left out. */
   list(nowUs: number): readonly LinkRate[] {
-    const forecasts = new Map(this.forecasts().map(({ peer, forecast }) => [peer, forecast]));
+    const forecasts = this.#forecastsByPeer();
     return [...this.#view.links.keys()].flatMap((peer): readonly LinkRate[] => {
       if (this.#history.isQuiet(peer, nowUs)) {
         this.#limits.set(peer, this.#view.bandwidth.get(peer) ?? 0);
       }
       const limit = lowestLimit(this.#limits.get(peer) ?? 0, this.#migrationBandwidth);
       const forecast = forecasts.get(peer);
-      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.reached(peer), limit);
+      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#reached(peer), limit);
       if (bytesPerSec === 0) return [];
       const low = forecast?.within80?.low ?? bytesPerSec * CAUTION;
       const measuredBy = forecast ? 'forecast' : 'moves';

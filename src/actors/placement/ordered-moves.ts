@@ -65,6 +65,8 @@ export class OrderedMoves {
     const options = { to, maxBandwidth, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
+    // The flag chose the rates that the move was planned with.
+    this.#parts.view.flags.choose('prediction', ids.migrationId);
     this.#orders.set(guestName, move);
     context.effect(() => {
       const told = node.tell({ type: 'migrate', guestName, options, done: outcome, ...ids });
