@@ -153,7 +153,8 @@ function spawnActors(
   }
   const links = new PeerLinks();
   const { life } = opened.group.life;
-  const { ownership, routes, steward, log } = joinGroup(host, options, parts, opened.group, links);
+  const wired = { ...parts, flags: view.flags };
+  const { ownership, routes, steward, log } = joinGroup(host, options, wired, opened.group, links);
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
   const actor = spawnActor(host, options, parts, view, opened.recovery, ownership, reach);
   const adoption = new Adoption({ host: options.id, ownership, node: actor, view });
@@ -223,7 +224,7 @@ function spawnActors(
 function joinGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
-  parts: SpawnNodeParts,
+  parts: SpawnNodeParts & Pick<NodeView, 'flags'>,
   opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {

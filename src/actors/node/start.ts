@@ -380,15 +380,13 @@ class RunningNode implements DwcpNode {
     guestName: string,
     { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
   ): Promise<MoveCheck> {
-    const link = this.placement.forecasts().find(({ peer }) => peer === options.to);
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
       id: newMigrationId(this.#random).migrationId,
       guestName: accept(guestNameForm, 'the name of a guest', guestName),
       options: acceptMigrateOptions(options),
-      linkBytesPerSec:
-        link?.forecast?.bytesPerSec ?? this.#node.placement.rates.reached(options.to),
+      linkBytesPerSec: this.#node.placement.rates.expected(options.to),
       done,
     });
     return this.#ask(command, { signal, timeoutMs });
