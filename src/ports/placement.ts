@@ -69,6 +69,7 @@ export interface PeerForecast {
 /** The mean of the next 30 seconds, in bytes per second. */
 export interface LinkForecast {
   readonly bytesPerSec: number;
+  /** The predictor with the greater weight. */
   readonly by: 'ewma' | 'ar1';
   /** Null: too little is known. */
   readonly within80: Interval | null;

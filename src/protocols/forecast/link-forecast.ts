@@ -1,6 +1,6 @@
 /**
  * What a link will carry on average over the next half minute, from samples of five seconds in which it was full: with others,
- * the one who sends would be forecast. Both predictors run all the time, and the one that was closer in the last hour speaks.
+ * the one who sends would be forecast. Both predictors run all the time, weighted by their errors in the last hour.
  */
 import type { LinkForecast } from '../../ports/placement.ts';
 import { Confidence } from './confidence.ts';
@@ -14,6 +14,8 @@ export const HORIZON = 6;
 const ERRORS_MAX = 720;
 /** Far below what any link carries: a rate of 0 has no ratio to anything. */
 const BYTES_PER_SEC_MIN = 1;
+/** A predictor with a third more error has a tenth of the weight. Near equals are averaged, which beats either of them. */
+const WEIGHT_POWER = 8;
 
 interface Contender {
   readonly predictor: Predictor;
@@ -49,13 +51,14 @@ export class LinkForecaster {
       for (const sample of sinceDrift ?? [value]) predictor.add(sample);
     }
     const forecasts = this.#contenders.map(({ predictor }) => predictor.mean(HORIZON) ?? value);
-    this.#open.push({ forecasts, spoken: forecasts[this.#best()] as number });
+    const [ewma = value, ar1 = value] = forecasts;
+    this.#open.push({ forecasts, spoken: ewma + this.#shareOfAr1() * (ar1 - ewma) });
   }
 
   /** Null before the first sample. */
   forecast(): LinkForecast | null {
     const spoken = this.#open.at(-1)?.spoken;
-    const by = this.#contenders[this.#best()]?.predictor.name;
+    const by = this.#contenders[this.#shareOfAr1() > 0.5 ? 1 : 0]?.predictor.name;
     if (spoken === undefined || by === undefined) return null;
     const [within80, within90] = [this.#within80, this.#within90].map((each) =>
       each.interval(spoken),
@@ -76,8 +79,10 @@ export class LinkForecaster {
     this.#within90.learn(spoken, actual);
   }
 
-  #best(): number {
-    const [ewma, ar1] = this.#contenders;
-    return (ar1?.errorSum ?? 0) < (ewma?.errorSum ?? 0) ? 1 : 0;
+  #shareOfAr1(): number {
+    const [ewma = 1, ar1 = 1] = this.#contenders.map(({ errorSum }) =>
+      Math.max(BYTES_PER_SEC_MIN, errorSum),
+    );
+    return 1 / (1 + (ar1 / ewma) ** WEIGHT_POWER);
   }
 }
