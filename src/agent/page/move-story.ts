@@ -1,5 +1,6 @@
 /** What a move does, when it ends and why it does not: the sentence that operators read first. */
 import type { MigrationStatus } from '../../api.ts';
+import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
 
 const STILL_MS = 10_000;
@@ -60,7 +61,7 @@ export class MoveTeller {
       return `Does not converge: the guest writes ${formatRate(writes)}, the link carries ${formatRate(carries)}. ${capital(move.reason)}`;
     }
     if (ends === null) return capital(move.reason);
-    return `Ends in ${rounded(ends.low)} to ${rounded(ends.high)} s.`;
+    return `Ends in ${rounded(ends.low, Math.floor)} to ${rounded(ends.high, Math.ceil)} s.`;
   }
 }
 
@@ -68,13 +69,13 @@ export class MoveTeller {
 function endOf(move: MigrationStatus): MoveStory['endsInMs'] {
   const { round, remainingBytes, goodputBytesPerSec: carries, dirtyBytesPerSec: writes } = move;
   if (move.phase !== 'precopy' || round < 1 || writes >= HOPELESS_SHARE * carries) return null;
-  const ms = (remainingBytes / (carries - writes)) * 1000;
+  const ms = timeLeftMs(remainingBytes, carries, writes)?.high ?? 0;
   return { low: SOONEST * ms, high: LATEST * ms + LAST_STEPS_MS };
 }
 
-function rounded(ms: number): number {
+function rounded(ms: number, round: (value: number) => number): number {
   const seconds = ms / 1000;
-  return seconds < 20 ? Math.ceil(seconds) : Math.ceil(seconds / 5) * 5;
+  return seconds < 20 ? round(seconds) : round(seconds / 5) * 5;
 }
 
 function capital(text: string): string {
