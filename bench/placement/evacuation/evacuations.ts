@@ -1,0 +1,114 @@
+/** The ways to empty host a. Each resolves with its seconds, after the guests were brought back and checked. */
+import type { MigrationReceipt } from '../../../src/api.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import {
+  NO_RULES,
+  type Plan,
+  type PlannedMove,
+  type VmRules,
+} from '../../../src/ports/placement.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { clientOf, ended, found } from '../agents.ts';
+import { Estimates } from './estimates.ts';
+
+export const DESTINATIONS: readonly string[] = ['b', 'c'];
+
+export class Evacuations {
+  /** Of the moves that plans ran. */
+  readonly downtimesMs: number[] = [];
+  readonly estimates: Estimates = new Estimates();
+  readonly #cluster: DemoCluster;
+  readonly #assumedBytesPerSec: number;
+
+  constructor(cluster: DemoCluster, assumedBytesPerSec: number) {
+    this.#cluster = cluster;
+    this.#assumedBytesPerSec = assumedBytesPerSec;
+  }
+
+  warmUp(): Promise<number> {
+    return this.#timed(({ moves }) =>
+      Promise.all(DESTINATIONS.map((host) => this.#inTurn(moves.filter(({ to }) => to === host)))),
+    );
+  }
+
+  byPlan(): Promise<number> {
+    const source = clientOf(this.#cluster, 'a');
+    return this.#timed(async ({ id }) => {
+      await source.runPlan(id);
+      const { moves } = await ended(source, id);
+      const migrations = await source.migrations();
+      for (const move of moves) {
+        assert(move.state === 'moved', `${move.vm}: ${move.problem?.message}`);
+        const status = migrations.findLast(
+          ({ guest, side }) => guest === move.vm && side === 'source',
+        );
+        const receipt = verified(status?.receipt);
+        this.estimates.compare(move, receipt);
+        this.downtimesMs.push(receipt.stoppedMs);
+      }
+    });
+  }
+
+  /** Estimates are for a move that has its link to itself, so none is compared here. */
+  allAtOnce(): Promise<number> {
+    return this.#timed(({ moves }) => Promise.all(moves.map((move) => this.#migrate(move))));
+  }
+
+  oneByOne(): Promise<number> {
+    return this.#timed(({ moves }) => this.#inTurn(moves));
+  }
+
+  /** The naive orders use a plan's destinations too. */
+  async #timed(evacuate: (plan: Plan) => Promise<unknown>): Promise<number> {
+    const plan = await this.#propose('a');
+    const begunMs = performance.now();
+    await evacuate(plan);
+    const seconds = (performance.now() - begunMs) / 1000;
+    await this.#bringBack(plan);
+    return seconds;
+  }
+
+  async #bringBack({ moves }: Plan): Promise<void> {
+    const home = clientOf(this.#cluster, 'a');
+    const setRules = (rules: VmRules | null) =>
+      Promise.all(moves.map(({ vm }) => home.setRules(vm, rules)));
+    await setRules({ ...NO_RULES, requires: { site: ['a'] } });
+    const plans = await Promise.all(DESTINATIONS.map((host) => this.#propose(host)));
+    await Promise.all(plans.map((plan) => this.#inTurn(plan.moves)));
+    await setRules(null);
+    await found('guests whose accounts add up', async () => {
+      const guests = await home.guests();
+      const sound = guests.filter(
+        ({ workload, state }) => state === 'running' && workload?.invariantHeld,
+      );
+      return sound.length === moves.length;
+    });
+  }
+
+  /** A guest that has just arrived is held for a moment. */
+  #propose(subject: string): Promise<Plan> {
+    const goal = {
+      type: 'evacuate',
+      subject,
+      assumedBytesPerSec: this.#assumedBytesPerSec,
+    } as const;
+    return found(`a plan for all guests of ${subject}`, async () => {
+      const plan = await clientOf(this.#cluster, 'a').proposePlan(goal);
+      return plan.stays.length === 0 ? plan : undefined;
+    });
+  }
+
+  async #inTurn(moves: readonly PlannedMove[]): Promise<void> {
+    for (const move of moves) this.estimates.compare(move, await this.#migrate(move));
+  }
+
+  async #migrate({ vm, from, to }: PlannedMove): Promise<MigrationReceipt> {
+    const source = clientOf(this.#cluster, from);
+    return verified(await this.estimates.watch((tell) => source.migrate(vm, { to }, tell)));
+  }
+}
+
+function verified(receipt: MigrationReceipt | null | undefined): MigrationReceipt {
+  assert(receipt?.verified === true, 'the memory arrived as it left');
+  return receipt;
+}
