@@ -63,7 +63,7 @@ function join(host: string, port: string): void {
   ip('-n', host, 'link', 'set', 'dev', port, 'up');
 }
 
-function ip(...args: readonly string[]): void {
+export function ip(...args: readonly string[]): void {
   try {
     execFileSync('ip', args, { encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
   } catch (cause) {
