@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { cleanedUp } from '../../bench/interruption.ts';
 import { clientOf, ended, found, linked } from '../../bench/placement/agents.ts';
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
@@ -16,20 +16,35 @@ import { guestProcesses } from '../integration/faults/processes.ts';
 
 const VMS = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 const [first = 1, last = 20] = process.argv.slice(2).map(Number);
-const cluster = await startDemoCluster({
-  settings: { group: { electionMs: 500 }, link: { streams: 1 }, log: { level: 'error' } },
-  settingsOf: (_, host) => (host === 'a' ? { migrations: { maxBandwidth: '8MiB/s' } } : {}),
-});
-const census = new MemoryCensus(cluster.directory);
+/** A seed mostly waits, for elections and for the plan's patience, so two groups share the seeds. */
+const GROUPS = 2;
+const seeds = Array.from({ length: last - first + 1 }, (_, at) => first + at);
 
-await cleanedUp(cluster.stop, async () => {
-  await linked(cluster);
-  const guest = { memoryBytes: 8 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
-  for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
-  for (let seed = first; seed <= last; seed += 1) console.log(`seed ${seed}: ${await run(seed)}`);
-});
+const groups = await Promise.allSettled(seeds.slice(0, GROUPS).map(runGroup));
+for (const group of groups) if (group.status === 'rejected') throw group.reason;
 
-async function run(seed: number): Promise<string> {
+async function runGroup(): Promise<void> {
+  const starting = startDemoCluster({
+    settings: { group: { electionMs: 500 }, link: { streams: 1 }, log: { level: 'error' } },
+    settingsOf: (_, host) => (host === 'a' ? { migrations: { maxBandwidth: '2MiB/s' } } : {}),
+  });
+  const stop = async (): Promise<void> => (await starting).stop();
+  await cleanedUp(stop, async () => {
+    const cluster = await starting;
+    await linked(cluster);
+    const guest = { memoryBytes: 2 * 2 ** 20, dirtyBytesPerSec: 2 ** 16 };
+    for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
+    for (let seed = seeds.shift(); seed !== undefined; seed = seeds.shift()) {
+      const story = await run(cluster, seed).catch((cause) => {
+        throw new Error(`seed ${seed} failed`, { cause });
+      });
+      console.log(`seed ${seed}: ${story}`);
+    }
+  });
+}
+
+async function run(cluster: DemoCluster, seed: number): Promise<string> {
+  const census = new MemoryCensus(cluster.directory);
   const chance = seededStream(seed);
   const planner = chance.below(2) === 0 ? 'a' : 'c';
   const staysDown = chance.below(4) === 0;
@@ -39,20 +54,26 @@ async function run(seed: number): Promise<string> {
   await client.runPlan(id);
   const kill = (host: string) => delay(chance.below(1_500)).then(() => cluster.crash(host));
   await Promise.all([planner, 'b'].map(kill));
-  const running = (await copies()).filter(({ state }) => state === 'running').map(({ vm }) => vm);
+  const seen = await copies(census);
+  const left = seen.filter(({ node }) => node === 'a').length;
+  const running = seen.filter(({ state }) => state === 'running').map(({ vm }) => vm);
   assert.equal(new Set(running).size, running.length, 'no VM runs twice');
   await Promise.all((staysDown ? [planner] : [planner, 'b']).map(cluster.restart));
   const plan = await ended(client, id);
   if (staysDown) await cluster.restart('b');
   await linked(cluster);
-  await auditAndReturn(plan);
+  await auditAndReturn(cluster, census, plan);
   const ends = plan.moves.map(({ to, problem }) => problem?.message ?? to).join(', ');
-  return `killed ${planner} and b${staysDown ? ', which stayed down' : ''}; the VMs went to ${ends}`;
+  return `with ${left} VMs left killed ${planner} and b${staysDown ? ', which stayed down' : ''}; the VMs went to ${ends}`;
 }
 
-async function auditAndReturn({ moves }: Plan): Promise<void> {
+async function auditAndReturn(
+  cluster: DemoCluster,
+  census: MemoryCensus,
+  { moves }: Plan,
+): Promise<void> {
   const settled = await found('one running copy of each VM, and no other copy', async () => {
-    const seen = await copies();
+    const seen = await copies(census);
     const states = seen.map(({ vm, state }) => (state === 'running' ? vm : state));
     return states.sort().join() === VMS.join() ? seen : undefined;
   });
@@ -71,7 +92,7 @@ async function auditAndReturn({ moves }: Plan): Promise<void> {
   }
 }
 
-async function copies() {
+async function copies(census: MemoryCensus) {
   const seen = await census.take();
   const processes = [...guestProcesses('dwcp-guest')];
   return seen.map((copy) => {
