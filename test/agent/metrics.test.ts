@@ -66,6 +66,8 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_faults_total{code="ERR_DWCP_CORRUPT"}', 2],
   ['dwcp_flag_on{flag="encoding-v3",rollout="none"}', 1],
   ['dwcp_flag_on{flag="direct-memory",rollout="none"}', 1],
+  ['dwcp_flag_on{flag="prediction",rollout="none"}', 1],
+  ['dwcp_flag_on{flag="pbft",rollout="none"}', 1],
   ['dwcp_anomalies_total{peer="b",signal="move_ms_per_gib",direction="worse"}', 0],
   ['dwcp_anomalies_total{peer="b",signal="stopped_ms",direction="worse"}', 0],
 ];
