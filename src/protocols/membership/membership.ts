@@ -221,8 +221,14 @@ export class Membership {
     }
     this.#sequence += 1;
     const probe: Probe = {
-      ...{ target, sequence: this.#sequence, startedUs: this.#nowUs, intervalUs },
-      ...{ helpers: this.#helpersFor(target), step: 0, isAnswered: false, isHeard: false },
+      target,
+      sequence: this.#sequence,
+      startedUs: this.#nowUs,
+      intervalUs,
+      helpers: null,
+      step: 0,
+      isAnswered: false,
+      isHeard: false,
     };
     this.#probe = probe;
     this.#ask(probe);
@@ -240,11 +246,13 @@ export class Membership {
   }
 
   #ask(probe: Probe): void {
-    const { target, sequence, helpers, startedUs, intervalUs } = probe;
+    const { target, sequence, startedUs, intervalUs } = probe;
     if (PROBE_STEPS[probe.step]?.by === 'self') {
       this.#send(target, { type: 'ping', sequence, origin: null }, this.#charges(target));
     } else {
-      for (const helper of helpers) this.#send(helper, { type: 'ask', sequence, member: target });
+      probe.helpers ??= this.#helpersFor(target);
+      for (const helper of probe.helpers)
+        this.#send(helper, { type: 'ask', sequence, member: target });
     }
     probe.step += 1;
     const { share } = PROBE_STEPS[probe.step] ?? { share: 1 };
@@ -270,6 +278,7 @@ export class Membership {
   }
 
   #declareDeaths(): void {
+    if (this.suspects === 0) return;
     // No objection reaches a host that was removed.
     if (!this.#rings.hosts.has(this.#self)) return;
     if (this.#nowUs - this.#heardUs > ALONE_INTERVALS * this.#intervalUs) return;
@@ -455,6 +464,7 @@ export class Membership {
   #send(to: string, said: Said<MembershipMessage>, statements: readonly Statement[] = []): void {
     const proof = this.#agreeing.has(to) ? null : this.#members.get(this.#self).proof;
     const head = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
-    this.#effects.push({ type: 'send', to, message: { ...said, ...head } as MembershipMessage });
+    // Spreading two objects into a third takes V8's slow path.
+    this.#effects.push({ type: 'send', to, message: Object.assign(head, said) });
   }
 }

@@ -18,7 +18,8 @@ export interface Probe {
   readonly sequence: number;
   readonly startedUs: number;
   readonly intervalUs: number;
-  readonly helpers: readonly string[];
+  /** Null until the target has failed to answer: most probes need no helper. */
+  helpers: readonly string[] | null;
   /** Of {@link PROBE_STEPS}, the next one. */
   step: number;
   isAnswered: boolean;

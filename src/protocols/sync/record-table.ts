@@ -35,6 +35,8 @@ export function recordText({ host, version, body }: Omit<SignedRecord, 'proof'>)
 
 export class RecordTable {
   readonly #rows = new Map<string, Row>();
+  /** The digest that was last asked for, kept up to date: a group asks for one size. */
+  #sums: number[] = [0];
 
   get(host: string): HeldRecord | null {
     return this.#rows.get(host)?.record ?? null;
@@ -46,24 +48,33 @@ export class RecordTable {
 
   set(record: HeldRecord): void {
     const { host, version } = record;
-    this.#rows.set(host, {
-      record,
-      place: nameHash(host, 0) >>> 2,
-      fingerprint: countHash(host, version) | 0,
-    });
+    const before = this.#rows.get(host);
+    const place = before?.place ?? nameHash(host, 0) >>> 2;
+    const fingerprint = countHash(host, version) | 0;
+    this.#rows.set(host, { record, place, fingerprint });
+    this.#addToSum(place, fingerprint - (before?.fingerprint ?? 0));
   }
 
   keepOnly(isKept: (host: string) => boolean): void {
-    for (const host of this.#rows.keys()) if (!isKept(host)) this.#rows.delete(host);
+    for (const [host, { place, fingerprint }] of this.#rows) {
+      if (isKept(host)) continue;
+      this.#rows.delete(host);
+      this.#addToSum(place, -fingerprint);
+    }
   }
 
   /** A sum for each bucket. A host's name decides its bucket. */
   digest(bucketCount: number): readonly number[] {
-    const sums = new Array<number>(bucketCount).fill(0);
-    for (const { place, fingerprint } of this.#rows.values()) {
-      sums[place % bucketCount] = ((sums[place % bucketCount] ?? 0) + fingerprint) | 0;
+    if (this.#sums.length !== bucketCount) {
+      this.#sums = new Array<number>(bucketCount).fill(0);
+      for (const { place, fingerprint } of this.#rows.values()) this.#addToSum(place, fingerprint);
     }
-    return sums;
+    return [...this.#sums];
+  }
+
+  #addToSum(place: number, amount: number): void {
+    const bucket = place % this.#sums.length;
+    this.#sums[bucket] = ((this.#sums[bucket] ?? 0) + amount) | 0;
   }
 
   inBuckets(buckets: readonly number[], bucketCount: number): readonly HeldRecord[] {
