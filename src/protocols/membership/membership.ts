@@ -153,6 +153,11 @@ export class Membership {
     this.#lookAround();
     if (wasIn || !rings.hosts.has(this.#self)) return;
     this.#hasTable = false;
+    // No objection could reach this host while it was outside, so its suspicions begin anew.
+    for (const suspicion of this.#members.suspicions.values()) {
+      suspicion.sinceUs = this.#nowUs;
+      suspicion.accusers.clear();
+    }
     if (this.#incarnation > 0) this.#tellOfSelf();
     this.#probeAt(this.#nowUs + this.#random.below(INTERVAL_US));
   }
