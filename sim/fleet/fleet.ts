@@ -14,7 +14,9 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { forge } from './forger.ts';
 import { simNotary } from './notary.ts';
+import { post } from './post.ts';
 import { FleetRecords, type FleetRecordsOptions } from './records.ts';
+import { FleetReplicas } from './replicas.ts';
 import { FleetWatch } from './watch.ts';
 
 export interface FleetOptions {
@@ -40,6 +42,8 @@ const DEFAULTS: FleetOptions = {
 
 /** One in ten hosts is not in the group at first. */
 const OUTSIDE_SHARE = 10;
+/** One in four hosts that come back is another machine under the old name. */
+const REPLACED_SHARE = 4;
 const CHANGE_EVERY_US = [2_000_000, 20_000_000] as const;
 /** Until a host has heard an entry of the log, under faults. */
 const LOG_DELAY_MAX_US = 1_000_000;
@@ -50,10 +54,11 @@ export class Fleet {
   readonly world: World;
   readonly watch: FleetWatch;
   readonly records: FleetRecords;
-  /** All are there, and all know it; looked at now and then, except in a steady fleet. */
-  isSettledNow = false;
+  readonly replicas: FleetReplicas = new FleetReplicas();
   readonly #options: FleetOptions;
   readonly #cores = new Map<string, Membership>();
+  /** How often each host has started on its present disk. */
+  readonly #lives = new Map<string, number>();
   /** As the log has them now. */
   #rings: Rings;
 
@@ -80,13 +85,16 @@ export class Fleet {
   }
 
   boot(host: SimHost): void {
-    const { name, incarnation } = host;
+    const { name } = host;
+    const life = this.#nextLife(host);
+    if (!this.#options.isSteady) this.replicas.boot(host);
     const notary = this.#options.notaryOf(name);
-    if (this.world.hosts.length <= this.#options.recordHostsMax) this.records.boot(host, notary);
+    if (this.world.hosts.length <= this.#options.recordHostsMax)
+      this.records.boot(host, notary, life);
     const core = this.#options.make({
       notary,
       self: name,
-      incarnation: (incarnation - 1) * INCARNATIONS_PER_LIFE,
+      incarnation: (life - 1) * INCARNATIONS_PER_LIFE,
       random: host.random('membership'),
     });
     this.#cores.set(name, core);
@@ -105,6 +113,16 @@ export class Fleet {
     hostsAre(this.#rings);
   }
 
+  #nextLife(host: SimHost): number {
+    const before = this.#lives.get(host.name) ?? 0;
+    const isReplaced =
+      before > 0 && !this.#options.isSteady && host.random('replaced').below(REPLACED_SHARE) === 0;
+    this.world.sometimes('a host was replaced', isReplaced);
+    const life = isReplaced ? 1 : before + 1;
+    this.#lives.set(host.name, life);
+    return life;
+  }
+
   #perform(
     host: SimHost,
     effect: MembershipEffect,
@@ -115,7 +133,7 @@ export class Fleet {
       case 'send':
         this.#options.onSend(effect.message);
         this.watch.sent(host);
-        return host.send(`${effect.to}/membership`, effect.message);
+        return post(host, effect.to, 'membership', effect.message);
       case 'setTimer': {
         const { timer, atUs } = effect;
         const known = timers.get(timer);
@@ -133,6 +151,7 @@ export class Fleet {
     }
   }
 
+  /** All members are there, and all know that. */
   isSettled(): boolean {
     const cores = [...this.members].map((name) => this.core(name));
     const [first] = cores;
@@ -153,7 +172,6 @@ export class Fleet {
       this.records.cores.delete(name);
     }
     this.watch.look();
-    if (!this.#options.isSteady) this.isSettledNow = this.isSettled();
     world.schedule(world.nowUs + WATCH_EVERY_US, 'watch', 'fleet', null, () => this.#look());
   }
 

@@ -3,6 +3,7 @@ import type { Notary } from '../../src/ports/notary.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
 import type { SimHost } from '../world/host.ts';
+import { post } from './post.ts';
 
 export interface FleetRecordsOptions {
   /** The body of a host's record. It may differ from life to life, and only then. */
@@ -21,8 +22,8 @@ export class FleetRecords {
     this.#options = options;
   }
 
-  boot(host: SimHost, notary: Notary): void {
-    const { name: self, incarnation: life } = host;
+  boot(host: SimHost, notary: Notary, life: number): void {
+    const { name: self } = host;
     const random = host.random('records');
     const core = new Records({ self, life, notary, random });
     this.cores.set(self, core);
@@ -39,11 +40,11 @@ export class FleetRecords {
   }
 
   step(host: SimHost, input: RecordInput): void {
-    for (const effect of this.cores.get(host.name)?.step({ ...input, nowUs: host.clock.nowUs() }) ??
+    for (const effect of this.cores.get(host.name)?.step({ nowUs: host.clock.nowUs(), ...input }) ??
       []) {
       if (effect.type !== 'send') continue;
       this.#options.onSend(effect.message);
-      host.send(`${effect.to}/records`, effect.message);
+      post(host, effect.to, 'records', effect.message);
     }
   }
 

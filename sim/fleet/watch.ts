@@ -129,9 +129,9 @@ export class FleetWatch {
   /** Cut off by faults of single links, as happens in small groups. */
   #isShunned(host: SimHost): boolean {
     const { members } = this.#fleet;
-    const troubled = [...this.#world.network.troubledWith(host)].filter((index) =>
-      members.has(this.#world.hostAt(index).name),
-    );
+    const others = this.#world.network.troubledWith(host);
+    if (others.size === 0) return false;
+    const troubled = [...others].filter((index) => members.has(this.#world.hostAt(index).name));
     return troubled.length * 2 >= members.size - 1;
   }
 

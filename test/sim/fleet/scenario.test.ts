@@ -4,13 +4,14 @@ import { describe, it } from 'node:test';
 import { simNotary } from '../../../sim/fleet/notary.ts';
 import { simulate } from '../../../sim/index.ts';
 import { fleetScenario } from '../../../sim/scenarios/fleet.ts';
+import { CausalContext } from '../../../src/protocols/crdt/causal-context.ts';
 import { Membership } from '../../../src/protocols/membership/membership.ts';
 import type {
   MembershipEffect,
   MembershipInput,
   Statement,
 } from '../../../src/protocols/membership/types.ts';
-import { assertFound } from '../planted.ts';
+import { assertFound, planted } from '../planted.ts';
 
 const HOSTS = 12;
 
@@ -61,6 +62,22 @@ describe('the scenario of a fleet', () => {
 
   it('holds where a host is removed while it suspects another', () => {
     assert.equal(simulate(fleetScenario(), { seed: 25, hosts: 3 }).violation, null);
+  });
+
+  it('holds where that host comes back with its old suspicion', () => {
+    assert.equal(simulate(fleetScenario(), { seed: 40, hosts: 3 }).violation, null);
+  });
+
+  it('finds replicas that take a gap in their context for seen', () => {
+    planted(
+      CausalContext.prototype,
+      'has',
+      () =>
+        function (this: CausalContext, [id, count]) {
+          return count <= this.lastOf(id);
+        },
+      () => assertFound({ checker: 'readings', seeds: 3, run: (seed) => run(seed, Membership) }),
+    );
   });
 
   it('finds a host that does not object when it is taken for dead', () => {

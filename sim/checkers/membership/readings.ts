@@ -1,0 +1,45 @@
+/** A replica reads what the slow model reads from the same changes. Replicas that agree on a wrong value fail here. */
+import { KEYS, type Wish } from '../../fleet/changes.ts';
+import type { Fleet } from '../../fleet/fleet.ts';
+import type { Site } from '../../fleet/replicas.ts';
+import type { Finding } from '../../world/violation.ts';
+
+type Reading = readonly [what: string, got: readonly unknown[], meant: readonly number[]];
+
+export function wrongReading({ replicas: { inserts, unread, changes } }: Fleet): Finding | null {
+  for (const { meant, got } of inserts.splice(0)) {
+    if (got.join() !== meant.join()) return { message: `an insert made [${got}], not [${meant}]` };
+  }
+  for (const site of unread) {
+    for (const [what, got, meant] of readingsOf(site, changes.standing(site.known))) {
+      if (got.toSorted().join() === [...new Set(meant)].sort().join()) continue;
+      return { message: `${site.id} reads [${got}] in ${what}, not [${meant}]` };
+    }
+  }
+  unread.clear();
+  return null;
+}
+
+function readingsOf({ replica }: Site, standing: readonly Wish[]): readonly Reading[] {
+  const valuesOf = (type: Wish['type'], key: string): readonly number[] =>
+    standing.filter((each) => each.type === type && each.key === key).map(({ value }) => value);
+  const sums = new Map(
+    standing.filter(({ type }) => type === 'count').map(({ key, value }) => [key, value]),
+  );
+  return [
+    [
+      'the counter',
+      [replica.counter('count').value],
+      [[...sums.values()].reduce((a, b) => a + b, 0)],
+    ],
+    ['the list', replica.list('list').values, valuesOf('insert', 'list')],
+    ...KEYS.flatMap((key): Reading[] => [
+      [`the set of ${key}`, replica.map(key).set('set').values, valuesOf('add', key)],
+      [
+        `the register of ${key}`,
+        replica.map(key).register('register').values,
+        valuesOf('write', key),
+      ],
+    ]),
+  ];
+}
