@@ -1,5 +1,6 @@
 /** Which peers this host needs a link to, and what for. The answer matters in large groups alone. */
 import type { MigrationPhase } from '../../api.ts';
+import { feedersOf } from '../../protocols/membership/feeders.ts';
 import { logSources } from '../../protocols/membership/log-sources.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { NodeView } from '../node/view.ts';
@@ -24,10 +25,15 @@ export class LinkNeeds {
   readonly #used = new Map<string, number | null>();
   readonly #parts: LinkNeedsParts;
   #sources: readonly string[] = [];
+  /** Null after the table of hosts has changed. */
+  #feeders: readonly string[] | null = null;
   #ledUs: number | null = null;
 
   constructor(parts: LinkNeedsParts) {
     this.#parts = parts;
+    parts.log.hostListeners.push(() => {
+      this.#feeders = null;
+    });
   }
 
   /** This host votes, or is about to. */
@@ -80,7 +86,14 @@ export class LinkNeeds {
     const voters = this.#voters();
     this.#sources = this.isSeated
       ? voters
-      : logSources({ self, voters, peers, isDown, leaderlessUs });
+      : logSources({
+          self,
+          voters,
+          feeders: this.#feedersAmong(voters),
+          peers,
+          isDown,
+          leaderlessUs,
+        });
     for (const [peer, untilUs] of this.#used) {
       if (untilUs === null) this.#used.set(peer, nowUs + USE_LASTS_US);
       else if (nowUs >= untilUs) this.#used.delete(peer);
@@ -92,6 +105,18 @@ export class LinkNeeds {
         (peer) => !book.isLarge || this.#isWary || book.isConfigured(peer) || needed.has(peer),
       ),
     );
+  }
+
+  #feedersAmong(voters: readonly string[]): readonly string[] {
+    const { self, log, peers } = this.#parts;
+    if (this.#feeders !== null) return this.#feeders;
+    const others = log.machine.hosts
+      .list()
+      .filter(({ seat }) => seat === 'none')
+      .sort((a, b) => a.number - b.number)
+      .map(({ host }) => host);
+    this.#feeders = feedersOf(self, { voters, others, fedMax: peers.meshHostsMax });
+    return this.#feeders;
   }
 
   /** A host that has just started knows the founders from the log, and later voters from its book of peers. */

@@ -1,6 +1,6 @@
 /**
  * Stands between the router and whoever speaks for this host in its group, and tells only of links that may bring the
- * log. A follower asks any peer that it was told of, and loses seconds on each peer without a vote.
+ * log. A follower asks any peer that it was told of, and loses seconds on each peer that does not feed it.
  */
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';

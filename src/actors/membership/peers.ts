@@ -13,7 +13,7 @@ import type { PeerOptions } from '../link/spawn.ts';
 import type { TransportMessage } from '../link/transport.ts';
 
 const KEY = 'peers/met';
-/** Up to this size every host of a group keeps a link to every other. */
+/** Up to this size every host of a group keeps a link to every other. In a larger group a host feeds as many. */
 const MESH_HOSTS_MAX = 32;
 
 interface MetPeer extends PeerAddress {
@@ -46,10 +46,14 @@ export class PeerBook {
     this.#closed = new Set(this.isLarge ? this.#met.keys() : []);
   }
 
+  get meshHostsMax(): number {
+    return this.#options.meshHostsMax ?? MESH_HOSTS_MAX;
+  }
+
   /** Links to met peers stand only where they are used. */
   get isLarge(): boolean {
-    const { configured, meshHostsMax = MESH_HOSTS_MAX } = this.#options;
-    return this.#met.size > 0 && 1 + configured.length + this.#met.size > meshHostsMax;
+    const { configured } = this.#options;
+    return this.#met.size > 0 && 1 + configured.length + this.#met.size > this.meshHostsMax;
   }
 
   isConfigured(id: string): boolean {

@@ -10,9 +10,10 @@ export function referralFor(
 ): dwcp.ILinkCall | null {
   const { hosts } = log.machine;
   if (hosts.get(self)?.seat !== 'none' || hosts.get(peer) !== null) return null;
-  const voter = peers
-    .list()
-    .find(({ id }) => hosts.get(id)?.seat === 'voter' && view.links.has(id));
+  const voters = peers.list().filter(({ id }) => hosts.get(id)?.seat === 'voter');
+  const voter =
+    voters.find(({ id }) => view.links.has(id)) ??
+    voters.find(({ id }) => (view.unwell.get(id) ?? 'alive') === 'alive');
   return voter === undefined ? null : { host: voter.host, port: voter.port };
 }
 

@@ -1,11 +1,11 @@
 /**
- * What a voter does for hosts without a vote: passes on what is committed, in order, and the whole state to whoever
+ * What a host does for those that follow it: passes on what is committed, in order, and the whole state to whoever
  * needs entries that are not at hand any more. Followers acknowledge, so that none gets more than it takes.
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
-import type { Entry, Raft } from '../../protocols/raft/types.ts';
+import type { Entry } from '../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from './wire.ts';
 
 const KEPT_ENTRIES_MAX = 4096;
@@ -25,7 +25,7 @@ export interface FeedOptions {
   /** The whole state as of the last applied entry. */
   readonly encode: () => { readonly index: number; readonly data: Uint8Array };
   /** How the group stands, which every message to a follower says. */
-  readonly status: Raft['status'];
+  readonly status: () => { readonly term: number; readonly commitIndex: number };
   readonly leader: () => string | null;
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
 }

@@ -4,22 +4,24 @@
  *
  *   asks a voter -> the whole state, once -> entries as they are committed
  *
+ * In a large group an older host without a vote takes the voter's place: see `protocols/membership/feeders.ts`.
  * Nothing of it is kept on disk: after a restart it hears the state anew, and starts nothing before that.
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { Snapshot } from '../../protocols/raft/types.ts';
+import type { Command, Snapshot } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { forwarded } from './batch.ts';
+import { ReplicaFeed } from './feed.ts';
 import { ReplicaMachine } from './machine.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from './options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { replicaPath } from './wire.ts';
-import { decodeFollowed, type Followed, type FollowedHeader } from './wire-decode.ts';
+import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from './wire-decode.ts';
 
 export interface FollowerOptions {
   readonly self: string;
@@ -65,8 +67,10 @@ class Follower {
   readonly #stream: ReturnType<Random['stream']>;
   #group: string | null;
   #machine: ReplicaMachine | null = null;
+  /** Null until a younger host asks. */
+  #feed: ReplicaFeed | null = null;
   /** Whom it asks, since when, and when it last answered. */
-  #voter: string | null = null;
+  #feeder: string | null = null;
   #askedUs = Number.NEGATIVE_INFINITY;
   #heardUs = Number.NEGATIVE_INFINITY;
   #header: FollowedHeader | null = null;
@@ -100,11 +104,11 @@ class Follower {
         return message.done(succeeded(this.#status()));
       case 'linkUp':
         this.#peers.add(message.peer);
-        if (this.#voter === null) this.#ask(context);
+        if (this.#feeder === null) this.#ask(context);
         return;
       case 'linkDown':
         this.#peers.delete(message.peer);
-        if (this.#voter === message.peer) this.#leave(context);
+        if (this.#feeder === message.peer) this.#leave(context);
         return;
       case 'envelope':
         return this.#onEnvelope(message.peer, message.envelope, context);
@@ -124,7 +128,8 @@ class Follower {
   #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
     const { raftFollowed, raftRejections } = envelope;
     if (raftRejections) return this.#proposals.sendAgain();
-    if (!raftFollowed || peer !== this.#voter) return;
+    if (!raftFollowed) return this.#serve(peer, envelope, context);
+    if (peer !== this.#feeder) return;
     const decoded = decodeFollowed(raftFollowed);
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message, context);
     const { header, followed } = decoded.value;
@@ -151,6 +156,8 @@ class Follower {
     const next = machine.appliedIndex + 1;
     const news = followed.entries.filter(({ index }) => index >= next);
     if (news[0]?.index !== next) return false;
+    this.#feed?.committed(news);
+    this.#feed?.flush();
     machine.work({ type: 'apply', entries: news });
     return true;
   }
@@ -169,7 +176,10 @@ class Follower {
     state.bytes += data.length;
     if (state.bytes < snapshot.sizeBytes) return true;
     this.#state = null;
-    if (machine.restored(state.snapshot, state.parts)) return true;
+    if (machine.restored(state.snapshot, state.parts)) {
+      this.#feed?.restored(state.snapshot.index);
+      return true;
+    }
     this.#options.report?.(
       { digest },
       'the state of the group came damaged, and is asked for again',
@@ -198,11 +208,44 @@ class Follower {
     this.#leave(context);
   }
 
+  // ---- feeding -------------------------------------------------------------------------------------
+
+  /** The log flows from older hosts to younger hosts only, so no hosts follow each other in a circle. */
+  #serve(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
+    const {
+      self,
+      application: { hosts },
+      digest,
+      send,
+    } = this.#options;
+    const [machine, group, own] = [this.#machine, this.#header?.group, hosts.get(self)];
+    if (machine === null || group === undefined || own === null) return;
+    if ((hosts.numberOf(peer) ?? 0) <= own.number) return;
+    if (!envelope.raftFollow) {
+      const decoded = decodeRaft(envelope, { group, peer: 0, self: own.number });
+      if (decoded.ok && decoded.value?.type === 'proposals') this.#forward(decoded.value.proposals);
+      return;
+    }
+    this.#feed ??= new ReplicaFeed(
+      {
+        group,
+        members: hosts.founders,
+        digest,
+        send,
+        encode: () => machine.encode(),
+        status: () => ({ term: this.#header?.term ?? 0, commitIndex: this.#header?.commit ?? 0 }),
+        leader: () => this.#header?.leader ?? null,
+      },
+      machine.appliedIndex,
+    );
+    this.#feed.asked(peer, envelope.raftFollow, context.nowUs());
+  }
+
   // ---- asking --------------------------------------------------------------------------------------
 
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
-    if (this.#voter !== null && nowUs - this.#heardUs > SILENT_US) this.#leave(context);
+    if (this.#feeder !== null && nowUs - this.#heardUs > SILENT_US) this.#leave(context);
     else if (nowUs - this.#askedUs >= ASK_EVERY_US) this.#ask(context);
     this.#proposals.expire(nowUs, () => noQuorum(this.#status()));
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
@@ -211,8 +254,8 @@ class Follower {
   }
 
   #leave(context: FollowerContext): void {
-    const before = this.#voter;
-    this.#voter = null;
+    const before = this.#feeder;
+    this.#feeder = null;
     this.#header = null;
     this.#state = null;
     this.#ask(context, before);
@@ -221,13 +264,13 @@ class Follower {
 
   #ask(context: FollowerContext, notThis: string | null = null): void {
     const nowUs = context.nowUs();
-    if (this.#voter === null) {
+    if (this.#feeder === null) {
       const others = [...this.#peers].filter((peer) => peer !== notThis).sort();
       const choice = others.length === 0 ? [...this.#peers] : others;
-      this.#voter = choice[this.#stream.below(Math.max(1, choice.length))] ?? null;
+      this.#feeder = choice[this.#stream.below(Math.max(1, choice.length))] ?? null;
       this.#heardUs = nowUs;
     }
-    if (this.#voter === null) return;
+    if (this.#feeder === null) return;
     this.#askedUs = nowUs;
     const group = this.#group ?? '';
     const path = replicaPath(group);
@@ -237,16 +280,19 @@ class Follower {
       stateIndex: this.#state?.snapshot.index ?? 0,
       stateBytes: this.#state?.bytes ?? 0,
     };
-    this.#options.send(this.#voter, { from: path, to: path, raftFollow });
+    this.#options.send(this.#feeder, { from: path, to: path, raftFollow });
   }
 
-  /** To the leader where a link to it stands; a voter passes it on otherwise. */
   #propose(context: FollowerContext): void {
+    if (this.#header?.leader && this.#machine !== null)
+      this.#forward(this.#proposals.take(context.nowUs()));
+  }
+
+  /** To the leader where a link to the leader stands. Otherwise the feeder passes the commands on. */
+  #forward(commands: readonly Command[]): void {
     const leader = this.#header?.leader ?? null;
-    if (leader === null || this.#voter === null || this.#machine === null) return;
-    const commands = this.#proposals.take(context.nowUs());
-    if (commands.length === 0) return;
-    const to = this.#peers.has(leader) ? leader : this.#voter;
+    if (leader === null || this.#feeder === null) return;
+    const to = this.#peers.has(leader) ? leader : this.#feeder;
     for (const envelope of forwarded(this.#group ?? '', commands, MESSAGE_BYTES, true)) {
       this.#options.send(to, envelope);
     }
@@ -286,7 +332,7 @@ class Follower {
 
   #problem(): string | null {
     if (this.#header === null) return 'this host has no vote, and no voter of its group is heard';
-    if (this.#header.leader === null) return `${this.#voter} knows of no leader`;
+    if (this.#header.leader === null) return `${this.#feeder} knows of no leader`;
     return this.#machine === null ? 'the state of the group is on its way to this host' : null;
   }
 }

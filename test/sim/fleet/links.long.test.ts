@@ -1,6 +1,7 @@
 /** Whole agents in a group too large for links between all pairs. Each test goes on where the last one ended. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
 import { Rings } from '../../../src/protocols/membership/rings.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
@@ -9,9 +10,10 @@ const NAMES = [...'abcdefghijklmnopqr'];
 /** In the middle, so that some hosts dial their voter and others have to knock. */
 const VOTERS = ['h', 'i', 'j'];
 const OTHERS = NAMES.filter((name) => !VOTERS.includes(name));
+const FED_MAX = 3;
 const rings = new Rings(NAMES);
 const group = new Group(NAMES, VOTERS, OTHERS, {
-  meshHostsMax: 8,
+  meshHostsMax: FED_MAX,
   streams: 1,
   resumeGraceMs: 60_000,
 });
@@ -23,11 +25,19 @@ const unlinked = (name: string) =>
 const hasLeader = (name: string) =>
   group.runs(name) && group.node(name).ownership.group().leader !== null;
 
-/** A link to each neighbour, to one voter at most beside them, and to nobody else. */
+function feederOf(name: string): string | undefined {
+  if (VOTERS.includes(name)) return undefined;
+  return feedersOf(name, { voters: VOTERS, others: OTHERS, fedMax: FED_MAX })[0];
+}
+
+/** The host hears the log, over the links that docs/fleet.md names and no others. */
 function isFrugal(name: string): boolean {
-  const more = linksOf(name).filter((peer) => !neighboursOf(name).includes(peer));
-  const hasNeighbours = linksOf(name).length - more.length === neighboursOf(name).length;
-  return hasNeighbours && more.length <= 1 && more.every((peer) => VOTERS.includes(peer));
+  const isNeeded = (peer: string) =>
+    neighboursOf(name).includes(peer) ||
+    feederOf(name) === peer ||
+    feederOf(peer) === name ||
+    (peer !== name && VOTERS.includes(name) && VOTERS.includes(peer));
+  return hasLeader(name) && linksOf(name).sort().join() === NAMES.filter(isNeeded).join();
 }
 
 function answerTo<T>(ask: (done: Completion<T>) => void): T {
@@ -39,12 +49,12 @@ function answerTo<T>(ask: (done: Completion<T>) => void): T {
   return answer.value;
 }
 
-test('hosts keep links to their neighbours and one voter, and still hold the records of all', () => {
+test('hosts keep links to their neighbours, their feeder and those that they feed, and still hold the records of all', () => {
   group.until(() => VOTERS.every(hasLeader), 'a leader');
   // The last host calls a host without a vote.
   for (const name of OTHERS)
     assert.equal(refusal(group.join(name, name === 'r' ? 'a' : 'i')), 'done');
-  group.until(() => OTHERS.every(isFrugal), 'links that nobody needs are closed', 40);
+  group.until(() => NAMES.every(isFrugal), 'links that nobody needs are closed', 40);
   for (const { health, record } of NAMES.flatMap((name) => group.node(name).members())) {
     assert.deepEqual([health, record?.isStale], ['alive', false]);
   }
@@ -79,6 +89,15 @@ test('moves and plans open the links that they need, which close again afterward
   answerTo((done) => group.node('k').placement.actor.tell({ type: 'survey', done }));
   assert.deepEqual(unlinked('k'), []);
   group.until(() => OTHERS.every(isFrugal), 'the links are closed again', 40);
+});
+
+test('a host whose feeder has no vote and dies goes on through another', () => {
+  const feeder = feederOf('q') ?? assert.fail();
+  assert.ok(OTHERS.includes(feeder));
+  group.host(feeder).crash();
+  group.adopts('q', 'vm4');
+  group.agents.restart(group.host(feeder));
+  group.until(() => NAMES.every(hasLeader), 'all follow again', 10);
 });
 
 test('a dead voter is replaced from afar within 5 s, and its followers turn to other voters', () => {

@@ -1,0 +1,37 @@
+/** The bound on links that docs/fleet.md states, from the rules by which hosts want links. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
+import { logSources } from '../../../src/protocols/membership/log-sources.ts';
+import { Rings } from '../../../src/protocols/membership/rings.ts';
+
+const peers = Array.from({ length: 1_000 }, (_, at) => `h${at}`);
+const [voters, others] = [peers.slice(0, 3), peers.slice(3)];
+const rings = new Rings(peers);
+const tree = others.map((self) => ({
+  self,
+  feeders: feedersOf(self, { voters, others, fedMax: 32 }),
+}));
+
+function mostLinks(dead: readonly string[]): number {
+  const isDown = (peer: string) => dead.includes(peer);
+  const links = new Map(peers.map((host) => [host, new Set(rings.neighboursOf(host, isDown))]));
+  const link = (a: string, b: string) => a !== b && links.get(a)?.add(b) && links.get(b)?.add(a);
+  for (const a of voters) for (const b of voters) link(a, b);
+  for (const host of tree) {
+    for (const source of logSources({ ...host, voters, peers, isDown, leaderlessUs: 0 }))
+      link(host.self, source);
+  }
+  return Math.max(...[...links.values()].map(({ size }) => size));
+}
+
+test('no idle host of 1,000 with three voters has more than 46 links, nor more than 78 beside a dead host', () => {
+  assert.ok(mostLinks([]) <= 46);
+  for (const dead of ['h0', 'h3']) assert.ok(mostLinks([dead]) <= 78);
+});
+
+test('every feeder has joined before the host that it feeds', () => {
+  for (const { self, feeders } of tree) {
+    assert.equal(feeders.filter((feeder) => peers.indexOf(feeder) < peers.indexOf(self)).length, 3);
+  }
+});
