@@ -1,0 +1,37 @@
+/** Series of membership and host records. No series names a host: a thousand agents would export a million. */
+import { Gauge, type Registry } from 'prom-client';
+import type { DwcpNode } from '../../api.ts';
+
+export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMembers'>): void {
+  const registers = [registry];
+  new Gauge({
+    name: 'dwcp_hosts',
+    help: 'Hosts of the group by their health, as this host hears.',
+    labelNames: ['health'],
+    registers,
+    collect() {
+      for (const health of ['alive', 'suspect', 'dead']) this.set({ health }, 0);
+      for (const { health } of node.groupMembers()) this.inc({ health });
+    },
+  });
+  new Gauge({
+    name: 'dwcp_host_records',
+    help: 'Hosts of the group by the state of their record on this host.',
+    labelNames: ['state'],
+    registers,
+    collect() {
+      for (const state of ['fresh', 'stale', 'missing']) this.set({ state }, 0);
+      for (const { record } of node.groupMembers())
+        this.inc({ state: record ? (record.isStale ? 'stale' : 'fresh') : 'missing' });
+    },
+  });
+  new Gauge({
+    name: 'dwcp_host_record_staleness_seconds',
+    help: 'Age of the oldest record on this host, among hosts that are not dead.',
+    registers,
+    collect() {
+      const living = node.groupMembers().filter(({ health }) => health !== 'dead');
+      this.set(Math.max(0, ...living.map(({ record }) => record?.ageMs ?? 0)) / 1000);
+    },
+  });
+}
