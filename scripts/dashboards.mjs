@@ -47,6 +47,27 @@ const BOARDS = {
         '{{instance}}',
       ],
       [
+        'Hosts by health',
+        'short',
+        'The highest count that any host reports.',
+        `max by (health) (${now('dwcp_hosts')})`,
+        '{{health}}',
+      ],
+      [
+        'Host records',
+        'short',
+        'Plans and lists rest on these.',
+        `max by (state) (${now('dwcp_host_records')})`,
+        '{{state}}',
+      ],
+      [
+        'Staleness of records',
+        's',
+        'A record is renewed after a second for each host, 10 s at least.',
+        `max(${now('dwcp_host_record_staleness_seconds')})`,
+        'oldest',
+      ],
+      [
         'VMs by owner',
         'short',
         'As the log says.',

@@ -8,6 +8,7 @@ import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
+import { addFleetSeries } from './telemetry/fleet.ts';
 import { addTotals } from './telemetry/totals.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
@@ -32,6 +33,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addGuestSeries(registry, node);
   addPeerSeries(registry, node);
   addGroupSeries(registry, node);
+  addFleetSeries(registry, node);
   addCacheSeries(registry, node);
   addRunningSeries(registry, node);
   addFlagSeries(registry, node);
