@@ -43,6 +43,16 @@ export interface RaftLogIdentity {
 export interface OpenedRaftLog {
   readonly log: RaftLog;
   readonly restored: Restored;
+  /** Absent: all snapshots travel in the messages of Raft. */
+  readonly carrier?: SnapshotCarrier;
+}
+
+/** The way of a whole snapshot to another host, beside the control channel. A name has one delivery at a time. */
+export interface SnapshotCarrier {
+  /** Completes when the host `to` holds `data` durably. */
+  deliver(to: string, name: string, data: Uint8Array, done: Completion<void>): void;
+  /** Takes what the host `from` has delivered, or null. Nothing stays behind of any delivery. */
+  collect(from: string, name: string, done: Completion<Uint8Array | null>): void;
 }
 
 /** The name of a snapshot's bytes: lower-case hex of SHA-256. */

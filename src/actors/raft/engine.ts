@@ -18,6 +18,7 @@ import {
 import type { ReplicaMessage } from '../consensus/messages.ts';
 import { keepFounders, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
+import { SnapshotCourier } from './courier.ts';
 import { followerActor } from './follower.ts';
 import { Member } from './member.ts';
 import { timingFor } from './options.ts';
@@ -69,21 +70,30 @@ function spawnOwnReplica(
   log: OpenedRaftLog,
   hooks: AppliedHooks,
 ): ActorRef<ReplicaMessage> {
-  const { digest, random, electionMs, send, report } = options;
-  return spawnReplica(options.actors, {
-    group: groupOf(founders, digest),
-    self: options.host,
-    members: founders,
-    log,
-    digest,
-    random,
-    timing: timingFor(electionMs),
-    send,
-    report,
-    ...hooks,
-    seating: hooks.application,
-    ...(seat === null ? {} : { number: seat.number, numbers: seat.hosts }),
-  });
+  const { digest, random, electionMs, report } = options;
+  const group = groupOf(founders, digest);
+  const spawn = (send: RaftOptions['send']): ActorRef<ReplicaMessage> =>
+    spawnReplica(options.actors, {
+      group,
+      self: options.host,
+      members: founders,
+      log,
+      digest,
+      random,
+      timing: timingFor(electionMs),
+      send,
+      report,
+      ...hooks,
+      seating: hooks.application,
+      ...(seat === null ? {} : { number: seat.number, numbers: seat.hosts }),
+    });
+  const { carrier } = log;
+  if (carrier === undefined) return spawn(options.send);
+  const isKnown = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
+  return new SnapshotCourier(
+    { group, send: options.send, report, log: log.log, carrier, isKnown },
+    spawn,
+  );
 }
 
 /** A host without a vote, until it has one. */

@@ -79,6 +79,10 @@ export class FileShelf implements StateShelf {
     return this.#inTurn(() => rm(this.#folder(state).path, { recursive: true, force: true }));
   }
 
+  clear(): Promise<void> {
+    return this.#inTurn(() => rm(this.#root, { recursive: true, force: true }));
+  }
+
   /** After the transfers were closed: resolves when nothing writes any more. */
   async settled(): Promise<void> {
     await Promise.all([this.#last, ...this.#transfers]);

@@ -22,32 +22,33 @@ import { formatBytes } from '../../../util/units.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnRoom } from '../../membership/room.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
-import { type StateNews, StateRoom } from './room.ts';
+import { type StateNews, StateRoom, type StateSpace } from './room.ts';
 
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class StateFace implements SharedState {
   /** To be spawned with the other protocols of the node. */
-  readonly protocol: Protocol = {
-    prefix: 'state',
-    spawn: (host, parts) => {
-      const actor = spawnRoom<StateNews>(
-        host,
-        'state',
-        parts.group,
-        () => new StateRoom(parts, this.#shelf),
-      );
-      this.#spawned = { actor, parts };
-      return actor;
-    },
-  };
+  readonly protocol: Protocol;
   readonly #shelf: FileShelf;
   readonly #calls = new OpenCalls();
   readonly #publishing = new Set<string>();
   #spawned: { readonly actor: ActorRef<StateNews>; readonly parts: ProtocolParts } | null = null;
 
-  constructor(dataDir: string) {
-    this.#shelf = new FileShelf(join(dataDir, 'state'));
+  constructor(dataDir: string, space: StateSpace = 'state') {
+    this.#shelf = new FileShelf(join(dataDir, space));
+    this.protocol = {
+      prefix: space,
+      spawn: (host, parts) => {
+        const actor = spawnRoom<StateNews>(
+          host,
+          space,
+          parts.group,
+          () => new StateRoom(parts, this.#shelf, space),
+        );
+        this.#spawned = { actor, parts };
+        return actor;
+      },
+    };
   }
 
   async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
@@ -83,6 +84,11 @@ export class StateFace implements SharedState {
 
   remove(state: StateName): Promise<void> {
     return this.#call(async () => this.#shelf.remove(acceptName(state)));
+  }
+
+  /** Removes all states, and what has come of unfinished states. */
+  clear(): Promise<void> {
+    return this.#call(() => this.#shelf.clear());
   }
 
   /** To be called after the actor has stopped. */

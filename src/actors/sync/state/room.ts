@@ -31,21 +31,26 @@ export type StateNews =
   | Publication
   | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
 
+/** The embedder's states, or the snapshots of the log. A space has its own folder, envelopes and limits. */
+export type StateSpace = 'state' | 'catch-up';
+
 type Context = ActorContext<StateNews>;
 
 export class StateRoom {
   readonly #parts: ProtocolParts;
   readonly #shelf: StateShelf;
+  readonly #space: StateSpace;
   readonly #core: BulkState;
   readonly #links = new Map<string, BulkLink>();
   readonly #publications = new Map<string, Publication>();
   readonly #transfers = new Map<ChunkTransfer, { verify?(): void; close(): void }>();
   #hosts: ReadonlySet<string> = new Set();
 
-  constructor(parts: ProtocolParts, shelf: StateShelf) {
+  constructor(parts: ProtocolParts, shelf: StateShelf, space: StateSpace) {
+    this.#space = space;
     this.#parts = parts;
     this.#shelf = shelf;
-    this.#core = new BulkState(parts.self, parts.random.stream('state'));
+    this.#core = new BulkState(parts.self, parts.random.stream(space));
   }
 
   receive(news: StateNews, context: Context): void {
@@ -116,6 +121,7 @@ export class StateRoom {
         this.#transfers.get(effect.transfer)?.close();
         return void this.#transfers.delete(effect.transfer);
       case 'arrived': {
+        if (this.#space !== 'state') return;
         const { origin, name } = effect.manifest;
         return context.effect(() => view.events$.next({ type: 'state', origin, name }));
       }

@@ -1,0 +1,143 @@
+/**
+ * The courier stands between a replica and its links, and sends large snapshots as bulk state:
+ *
+ *   offer -->   <-- reply, `takesBulk`   ==> bulk state ==>   chunk without data, `isDelivered` -->
+ *
+ * Both cores see only what a network may do: chunks get lost, and one chunk comes late with the whole snapshot.
+ * After any failure the chunks pass as they are, as they do to a follower that never says `takesBulk`.
+ */
+import type { dwcp } from '#wire';
+import type { RaftLog, SnapshotCarrier } from '../../ports/raft-log.ts';
+import { STATE_LIMITS } from '../../ports/shared-state.ts';
+import type { SnapshotChunk } from '../../protocols/raft/types.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { ReplicaMessage } from '../consensus/messages.ts';
+import type { ActorRef, TellResult } from '../host/system.ts';
+import type { ReplicaOptions } from './options.ts';
+import { decodeRaft } from './wire-decode.ts';
+
+export interface CourierOptions extends Pick<ReplicaOptions, 'group' | 'send' | 'report'> {
+  readonly log: Pick<RaftLog, 'readSnapshot'>;
+  readonly carrier: SnapshotCarrier;
+  /** Bulk state is taken only from hosts that this host's log has. */
+  readonly isKnown: (peer: string) => boolean;
+}
+
+interface Passage {
+  readonly digest: string;
+  phase: 'underWay' | 'done' | 'failed';
+}
+
+/** Two chunks of Raft. Up to here the manifests and syncs of bulk state would spare no round trip. */
+const SMALL_BYTES = 256 << 10;
+const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+
+export class SnapshotCourier implements ActorRef<ReplicaMessage> {
+  readonly path = '/courier';
+  readonly incarnation = 0;
+  readonly #options: CourierOptions;
+  readonly #replica: ActorRef<ReplicaMessage>;
+  /** By follower, while its last reply said `takesBulk`; null before a delivery. */
+  readonly #deliveries = new Map<string, Passage | null>();
+  #collection: Passage | null = null;
+
+  constructor(
+    options: CourierOptions,
+    spawn: (send: CourierOptions['send']) => ActorRef<ReplicaMessage>,
+  ) {
+    this.#options = options;
+    this.#replica = spawn((peer, envelope) => this.#send(peer, envelope));
+  }
+
+  tell(message: ReplicaMessage): TellResult {
+    if (message.type !== 'envelope') return this.#replica.tell(message);
+    const { peer, envelope } = message;
+    const { snapshotReply, snapshotChunk } = envelope.raftMessage ?? {};
+    if (snapshotReply?.takesBulk) this.#deliveries.set(peer, this.#deliveries.get(peer) ?? null);
+    else if (snapshotReply) this.#deliveries.delete(peer);
+    if (!snapshotChunk?.isDelivered) return this.#replica.tell(message);
+    if (this.#options.isKnown(peer))
+      this.#collect(peer, envelope, snapshotChunk.snapshot?.digest ?? '');
+    return 'accepted';
+  }
+
+  #send(peer: string, envelope: dwcp.IEnvelope): void {
+    const { send, isKnown } = this.#options;
+    const { snapshotReply, snapshotChunk } = envelope.raftMessage ?? {};
+    if (snapshotReply) {
+      const last = this.#collection;
+      const wasTried = last?.digest === snapshotReply.digest && last?.phase !== 'underWay';
+      if (!wasTried && isKnown(peer)) snapshotReply.takesBulk = true;
+    }
+    const chunk =
+      snapshotChunk?.offset === 0 && this.#deliveries.has(peer)
+        ? this.#largeChunkIn(envelope)
+        : null;
+    if (chunk === null) return send(peer, envelope);
+    const delivery = this.#deliveries.get(peer);
+    if (delivery?.digest !== chunk.snapshot.digest) this.#deliver(peer, envelope, chunk);
+    else if (delivery.phase === 'failed') send(peer, envelope);
+    else if (delivery.phase === 'done') send(peer, withData(envelope, null));
+  }
+
+  #largeChunkIn(envelope: dwcp.IEnvelope): SnapshotChunk | null {
+    const { from, to } = envelope.raftMessage ?? {};
+    const decoded = decodeRaft(envelope, {
+      group: this.#options.group,
+      peer: from ?? 0,
+      self: to ?? 0,
+    });
+    const message = decoded.ok && decoded.value?.type === 'message' ? decoded.value.message : null;
+    if (message?.type !== 'snapshotChunk') return null;
+    const { sizeBytes } = message.snapshot;
+    return sizeBytes > SMALL_BYTES && sizeBytes <= BYTES_MAX ? message : null;
+  }
+
+  #deliver(peer: string, envelope: dwcp.IEnvelope, { snapshot }: SnapshotChunk): void {
+    const { log, carrier, send } = this.#options;
+    const delivery: Passage = { digest: snapshot.digest, phase: 'underWay' };
+    this.#deliveries.set(peer, delivery);
+    const ended: Completion<void> = (outcome) => {
+      if (!outcome.ok) return this.#fail(peer, delivery, outcome.error);
+      delivery.phase = 'done';
+      send(peer, withData(envelope, null));
+    };
+    log.readSnapshot(snapshot, 0, snapshot.sizeBytes, (read) => {
+      if (read.ok) carrier.deliver(peer, nameFor(envelope), read.value, ended);
+      else ended(read);
+    });
+  }
+
+  /** The core checks the digest of these bytes, as of any others. */
+  #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
+    if (this.#collection?.digest === digest || this.#collection?.phase === 'underWay') return;
+    const collection: Passage = { digest, phase: 'underWay' };
+    this.#collection = collection;
+    this.#options.carrier.collect(peer, nameFor(envelope), (outcome) => {
+      if (!outcome.ok) return this.#fail(peer, collection, outcome.error);
+      collection.phase = 'done';
+      if (outcome.value === null) return;
+      this.#options.report?.(
+        { peer, sizeBytes: outcome.value.length },
+        'a snapshot came as bulk state',
+      );
+      this.#replica.tell({ type: 'envelope', peer, envelope: withData(envelope, outcome.value) });
+    });
+  }
+
+  #fail(peer: string, passage: Passage, { code, message }: DwcpError): void {
+    passage.phase = 'failed';
+    this.#options.report?.({ peer, code }, `a snapshot takes the control channel: ${message}`);
+  }
+}
+
+function nameFor({ raftMessage }: dwcp.IEnvelope): string {
+  return `for-${raftMessage?.to}`;
+}
+
+/** Null says that the data were delivered. */
+function withData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
+  const { raftMessage } = envelope;
+  const snapshotChunk = { ...raftMessage?.snapshotChunk, data, isDelivered: data === null };
+  return { ...envelope, raftMessage: { ...raftMessage, snapshotChunk } };
+}

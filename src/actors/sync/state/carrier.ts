@@ -1,0 +1,39 @@
+/** The real twin of `SnapshotCarrier`: bulk state in a space that the embedder does not see. */
+import type { SnapshotCarrier } from '../../../ports/raft-log.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import type { OpenRaftLog } from '../../consensus/engine.ts';
+import { StateFace } from './face.ts';
+
+export class StateCarrier implements SnapshotCarrier {
+  readonly state: StateFace;
+  #deliveries = 0;
+
+  constructor(dataDir: string) {
+    this.state = new StateFace(dataDir, 'catch-up');
+  }
+
+  /** Opens logs as `open` does, each with this carrier. */
+  serving(open: OpenRaftLog): OpenRaftLog {
+    return (era, identity, founding, done) =>
+      open(era, identity, founding, (opened) =>
+        done(opened.ok ? succeeded({ ...opened.value, carrier: this }) : opened),
+      );
+  }
+
+  deliver(to: string, name: string, data: Uint8Array, done: Completion<void>): void {
+    complete(async () => {
+      this.#deliveries += 1;
+      try {
+        await this.state.publish(name, data, { to: [to] });
+      } finally {
+        this.#deliveries -= 1;
+        if (this.#deliveries === 0) await this.state.clear();
+      }
+    }, done);
+  }
+
+  collect(from: string, name: string, done: Completion<Uint8Array | null>): void {
+    complete(() => this.state.read({ origin: from, name }).finally(() => this.state.clear()), done);
+  }
+}
