@@ -70,6 +70,7 @@ import type { HostCapacity } from '../placement/own-facts.ts';
 import { VmsFace } from '../placement/vms/face.ts';
 import { PROTOCOLS } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
+import { StateCarrier } from '../sync/state/carrier.ts';
 import { StateFace } from '../sync/state/face.ts';
 import { acceptBandwidth, acceptMigrateOptions, acceptNodeOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
@@ -126,10 +127,12 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   const raftLog = parts.makeRaftLog(options.dataDir);
   const pbft = parts.makePbft(options.dataDir);
   const state = new StateFace(options.dataDir);
+  const carrier = new StateCarrier(options.dataDir);
   const halt = new Halt();
   const close = async (): Promise<void> => {
     await shutdown(host);
     await state.close();
+    await carrier.state.close();
     parts.bulk.close();
     await raftLog.close();
     await pbft.close();
@@ -138,7 +141,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
     const flags = new NodeFlags(options.id);
-    const protocols = [...PROTOCOLS, flags.protocol, state.protocol];
+    const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.info(fields, message);
@@ -154,7 +157,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         cpuUsedUs: processCpuUs,
         notary: new CertificateNotary(credentials),
         figures: parts.figures,
-        openRaftLog: raftLog.open,
+        openRaftLog: carrier.serving(raftLog.open),
         capacity: parts.capacity,
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
