@@ -3,61 +3,90 @@
  * itself, in a single frame. Whoever hears that opens a link to there, which proves who answers.
  */
 import { dwcp } from '#wire';
-import type { ControlChannel, ControlTransport, HostPort } from '../../ports/transport.ts';
-import { type Completion, succeeded } from '../../util/errors.ts';
+import type { ControlChannel, HostPort } from '../../ports/transport.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
+import type { LinksOptions } from './spawn.ts';
 
 /** Callers that have not said anything yet. */
 const CALLERS_MAX = 64;
 
 export class LinkCalls {
-  readonly #control: ControlTransport;
-  readonly #onCall: ((peer: string, address: HostPort) => void) | null;
-  /** The oldest first: it makes room for the next. */
+  readonly #options: LinksOptions;
+  /** The oldest caller is first, and makes room for the next. */
   readonly #callers: ControlChannel[] = [];
 
-  constructor(
-    control: ControlTransport,
-    onCall: ((peer: string, address: HostPort) => void) | null,
-  ) {
-    this.#control = control;
-    this.#onCall = onCall;
+  constructor(options: LinksOptions) {
+    this.#options = options;
   }
 
+  /** Only a host that joins does not know the `peer` that will answer. */
   call(address: HostPort, peer: string | null, own: HostPort, done: Completion<string>): void {
-    this.#control.dial(address, peer, (outcome) => {
+    const { control, nodeId } = this.#options;
+    control.dial(address, peer, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const channel = outcome.value;
-      const linkCall = { host: own.host, port: own.port };
+      const linkCall = { host: own.host, port: own.port, joins: peer === null };
+      let isRefused = false;
       channel.subscribe((event) => {
+        if (isRefused) return;
         // The other side hangs up when it has heard.
-        if (event.type === 'closed') done(succeeded(channel.peer));
+        if (event.type === 'closed') return done(succeeded(channel.peer));
+        if (!callIn(event.frame)?.isNameTaken) return;
+        isRefused = true;
+        channel.close();
+        done(failed(nameTaken(nodeId, channel.peer)));
       });
       channel.send(dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall }).finish());
     });
   }
 
   answer(channel: ControlChannel): void {
-    const onCall = this.#onCall;
-    if (onCall === null) return channel.close();
+    const { onCall } = this.#options;
+    if (onCall === undefined) return channel.close();
     this.#callers.push(channel);
     if (this.#callers.length > CALLERS_MAX) this.#callers.shift()?.close();
     channel.subscribe((event) => {
+      const call = event.type === 'closed' ? null : callIn(event.frame);
+      if (refusesName(call, channel, this.#options)) return;
       const at = this.#callers.indexOf(channel);
       if (at >= 0) this.#callers.splice(at, 1);
       if (event.type === 'closed') return;
-      const address = addressIn(event.frame);
-      if (address !== null) onCall(channel.peer, address);
+      const address = addressForm.read(call);
+      if (address !== null && address.port !== 0) onCall(channel.peer, address);
       channel.close();
     });
   }
 }
 
+/** Tells a newcomer that its name is taken, if so. The newcomer hangs up: closing here could lose the answer. */
+export function refusesName(
+  call: dwcp.ILinkCall | null | undefined,
+  channel: ControlChannel,
+  { isNameTaken, log }: LinksOptions,
+): boolean {
+  const { peer } = channel;
+  if (!call?.joins || !isNameTaken?.(peer)) return false;
+  log?.(
+    { peer, code: 'ERR_DWCP_IDENTITY' },
+    'refused: a newcomer has the name of a host of the group',
+  );
+  channel.send(
+    dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall: { isNameTaken: true } }).finish(),
+  );
+  return true;
+}
+
+function nameTaken(name: string, by: string): DwcpError {
+  return new DwcpError('ERR_DWCP_IDENTITY', `the group of "${by}" already has a host "${name}"`, {
+    hint: `Give this host a name of its own. If it replaces that host, first run: dwcp group remove ${name}`,
+  });
+}
+
 /** Null for anything but a call. */
-function addressIn(frame: Uint8Array): HostPort | null {
+function callIn(frame: Uint8Array): dwcp.ILinkCall | null {
   try {
-    const called = addressForm.read(dwcp.Envelope.decode(frame).linkCall);
-    return called === null || called.port === 0 ? null : called;
+    return dwcp.Envelope.decode(frame).linkCall ?? null;
   } catch {
     return null;
   }

@@ -18,6 +18,7 @@ import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorRef, SpawnOptions, Terminated } from '../host/system.ts';
+import { refusesName } from './calls.ts';
 import { CONTENT_CACHE, contentFeatures } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import { deaf, lost, unreachedBulk, unreachedByPeer, unsupported } from './errors.ts';
@@ -386,6 +387,7 @@ class Link {
     } else if (session.established !== null && this.#modes.hear(envelope, context)) {
       return;
     } else if (session.established === null) {
+      if (refusesName(envelope.linkCall, session.channel, this.#options.links)) return;
       const message = `${this.#peer} sent a message before its hello`;
       this.#fail(new DwcpError('ERR_DWCP_PROTOCOL', message), context);
     } else {

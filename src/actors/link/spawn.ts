@@ -41,6 +41,8 @@ export interface LinksOptions {
   readonly log?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /** A host of our authority that is no peer says where it listens; absent: such hosts are not heard. */
   readonly onCall?: (peer: string, address: HostPort) => void;
+  /** Whether a host of the group has lived under the name `peer`, so that no newcomer may have that name. */
+  readonly isNameTaken?: (peer: string) => boolean;
   /** A host without a link has dialled: the link that it is to get, or null. */
   readonly onDial?: (peer: string) => PeerOptions | null;
   /** Called once: with the ports that were opened, or with why that failed. */

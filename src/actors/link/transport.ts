@@ -81,7 +81,7 @@ class Transport {
     this.#control = new OwnedControl(options.control);
     // Links dial through it as well, so that the sockets have one owner.
     this.#options = { ...options, control: this.#control };
-    this.#calls = new LinkCalls(this.#control, options.onCall ?? null);
+    this.#calls = new LinkCalls(this.#options);
   }
 
   start(context: Context): void {

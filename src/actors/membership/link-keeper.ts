@@ -10,6 +10,7 @@ import type { PeerLinks, PeerNews } from '../router.ts';
 import type { LinkNeeds, LinkNeedsParts } from './link-needs.ts';
 import { followReferral, referralFor } from './referral.ts';
 import type { HostsNews } from './room.ts';
+import { Strangers } from './strangers.ts';
 
 export type KeeperNews =
   | PeerNews
@@ -35,12 +36,14 @@ const SURVEY_LOOK_US = 100_000;
 export class LinkKeeper {
   readonly #parts: KeeperParts;
   readonly #leases = new LinkLeases();
+  readonly #strangers: Strangers;
   readonly #surveys: (() => void)[] = [];
   /** Chosen once for a plan: the ranking by room changes while the plan runs. */
   #surveyed: readonly string[] | null = null;
 
   constructor(parts: KeeperParts) {
     this.#parts = parts;
+    this.#strangers = new Strangers(parts);
   }
 
   receive(news: KeeperNews, context: Context): void {
@@ -79,6 +82,7 @@ export class LinkKeeper {
     const wanted = needs.wanted(nowUs, isDown);
     this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
     context.effect(onLooked);
+    for (const peer of this.#strangers.overdue(nowUs)) context.effect(() => peers.forget(peer));
     // The end that does not dial hears no error of its own.
     for (const peer of wanted) {
       const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);

@@ -135,14 +135,16 @@ export class PeerBook {
         this.#note({ id, host: at.host, port: at.port, isSeated: seat !== 'none' })
       );
     });
-    const gone = [...this.#met.keys()].filter(wereDismissed);
-    for (const id of gone) {
-      this.#met.delete(id);
-      this.#closed.delete(id);
-      this.#links?.transport.tell({ type: 'dismiss', peer: id });
-    }
+    for (const id of [...this.#met.keys()].filter(wereDismissed)) this.forget(id);
     if (!this.isLarge) for (const id of [...this.#closed]) this.open(id);
-    if (changed.length + gone.length > 0) this.#keep();
+    if (changed.length > 0) this.#keep();
+  }
+
+  forget(id: string): void {
+    this.#met.delete(id);
+    this.#closed.delete(id);
+    this.#links?.transport.tell({ type: 'dismiss', peer: id });
+    this.#keep();
   }
 
   /** True when the book changed. A configured address stays as it is. */

@@ -51,6 +51,12 @@ export class Reach {
     this.#keeper.tell({ type: 'look' });
   }
 
+  /** Under PBFT the voters themselves consent to each host, and may take a name anew. */
+  isNameTaken(peer: string): boolean {
+    const { machine } = this.#parts.log;
+    return machine.charter.era.engine === 'raft' && machine.lifeOf(peer) !== null;
+  }
+
   /** No link to `peer` stands, and nothing says that none could. Never true in a small group. */
   isIdle(peer: string): boolean {
     const { peers, view } = this.#parts;
