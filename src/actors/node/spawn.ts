@@ -217,6 +217,7 @@ function spawnActors(
     report,
     onListening,
     onCall,
+    isNameTaken: (peer) => reach.isNameTaken(peer),
     onDial: (peer) => peers.dialledBy(peer),
   });
 }
