@@ -76,6 +76,8 @@ class Transport {
   /** Met before there was a port to tell them. */
   readonly #early: PeerOptions[] = [];
   #streams = 0;
+  /** Links whose peer has moved to another address. */
+  #replaced = 0;
 
   constructor(options: LinksOptions) {
     this.#control = new OwnedControl(options.control);
@@ -183,6 +185,8 @@ class Transport {
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
     if (this.#addresses.get(peer.id) === address) return;
+    // A stopped link keeps its name until this turn is over.
+    const prefix = this.#links.has(peer.id) ? `${++this.#replaced}-` : '';
     this.#part(peer.id, context);
     this.#addresses.set(peer.id, address);
     const options = {
@@ -192,7 +196,8 @@ class Transport {
       incarnation: this.#options.random.bytes(INCARNATION_BYTES),
       bulkPort: this.#bulkPort,
     };
-    this.#links.set(peer.id, context.spawn(linkActor(options)));
+    const link = linkActor(options);
+    this.#links.set(peer.id, context.spawn({ ...link, name: prefix + link.name }));
   }
 
   #part(peer: string, context: Context): void {

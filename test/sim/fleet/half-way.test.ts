@@ -65,3 +65,10 @@ test('a host without a vote that hears no voter keeps its VM, and gets no other'
     [['ERR_DWCP_NO_QUORUM'], ['vm1']],
   );
 });
+
+test('a host that is told another address of a peer replaces the link', () => {
+  const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
+  assert.equal(refusal(group.join('x', 'a')), 'done');
+  for (const port of [9, 7000]) group.node('a').peers.met('x', { host: 'x', port });
+  group.adopts('x', 'vm1');
+});
