@@ -1,0 +1,100 @@
+/** Real nodes whose log has a large snapshot. Each test gives a vote to one more host, which needs that snapshot. */
+import assert from 'node:assert/strict';
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, mock, test } from 'node:test';
+import type { OpenRaftLog } from '../../src/actors/consensus/engine.ts';
+import { WaryOwnership } from '../../src/actors/era/wary-ownership.ts';
+import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
+import { StateCarrier } from '../../src/actors/sync/state/carrier.ts';
+import { StateFace } from '../../src/actors/sync/state/face.ts';
+import type { StateName } from '../../src/ports/shared-state.ts';
+import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
+import { promised } from '../../src/util/promised.ts';
+import { Fleet, until } from '../integration/fleet.ts';
+
+const VMS = 4_000;
+const AT_ONCE = 500;
+const fleet = new Fleet([...'abcde'], ['a']);
+const shelfOf = (name: string) => join(fleet.directory, name, 'data/catch-up');
+
+before(async () => {
+  const a = await fleet.start('a');
+  // No call of the API fills a log without starting as many guests.
+  const asked = mock.method(WaryOwnership.prototype, 'group');
+  a.group();
+  const ownership = asked.mock.calls[0]?.this as WaryOwnership;
+  asked.mock.restore();
+  for (let at = 0; at <= DEFAULT_LIMITS.snapshotEveryEntries; at += AT_ONCE) {
+    const vms = Array.from({ length: AT_ONCE }, (_, more) =>
+      `${(at + more) % VMS}`.padStart(60, 'v'),
+    );
+    await Promise.all(
+      vms.map((vm) =>
+        promised((done) => ownership.propose({ type: 'register', vm, host: 'a' }, null, done)),
+      ),
+    );
+  }
+});
+
+after(() => fleet.end());
+
+async function giveVote(host: string): Promise<void> {
+  const [a, node] = [fleet.node('a'), fleet.node(host)];
+  await until(() => node.groupMembers().some((each) => each.host === host), `${host} joined`);
+  await until(
+    () =>
+      a.group().leader !== null &&
+      a.groupMembers().filter(({ connected }) => connected !== false).length === fleet.nodes.size,
+    'a reaches all hosts',
+  );
+  await a.changeGroup({ type: 'add', host });
+  await until(() => node.group().voters.includes(host), `${host} votes`);
+  assert.equal(node.owners().length, VMS);
+}
+
+test('a snapshot comes as bulk state, compressed, and leaves no file behind', async (context) => {
+  const published = context.mock.method(StateFace.prototype, 'publish');
+  const written = context.mock.method(ReplicaDisk.prototype, 'write');
+  await fleet.start('b');
+  await giveVote('b');
+  const { sizeBytes, storedBytes } = (await published.mock.calls[0]?.result) ?? assert.fail();
+  assert.ok(storedBytes < sizeBytes / 2);
+  const chunks = written.mock.calls.flatMap(({ arguments: [write] }) =>
+    write.type === 'persistSnapshotChunk' ? [write.data.length] : [],
+  );
+  assert.deepEqual(chunks, [sizeBytes]);
+  assert.deepEqual([...'ab'].map(shelfOf).filter(existsSync), []);
+});
+
+test('bytes that are not the snapshot are dropped, and chunks follow', async (context) => {
+  const { read } = StateFace.prototype;
+  const spoiled = context.mock.method(
+    StateFace.prototype,
+    'read',
+    async function (this: StateFace, state: StateName) {
+      return (await read.call(this, state))?.fill(0, 100, 200) ?? null;
+    },
+  );
+  await fleet.start('c');
+  await giveVote('c');
+  assert.equal(spoiled.mock.callCount(), 1);
+});
+
+test('a host that cannot store bulk state gets chunks', async (context) => {
+  const published = context.mock.method(StateFace.prototype, 'publish');
+  await fleet.start('d');
+  writeFileSync(shelfOf('d'), 'no folder');
+  await giveVote('d');
+  await assert.rejects(published.mock.calls[0]?.result ?? assert.fail(), {
+    code: 'ERR_DWCP_STORAGE',
+  });
+});
+
+test('a host that knows no bulk state gets chunks, as the first release does', async (context) => {
+  const published = context.mock.method(StateFace.prototype, 'publish');
+  context.mock.method(StateCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
+  await fleet.start('e');
+  await giveVote('e');
+  assert.equal(published.mock.callCount(), 0);
+});
