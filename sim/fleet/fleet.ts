@@ -100,9 +100,13 @@ export class Fleet {
     this.#cores.set(name, core);
     const timers = new Map<MembershipTimer, SimEvent>();
     const step = (input: MembershipInput): void => {
-      for (const effect of core.step(input)) this.#perform(host, effect, timers, step);
+      for (const effect of core.step(input)) {
+        if (effect.type === 'changed') this.watch.changed(host, effect, input.type === 'heard');
+        else this.#perform(host, effect, timers, step);
+      }
     };
     host.on<MembershipMessage>('membership', (message, from) => {
+      this.watch.heard(host);
       step({ type: 'heard', from, message, nowUs: host.clock.nowUs() });
     });
     const hostsAre = (rings: Rings): void => {
@@ -125,7 +129,7 @@ export class Fleet {
 
   #perform(
     host: SimHost,
-    effect: MembershipEffect,
+    effect: Exclude<MembershipEffect, { type: 'changed' }>,
     timers: Map<MembershipTimer, SimEvent>,
     step: (input: MembershipInput) => void,
   ): void {
@@ -144,8 +148,6 @@ export class Fleet {
         });
         return void timers.set(timer, fired);
       }
-      case 'changed':
-        return this.watch.changed(host, effect);
       case 'neighbours':
         return this.records.step(host, { type: 'peers', peers: effect.hosts });
     }

@@ -10,6 +10,8 @@ interface Truth {
   /** The last absence that is over. */
   lastAbsence: { readonly fromUs: number; readonly toUs: number } | null;
   presentUs: number;
+  /** When the host last ran, or joined. A host with lossy links is absent, and may still be heard. */
+  ranUs: number;
 }
 
 export interface Death {
@@ -20,6 +22,8 @@ export interface Death {
   readonly absentUs: number;
   /** Whether anybody was cut off shortly before. */
   readonly wasCut: boolean;
+  /** How long the declaring host had been awake without hearing anybody. */
+  readonly aloneUs: number;
 }
 
 /** An objection is under way for so long. */
@@ -41,6 +45,7 @@ export class FleetWatch {
   /** By member and incarnation: what others repeat, however late, is no declaration. */
   readonly #declared = new Set<string>();
   readonly #sent = new Map<string, number>();
+  readonly #heardUs = new Map<string, number>();
   #secondUs = 0;
   #cutUs = Number.NEGATIVE_INFINITY;
 
@@ -48,7 +53,7 @@ export class FleetWatch {
     this.#world = world;
     this.#fleet = fleet;
     for (const { name } of world.hosts) {
-      const truth = { absentUs: null, lastAbsence: null, presentUs: 0 };
+      const truth = { absentUs: null, lastAbsence: null, presentUs: 0, ranUs: 0 };
       this.#truths.set(name, truth);
     }
   }
@@ -67,18 +72,27 @@ export class FleetWatch {
     if (messages > this.sentMost.messages) Object.assign(this.sentMost, { host: name, messages });
   }
 
-  changed({ name: by }: SimHost, effect: MembershipEffect & { type: 'changed' }): void {
+  heard({ name }: SimHost): void {
+    this.#heardUs.set(name, this.#world.nowUs);
+  }
+
+  changed(
+    { name: by }: SimHost,
+    effect: MembershipEffect & { type: 'changed' },
+    isHearsay: boolean,
+  ): void {
     const { member, health, incarnation } = effect;
     const { nowUs } = this.#world;
     this.incarnationMax = Math.max(this.incarnationMax, incarnation);
     this.#world.sometimes('a host was suspected', health === 'suspect');
-    if (health !== 'dead') return;
+    if (health !== 'dead' || isHearsay) return;
     this.#world.sometimes('a host was declared dead');
     const death = `${member} ${incarnation}`;
     if (this.#declared.has(death)) return;
     this.#declared.add(death);
     const wasCut = nowUs - this.#cutUs < AFTER_CUT_US;
-    this.deaths.push({ member, by, atUs: nowUs, absentUs: this.#absence(member), wasCut });
+    const aloneUs = nowUs - (this.#heardUs.get(by) ?? 0);
+    this.deaths.push({ member, by, atUs: nowUs, absentUs: this.#absence(member), wasCut, aloneUs });
   }
 
   /** Whatever it was before: others know it only now. */
@@ -86,6 +100,7 @@ export class FleetWatch {
     const { nowUs } = this.#world;
     const truth = this.#truths.get(member) as Truth;
     truth.presentUs = nowUs;
+    truth.ranUs = nowUs;
     if (truth.absentUs !== null) truth.absentUs = nowUs;
     for (const death of this.#declared) {
       if (death.startsWith(`${member} `)) this.#declared.delete(death);
@@ -97,6 +112,8 @@ export class FleetWatch {
     if (!network.isWhole) this.#cutUs = nowUs;
     for (const host of hosts) {
       const truth = this.#truths.get(host.name) as Truth;
+      if (!host.up || host.paused) this.heard(host);
+      else truth.ranUs = nowUs;
       const isThere = host.up && !host.paused && !this.#isShunned(host);
       if (isThere && truth.absentUs !== null) {
         truth.lastAbsence = { fromUs: truth.absentUs, toUs: nowUs };
@@ -107,13 +124,13 @@ export class FleetWatch {
     }
   }
 
-  /** Members that have been away for so long, while nobody was cut off. */
+  /** Members that have been down or paused for so long, while nobody was cut off. */
   awayFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     if (nowUs - this.#cutUs < us + AFTER_CUT_US) return [];
     return [...this.#fleet.members].filter((name) => {
-      const { absentUs } = this.#truths.get(name) as Truth;
-      return absentUs !== null && nowUs - absentUs >= us;
+      const { ranUs } = this.#truths.get(name) as Truth;
+      return nowUs - ranUs >= us;
     });
   }
 

@@ -4,10 +4,15 @@ import { CONFIRMATIONS, patienceUs } from '../../../src/protocols/membership/sus
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 
+/** Three intervals of a host that doubts itself most, and a second for its clock. */
+const ALONE_MAX_US = 25 * INTERVAL_US;
+
 export function falseDeath({ members, watch }: Fleet): Finding | null {
   const leastUs = patienceUs(members.size, 1 + CONFIRMATIONS, INTERVAL_US);
   for (const death of watch.deaths.splice(0)) {
-    const { member, by, absentUs, wasCut } = death;
+    const { member, by, absentUs, wasCut, aloneUs } = death;
+    if (aloneUs > ALONE_MAX_US)
+      return { message: `${by} hears nobody, and says that ${member} is dead`, details: death };
     if (wasCut || absentUs >= leastUs || !members.has(member)) continue;
     const away = absentUs === 0 ? 'was there' : `was away for ${absentUs / 1e6} s`;
     return { message: `${by} says that ${member} is dead, which ${away}`, details: death };

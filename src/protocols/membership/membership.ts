@@ -208,7 +208,7 @@ export class Membership {
   #overslept(lateUs: number): void {
     this.#feel(1);
     this.#probe = null;
-    this.#heardUs += lateUs;
+    this.#heardUs = Math.min(this.#nowUs, this.#heardUs + lateUs);
     for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += lateUs;
   }
 
