@@ -1,5 +1,6 @@
 /** The exhibits. A source is where somebody wrote down that it happened, or could. */
 import type { Bug } from './bug.ts';
+import { fleetBugs } from './fleet-bugs.ts';
 import { pbftBugs } from './pbft-bugs.ts';
 
 export const bugs: readonly Bug[] = [
@@ -244,4 +245,5 @@ export const bugs: readonly Bug[] = [
     checkers: ['one-runner', 'ownership', 'guest-writes', 'progress'],
   },
   ...pbftBugs,
+  ...fleetBugs,
 ];
