@@ -1,16 +1,16 @@
 /** Real agents in one group on this machine: three vote, the others join. They idle, then move memory guests at random. */
-import { randomInt } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
-import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost } from '../statistics.ts';
+import { measureReplacements } from './replacement.ts';
 import { until } from './until.ts';
+import { Wanderers } from './wanderers.ts';
 
 export interface AgentsPlan {
   readonly agents: number;
@@ -20,8 +20,6 @@ export interface AgentsPlan {
 }
 
 const VOTERS = 3;
-const GUESTS = ['vm1', 'vm2', 'vm3'];
-const GUEST = { memoryBytes: 4 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
 /** Set aside for each agent, with room for its moves. */
 const AGENT_BYTES = 200 * 2 ** 20;
 
@@ -46,7 +44,7 @@ export async function measureAgents(plan: AgentsPlan): Promise<readonly BenchRes
     const size = sideResult(`real agents in one group, limited by ${limit}`, 'agents', true, [
       count,
     ]);
-    return [size, ...(await group.idle()), await group.move()];
+    return [size, ...(await group.idle()), ...(await group.move())];
   } finally {
     process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
     await cluster.stop();
@@ -104,60 +102,21 @@ class AgentGroup {
     ];
   }
 
-  async move(): Promise<BenchResult> {
-    const endMs = performance.now() + this.#plan.moveSeconds * 1000;
-    const timesMs: number[] = [];
-    let failures = 0;
-    const wander = async (vm: string): Promise<void> => {
-      let from = 'host-0';
-      await this.#client(from).startGuest('memory', vm, GUEST);
-      do {
-        const to =
-          this.#nodes.filter((node) => node !== from)[randomInt(this.#nodes.length - 1)] ?? '';
-        const startedMs = performance.now();
-        try {
-          const { verified } = await this.#client(from).migrate(vm, { to }, () => {});
-          assert(verified === true, `the memory of ${vm} is the same on ${to}`);
-          timesMs.push(performance.now() - startedMs);
-          this.#plan.onProgress(`${vm} moved from ${from} to ${to}`);
-        } catch (error) {
-          if (!(error instanceof DwcpError)) throw error;
-          failures += 1;
-          this.#plan.onProgress(`${vm} did not move from ${from} to ${to}: ${error.message}`);
-        }
-        from = await this.#onlyHostOf(vm);
-      } while (performance.now() < endMs);
-    };
-    await Promise.all(GUESTS.map(wander));
-    const name = `${timesMs.length} moves of 4 MiB in ${this.#plan.moveSeconds} s, each VM found once and intact after each`;
-    return {
+  /** The founders do not survive this. */
+  async move(): Promise<readonly BenchResult[]> {
+    const { moveSeconds, onProgress } = this.#plan;
+    const client = (node: string): AdminClient => this.#client(node);
+    const guests = new Wanderers(this.#nodes, client, onProgress);
+    await guests.startOn('host-0');
+    const endMs = performance.now() + moveSeconds * 1000;
+    const { timesMs, failures } = await guests.moveWhile(() => performance.now() < endMs);
+    const name = `${timesMs.length} moves of 4 MiB in ${moveSeconds} s, each VM found once and intact after each`;
+    const moves = {
       ...sideResult(name, 'ms', false, timesMs),
       targets: [atMost('failed moves', 0, failures)],
     };
-  }
-
-  /** Asks every agent. A VM that runs twice, or nowhere, ends the benchmark. */
-  async #onlyHostOf(vm: string): Promise<string> {
-    let host = '';
-    await until(`${vm} runs on one host`, async () => {
-      const lists = await Promise.all(
-        this.#nodes.map(async (node) =>
-          (await this.#client(node).guests()).map((guest) => ({ ...guest, node })),
-        ),
-      );
-      const copies = lists.flat().filter(({ name }) => name === vm);
-      const settled = copies.filter(
-        ({ state, migrationId }) => state === 'running' && migrationId === null,
-      );
-      assert(settled.length <= 1, `${vm} runs on ${settled.map(({ node }) => node).join(' and ')}`);
-      assert(
-        copies.every(({ workload }) => workload?.invariantHeld !== false),
-        `${vm} is intact`,
-      );
-      host = settled[0]?.node ?? '';
-      return settled.length === 1 && copies.length === 1;
-    });
-    return host;
+    onProgress('killing and replacing the voters');
+    return [moves, await measureReplacements(this.#cluster, client, guests)];
   }
 
   #client(node: string): AdminClient {

@@ -82,13 +82,28 @@ export async function measureSimulated(
       spreadSeconds,
     ]),
   ];
+  const bytes = idle('bytes of membership', 'bytes/s', ({ membership }) => membership.bytes);
   return [
     idle('messages of membership', 'messages/s', ({ membership }) => membership.messages),
-    idle('bytes of membership', 'bytes/s', ({ membership }) => membership.bytes),
+    {
+      ...bytes,
+      targets: [
+        atMost(
+          'what periodic exchanges of the whole table would cost',
+          tableBytesPerSec(hosts),
+          bytes.ours.max,
+        ),
+      ],
+    },
     ...(hosts <= RECORD_HOSTS_MAX ? ofRecords() : []),
     idle('processor, with the simulator and without signatures', 'us/s', ({ cpuUs }) => cpuUs),
     measureCrashes(name, fleet, repetitions),
   ];
+}
+
+/** SWIM with push/pull: 150 bytes a member, twice in a period of 30 s that grows with each doubling above 32 hosts. */
+function tableBytesPerSec(hosts: number): number {
+  return (2 * 150 * hosts) / (30 * Math.max(1, Math.ceil(Math.log2(hosts)) - 4));
 }
 
 function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): BenchResult {

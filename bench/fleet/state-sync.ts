@@ -4,9 +4,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { sha256Hex } from '../../src/system/sha256.ts';
-import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
+import type { Bench, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
 import { chosen } from '../settings.ts';
@@ -85,7 +86,8 @@ async function measure(
         run: async () => (await storingRate(group.directory, sizeBytes)) / (hosts + 1),
       },
     ],
-    floor: null,
+    // Text is hashed after LZ4 has shrunk it.
+    floor: content === 'random' ? hashingFloor(hosts + 1) : null,
     repetitions,
     warmups: quick ? 0 : 1,
     targets: (_, [transport]) =>
@@ -95,6 +97,22 @@ async function measure(
   return content === 'random'
     ? [rate]
     : [rate, sideResult(`${name}: left by LZ4`, 'share', false, shares)];
+}
+
+/** Every copy is hashed once. No run can beat all cores doing nothing else, at the best rate that one core showed. */
+function hashingFloor(copies: number): Floor {
+  const bytes = randomBytes(2 ** 20);
+  const timesMs = Array.from({ length: 50 }, () => {
+    const startedMs = performance.now();
+    sha256Hex(bytes);
+    return performance.now() - startedMs;
+  });
+  const cores = availableParallelism();
+  const bytesPerSec = (1000 * bytes.length) / Math.min(...timesMs);
+  return {
+    name: `SHA-256 on ${cores} cores / ${copies} copies`,
+    value: (bytesPerSec * cores) / copies,
+  };
 }
 
 /** What the origin and each receiver have to do beside the transport, in bytes per second. */

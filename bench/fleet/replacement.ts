@@ -1,0 +1,84 @@
+/** The founders are killed one after the other, the leader first, and replaced while guests move. */
+import type { AdminClient } from '../../src/agent/admin-client.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import type { BenchResult } from '../document.ts';
+import { sideResult } from '../harness.ts';
+import { atMost } from '../statistics.ts';
+import { until } from './until.ts';
+import type { Wanderers } from './wanderers.ts';
+
+type Client = (node: string) => AdminClient;
+
+const WITHIN_MS = 5_000;
+
+export async function measureReplacements(
+  cluster: DemoCluster,
+  client: Client,
+  guests: Wanderers,
+): Promise<BenchResult> {
+  const { voters, leader } = (await client('host-0').status()).group;
+  const heirs = guests.hosts.filter((host) => !voters.includes(host));
+  const victims = voters
+    .toSorted((a, b) => Number(b === leader) - Number(a === leader))
+    .slice(0, heirs.length);
+  guests.hosts = guests.hosts.filter((host) => !victims.includes(host));
+  await guests.moveWhile(() => false);
+  const timesMs: number[] = [];
+  let isReplacing = true;
+  const replaceAll = async (): Promise<void> => {
+    for (const [at, host] of victims.entries()) {
+      await cluster.crash(host);
+      timesMs.push(await replace(host, heirs[at] ?? '', client));
+    }
+  };
+  const [moves] = await Promise.all([
+    guests.moveWhile(() => isReplacing),
+    replaceAll().finally(() => {
+      isReplacing = false;
+    }),
+  ]);
+  const name = `a killed voter replaced, from the command until its heir votes; meanwhile ${moves.timesMs.length} moves, and ${moves.failures} refused or failed`;
+  const result = sideResult(name, 'ms', false, timesMs);
+  const lost = await lostWrites(client, guests);
+  return {
+    ...result,
+    targets: [atMost('the slowest', WITHIN_MS, result.ours.max), atMost('lost writes', 0, lost)],
+  };
+}
+
+/** The election after a leader's death is not counted: without a leader the command is refused. */
+async function replace(host: string, by: string, client: Client): Promise<number> {
+  await until(
+    'a living host leads',
+    async () => ![null, host].includes((await client(by).status()).group.leader),
+  );
+  const startedMs = performance.now();
+  await until(`${by} has the vote of ${host}`, async () => {
+    // A busy machine may cost the group its leader once more. The operator then asks again, on the same clock.
+    await client(by)
+      .changeGroup({ type: 'replace', host, by })
+      .catch((error: unknown) => {
+        if (!(error instanceof DwcpError)) throw error;
+      });
+    const { voters } = (await client(by).status()).group;
+    return voters.includes(by) && !voters.includes(host);
+  });
+  return performance.now() - startedMs;
+}
+
+/** Guests whose owner or epoch in some host's log is not what their moves have made it. */
+async function lostWrites(client: Client, { hosts, places }: Wanderers): Promise<number> {
+  const statuses = () => Promise.all(hosts.map((host) => client(host).status()));
+  const newest = Math.max(...(await statuses()).map(({ group }) => group.appliedIndex));
+  await until('all hosts have applied the log', async () =>
+    (await statuses()).every(({ group }) => group.appliedIndex >= newest),
+  );
+  const logs = await statuses();
+  return [...places].filter(
+    ([vm, { host, epoch }]) =>
+      !logs.every(({ owners }) =>
+        owners.some((each) => each.vm === vm && each.owner === host && each.epoch === epoch),
+      ),
+  ).length;
+}

@@ -1,0 +1,105 @@
+/** Memory guests that move at random among real agents. After each move every agent is asked where the guest runs. */
+import { randomInt } from 'node:crypto';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
+import { assert } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { until } from './until.ts';
+
+const GUESTS = ['vm1', 'vm2', 'vm3'];
+const GUEST = { memoryBytes: 4 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
+
+export interface Moves {
+  /** Of the moves that succeeded. */
+  readonly timesMs: number[];
+  failures: number;
+}
+
+interface Place {
+  readonly host: string;
+  /** Each move has raised the epoch by one. */
+  readonly epoch: number;
+}
+
+export class Wanderers {
+  /** Where the guests may go. */
+  hosts: readonly string[];
+  readonly places: Map<string, Place> = new Map();
+  readonly #client: (node: string) => AdminClient;
+  readonly #onProgress: (line: string) => void;
+
+  constructor(
+    hosts: readonly string[],
+    client: (node: string) => AdminClient,
+    onProgress: (line: string) => void,
+  ) {
+    this.hosts = hosts;
+    this.#client = client;
+    this.#onProgress = onProgress;
+  }
+
+  async startOn(host: string): Promise<void> {
+    for (const vm of GUESTS) {
+      const { epoch } = await this.#client(host).startGuest('memory', vm, GUEST);
+      this.places.set(vm, { host, epoch });
+    }
+  }
+
+  /** Each guest moves at least once, and until it is on one of the `hosts`. */
+  async moveWhile(goesOn: () => boolean): Promise<Moves> {
+    const moves: Moves = { timesMs: [], failures: 0 };
+    const wander = async ([vm, first]: [string, Place]): Promise<void> => {
+      let place = first;
+      do place = await this.#move(vm, place, moves);
+      while (goesOn() || !this.hosts.includes(place.host));
+      this.places.set(vm, place);
+    };
+    await Promise.all([...this.places].map(wander));
+    return moves;
+  }
+
+  async #move(vm: string, { host: from, epoch }: Place, moves: Moves): Promise<Place> {
+    const others = this.hosts.filter((node) => node !== from);
+    const to = others[randomInt(others.length)] ?? '';
+    const startedMs = performance.now();
+    try {
+      const { verified } = await this.#client(from).migrate(vm, { to }, () => {});
+      assert(verified === true, `the memory of ${vm} is the same on ${to}`);
+      moves.timesMs.push(performance.now() - startedMs);
+      this.#onProgress(`${vm} moved from ${from} to ${to}`);
+    } catch (error) {
+      if (!(error instanceof DwcpError)) throw error;
+      moves.failures += 1;
+      this.#onProgress(`${vm} did not move from ${from} to ${to}: ${error.message}`);
+      await until(
+        `${from} knows a leader`,
+        async () => (await this.#client(from).status()).group.leader !== null,
+      );
+    }
+    const host = await this.#onlyHostOf(vm, [from, ...others]);
+    return { host, epoch: host === from ? epoch : epoch + 1 };
+  }
+
+  /** A VM that runs twice, or nowhere, ends the benchmark. */
+  async #onlyHostOf(vm: string, among: readonly string[]): Promise<string> {
+    let host = '';
+    await until(`${vm} runs on one host`, async () => {
+      const lists = await Promise.all(
+        among.map(async (node) =>
+          (await this.#client(node).guests()).map((guest) => ({ ...guest, node })),
+        ),
+      );
+      const copies = lists.flat().filter(({ name }) => name === vm);
+      const settled = copies.filter(
+        ({ state, migrationId }) => state === 'running' && migrationId === null,
+      );
+      assert(settled.length <= 1, `${vm} runs on ${settled.map(({ node }) => node).join(' and ')}`);
+      assert(
+        copies.every(({ workload }) => workload?.invariantHeld !== false),
+        `${vm} is intact`,
+      );
+      host = settled[0]?.node ?? '';
+      return settled.length === 1 && copies.length === 1;
+    });
+    return host;
+  }
+}
