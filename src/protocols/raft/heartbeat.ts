@@ -5,7 +5,7 @@
 import { assert } from '../../util/assert.ts';
 import type { Progress } from './progress.ts';
 import { quorumValue } from './quorum.ts';
-import { answerRead } from './read-release.ts';
+import { answerRead } from './reads/read-release.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';
 import { expireTransfer, handOver } from './succession.ts';

@@ -16,7 +16,7 @@ import { electionTimer, startPreVote } from './election.ts';
 import { heartbeatTimer } from './heartbeat.ts';
 import { unreachable } from './leader.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
-import { read } from './read-index.ts';
+import { read } from './reads/read-index.ts';
 import { receive } from './receive.ts';
 import { snapshotVerified } from './snapshot-receiver.ts';
 import { snapshotRead } from './snapshot-transfer.ts';

@@ -8,7 +8,7 @@ import {
 } from './election.ts';
 import { appendRequest, heartbeat, timeoutNow } from './follower.ts';
 import { appendReply, heartbeatReply, snapshotReply } from './leader.ts';
-import { readIndexReply, readIndexRequest } from './read-index.ts';
+import { readIndexReply, readIndexRequest } from './reads/read-index.ts';
 import { becomeFollower } from './role.ts';
 import { snapshotChunk, snapshotOffer } from './snapshot-receiver.ts';
 import type { ReplicaState } from './state.ts';

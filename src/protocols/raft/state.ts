@@ -10,7 +10,7 @@ import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';
 import { type LogPosition, RaftLog } from './log.ts';
 import type { Progress } from './progress.ts';
-import { ReadQueue } from './read-queue.ts';
+import { ReadQueue } from './reads/read-queue.ts';
 import type {
   Configuration,
   Effect,

@@ -1,5 +1,5 @@
 /** Reads whose leader is gone are refused: who asked asks again, and gets a newer index. */
-import type { ReplicaState } from './state.ts';
+import type { ReplicaState } from '../state.ts';
 
 export function dropLeaderReads(state: ReplicaState): void {
   const { reads } = state;

@@ -1,6 +1,6 @@
 /** A read whose index is known is answered once the state machine is there. */
-import type { ReplicaState } from './state.ts';
-import type { LogIndex, ReadGuarantee } from './types.ts';
+import type { ReplicaState } from '../state.ts';
+import type { LogIndex, ReadGuarantee } from '../types.ts';
 
 export function answerRead(
   state: ReplicaState,

@@ -3,7 +3,7 @@
  * leads, for a leader elsewhere to answer, or for the state machine to catch up. Bounded by the
  * caller through `count`.
  */
-import type { LogIndex, ReadGuarantee, ReplicaId } from './types.ts';
+import type { LogIndex, ReadGuarantee, ReplicaId } from '../types.ts';
 
 export interface WaitingRead {
   readonly requestId: number;
