@@ -5,7 +5,7 @@
 import { assert } from '../../util/assert.ts';
 import { entryBytes } from './entry-size.ts';
 import { releaseReads } from './reads/read-release.ts';
-import { releasePinned } from './snapshot-pins.ts';
+import { releasePinned } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 import type { LogIndex } from './types.ts';
 

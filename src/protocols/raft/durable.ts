@@ -2,7 +2,7 @@
 import { handToStateMachine } from './apply.ts';
 import { advanceCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
-import { completed, installed } from './snapshot-receiver.ts';
+import { completed, installed } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
 
 export function durable(state: ReplicaState, token: number): void {

@@ -2,7 +2,7 @@
 import { membersOf } from './configuration.ts';
 import { entryBytes } from './entry-size.ts';
 import { Progress } from './progress.ts';
-import { releasePinned } from './snapshot-pins.ts';
+import { releasePinned } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 import type { Configuration, Entry, LogIndex, Term } from './types.ts';
 

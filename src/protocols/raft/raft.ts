@@ -10,7 +10,6 @@
  *   succession   hand-over                    disk-queue what is durable when
  */
 import { applied } from './apply.ts';
-import { snapshotTaken } from './compaction.ts';
 import { durable } from './durable.ts';
 import { electionTimer, startPreVote } from './election.ts';
 import { heartbeatTimer } from './heartbeat.ts';
@@ -18,8 +17,9 @@ import { unreachable } from './leader.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { read } from './reads/read-index.ts';
 import { receive } from './receive.ts';
-import { snapshotVerified } from './snapshot-receiver.ts';
-import { snapshotRead } from './snapshot-transfer.ts';
+import { snapshotTaken } from './snapshots/compaction.ts';
+import { snapshotVerified } from './snapshots/receiver.ts';
+import { snapshotRead } from './snapshots/transfer.ts';
 import { start } from './start.ts';
 import { ReplicaState } from './state.ts';
 import { statusOf } from './status.ts';

@@ -10,7 +10,7 @@ import { appendRequest, heartbeat, timeoutNow } from './follower.ts';
 import { appendReply, heartbeatReply, snapshotReply } from './leader.ts';
 import { readIndexReply, readIndexRequest } from './reads/read-index.ts';
 import { becomeFollower } from './role.ts';
-import { snapshotChunk, snapshotOffer } from './snapshot-receiver.ts';
+import { snapshotChunk, snapshotOffer } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
 import type { Message } from './types.ts';
 

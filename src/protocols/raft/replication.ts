@@ -5,7 +5,7 @@
  */
 import { entryBytes } from './entry-size.ts';
 import type { Progress } from './progress.ts';
-import { offerSnapshot } from './snapshot-transfer.ts';
+import { offerSnapshot } from './snapshots/transfer.ts';
 import type { ReplicaState } from './state.ts';
 
 /** Everything that this follower may get now. */

@@ -1,6 +1,6 @@
 /** Becoming a follower, from wherever: what a leader or candidate had under way ends here. */
 import { dropForwardedReads, dropLeaderReads } from './reads/read-drop.ts';
-import { releasePinned } from './snapshot-pins.ts';
+import { releasePinned } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 import type { ReplicaId, Term } from './types.ts';
 

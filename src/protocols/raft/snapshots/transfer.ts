@@ -3,10 +3,10 @@
  * The follower's durable bytes are the only account, so any leader with the same snapshot goes on
  * where another stopped.
  */
-import type { Progress } from './progress.ts';
-import { releasePinned } from './snapshot-pins.ts';
-import type { ReplicaState } from './state.ts';
-import type { Input, SnapshotReply } from './types.ts';
+import type { Progress } from '../progress.ts';
+import type { ReplicaState } from '../state.ts';
+import type { Input, SnapshotReply } from '../types.ts';
+import { releasePinned } from './pins.ts';
 
 /** The follower needs what the log no longer has. */
 export function offerSnapshot(state: ReplicaState, peer: Progress): void {

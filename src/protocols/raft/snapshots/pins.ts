@@ -2,8 +2,8 @@
  * Snapshots are kept while they are the newest one, somebody is being sent them, or the state machine has yet
  * to take over what was installed.
  */
-import type { ReplicaState } from './state.ts';
-import type { Snapshot } from './types.ts';
+import type { ReplicaState } from '../state.ts';
+import type { Snapshot } from '../types.ts';
 
 export function replaceSnapshot(state: ReplicaState, snapshot: Snapshot): void {
   const previous = state.snapshot;

@@ -1,7 +1,8 @@
 /** A durable snapshot lets the log go, but for a tail that spares a follower a little behind. */
-import { replaceSnapshot } from './snapshot-pins.ts';
-import type { ReplicaState } from './state.ts';
-import type { Input, Snapshot } from './types.ts';
+
+import type { ReplicaState } from '../state.ts';
+import type { Input, Snapshot } from '../types.ts';
+import { replaceSnapshot } from './pins.ts';
 
 export function snapshotTaken(
   state: ReplicaState,

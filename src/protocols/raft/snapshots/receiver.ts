@@ -3,12 +3,12 @@
  * doubled or overtaken chunk never lands; the answer counts what is durable. A transfer survives a
  * lost link, a restart and another leader, as long as (index, digest) stays the same.
  */
-import { commitTo } from './commit.ts';
-import { heal } from './damage.ts';
-import { hearLeader } from './follower.ts';
-import { replaceSnapshot } from './snapshot-pins.ts';
-import type { PartialSnapshot, ReplicaState } from './state.ts';
-import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from './types.ts';
+import { commitTo } from '../commit.ts';
+import { heal } from '../damage.ts';
+import { hearLeader } from '../follower.ts';
+import type { PartialSnapshot, ReplicaState } from '../state.ts';
+import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../types.ts';
+import { replaceSnapshot } from './pins.ts';
 
 export function snapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
   hearLeader(state, message.from);
