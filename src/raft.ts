@@ -13,11 +13,19 @@ export {
   type SessionCommand,
 } from './protocols/consensus/sessions/command.ts';
 export type { SessionLimits, SessionResult } from './protocols/consensus/sessions/table.ts';
-export { EMPTY_CONFIGURATION, isJoint, votersOnly } from './protocols/raft/configuration.ts';
-export { type ChangeResult, changeConfiguration } from './protocols/raft/configuration-change.ts';
-export { describe } from './protocols/raft/describe.ts';
+export { type ChangeResult, changeConfiguration } from './protocols/raft/configuration/change.ts';
+export {
+  EMPTY_CONFIGURATION,
+  isJoint,
+  votersOnly,
+} from './protocols/raft/configuration/configuration.ts';
+export { describe } from './protocols/raft/configuration/describe.ts';
+export {
+  committedIndex,
+  type VoteResult,
+  voteResult,
+} from './protocols/raft/configuration/quorum.ts';
 export { founder, joiner } from './protocols/raft/fresh.ts';
-export { committedIndex, type VoteResult, voteResult } from './protocols/raft/quorum.ts';
 export { createRaft } from './protocols/raft/raft.ts';
 export {
   type ProposalOutcome,

@@ -3,7 +3,7 @@
  * for itself. Whatever comes, the core gets a message that an honest replica could have sent, or none.
  */
 import type { dwcp } from '#wire';
-import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration.ts';
+import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configuration.ts';
 import type {
   Command,
   Configuration,

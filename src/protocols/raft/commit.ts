@@ -4,12 +4,12 @@
  * follows here: the state machine, reads that waited, and the next step of a membership change.
  */
 import { handToStateMachine } from './apply.ts';
-import { isJoint, isVoter } from './configuration.ts';
-import { changeConfiguration } from './configuration-change.ts';
+import { changeConfiguration } from './configuration/change.ts';
+import { isJoint, isVoter } from './configuration/configuration.ts';
+import { quorumValue } from './configuration/quorum.ts';
 import { entryBytes } from './entry-size.ts';
 import { startWaitingReads } from './heartbeat.ts';
 import { appendOwn } from './leader-log.ts';
-import { quorumValue } from './quorum.ts';
 import { replicate, tellCommit } from './replication.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';

@@ -4,11 +4,11 @@
  * time-out. Nothing of a campaign leaves before its term and vote are durable, and the own vote
  * counts only then: after a crash a replica must not stand in the same term with a shorter log.
  */
-import { isVoter } from './configuration.ts';
+import { isVoter } from './configuration/configuration.ts';
+import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { reachesLostEnd } from './damage.ts';
 import { armHeartbeat, beginRound, quorumContactUs } from './heartbeat.ts';
 import { appendOwn, trackMembers } from './leader-log.ts';
-import { type VoteResult, voteResult } from './quorum.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwarded } from './reads/read-index.ts';
 import { replicate } from './replication.ts';

@@ -1,5 +1,5 @@
 /** What a replica starts from that has no disk yet. */
-import { EMPTY_CONFIGURATION, votersOnly } from './configuration.ts';
+import { EMPTY_CONFIGURATION, votersOnly } from './configuration/configuration.ts';
 import type { Configuration, ReplicaId, Restored } from './types.ts';
 
 /** One of the founders: all of them start from the same voters. */

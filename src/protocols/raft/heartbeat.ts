@@ -3,8 +3,8 @@
  * when the round began. Reads, leases and the check that a majority still answers rest on it.
  */
 import { assert } from '../../util/assert.ts';
+import { quorumValue } from './configuration/quorum.ts';
 import type { Progress } from './progress.ts';
-import { quorumValue } from './quorum.ts';
 import { answerRead } from './reads/read-release.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';

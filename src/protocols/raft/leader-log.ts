@@ -1,5 +1,5 @@
 /** The leader's own entries: into the log, to the disk, and a new configuration counts at once. */
-import { membersOf } from './configuration.ts';
+import { membersOf } from './configuration/configuration.ts';
 import { entryBytes } from './entry-size.ts';
 import { Progress } from './progress.ts';
 import { releasePinned } from './snapshots/pins.ts';

@@ -1,5 +1,5 @@
 /** What a host asks its leader to put into the log. */
-import { changeConfiguration } from './configuration-change.ts';
+import { changeConfiguration } from './configuration/change.ts';
 import { entryBytes } from './entry-size.ts';
 import { appendOwn } from './leader-log.ts';
 import { replicate } from './replication.ts';

@@ -4,7 +4,7 @@
  */
 import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
-import { ConfigurationHistory } from './configuration-history.ts';
+import { ConfigurationHistory } from './configuration/history.ts';
 import { lostEndOf } from './damage.ts';
 import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';

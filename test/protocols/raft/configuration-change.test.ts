@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import {
+  type ChangeResult,
+  changeConfiguration,
+} from '../../../src/protocols/raft/configuration/change.ts';
+import {
   EMPTY_CONFIGURATION,
   membersOf,
   votersOnly,
-} from '../../../src/protocols/raft/configuration.ts';
-import {
-  type ChangeResult,
-  changeConfiguration,
-} from '../../../src/protocols/raft/configuration-change.ts';
+} from '../../../src/protocols/raft/configuration/configuration.ts';
 import type {
   Configuration,
   ConfigurationChange,

@@ -2,7 +2,7 @@
  * A small network of cores in virtual time. Latency, loss, crashes and what clients do are choices;
  * when those are used up the network is kind, and the group must make progress.
  */
-import { membersOf } from '../../../src/protocols/raft/configuration.ts';
+import { membersOf } from '../../../src/protocols/raft/configuration/configuration.ts';
 import { founder, joiner } from '../../../src/protocols/raft/fresh.ts';
 import type {
   ConfigurationChange,

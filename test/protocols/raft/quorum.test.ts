@@ -2,9 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { EMPTY_CONFIGURATION, votersOnly } from '../../../src/protocols/raft/configuration.ts';
-import { describe } from '../../../src/protocols/raft/describe.ts';
-import { committedIndex, voteResult } from '../../../src/protocols/raft/quorum.ts';
+import {
+  EMPTY_CONFIGURATION,
+  votersOnly,
+} from '../../../src/protocols/raft/configuration/configuration.ts';
+import { describe } from '../../../src/protocols/raft/configuration/describe.ts';
+import { committedIndex, voteResult } from '../../../src/protocols/raft/configuration/quorum.ts';
 import type { Configuration } from '../../../src/protocols/raft/types.ts';
 
 const someIds = fc.uniqueArray(fc.integer({ min: 1, max: 7 }), { maxLength: 6 });

@@ -2,8 +2,8 @@
  * Which configuration holds where in the log. The newest one in the log counts, committed or not;
  * a truncated one gives way to the one before it.
  */
-import { assert } from '../../util/assert.ts';
-import type { Configuration, Entry, LogIndex } from './types.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Configuration, Entry, LogIndex } from '../types.ts';
 
 interface Since {
   readonly index: LogIndex;

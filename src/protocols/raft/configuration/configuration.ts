@@ -1,5 +1,5 @@
 /** Who is in the group, and in which part of it. */
-import type { Configuration, ReplicaId } from './types.ts';
+import type { Configuration, ReplicaId } from '../types.ts';
 
 const NOBODY: ReadonlySet<ReplicaId> = new Set();
 

@@ -3,14 +3,15 @@
  * majorities that intersect: a simple change may therefore differ in one voter, anything else goes
  * through a joint configuration (Ongaro's thesis, sections 4.1 and 4.3).
  */
-import { isJoint } from './configuration.ts';
+
 import type {
   Configuration,
   ConfigurationChange,
   ConfigurationMode,
   ConfigurationRejectionCode,
   ReplicaId,
-} from './types.ts';
+} from '../types.ts';
+import { isJoint } from './configuration.ts';
 
 export type ChangeResult =
   | { readonly ok: true; readonly configuration: Configuration }

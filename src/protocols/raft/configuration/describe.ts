@@ -1,5 +1,5 @@
 /** How far every voter is, as a picture: the longer the bar, the more voters are behind it. */
-import type { Configuration, ReplicaId } from './types.ts';
+import type { Configuration, ReplicaId } from '../types.ts';
 
 /**
  * One line per voter of either half, by id. `?` has acknowledged nothing yet.

@@ -2,7 +2,7 @@
  * What a majority agrees on, of one set of voters or, while the group is joint, of both halves.
  * An empty half constrains nothing, so that a plain configuration is a joint one with one half.
  */
-import type { Configuration, ReplicaId } from './types.ts';
+import type { Configuration, ReplicaId } from '../types.ts';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
