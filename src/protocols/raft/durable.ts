@@ -1,7 +1,7 @@
 /** What follows when the disk has caught up to a token. */
 import { handToStateMachine } from './apply.ts';
-import { advanceCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
+import { advanceCommit } from './replication/commit.ts';
 import { completed, installed } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
 

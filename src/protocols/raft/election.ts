@@ -7,11 +7,11 @@
 import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { reachesLostEnd } from './damage.ts';
-import { armHeartbeat, beginRound, quorumContactUs } from './heartbeat.ts';
-import { appendOwn, trackMembers } from './leader-log.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwarded } from './reads/read-index.ts';
-import { replicate } from './replication.ts';
+import { armHeartbeat, beginRound, quorumContactUs } from './replication/heartbeat.ts';
+import { appendOwn, trackMembers } from './replication/leader-log.ts';
+import { replicate } from './replication/replication.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './types.ts';

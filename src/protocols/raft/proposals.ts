@@ -1,8 +1,8 @@
 /** What a host asks its leader to put into the log. */
 import { changeConfiguration } from './configuration/change.ts';
 import { entryBytes } from './entry-size.ts';
-import { appendOwn } from './leader-log.ts';
-import { replicate } from './replication.ts';
+import { appendOwn } from './replication/leader-log.ts';
+import { replicate } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { Command, Entry, Input, RejectionCode } from './types.ts';
 

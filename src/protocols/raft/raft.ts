@@ -12,11 +12,11 @@
 import { applied } from './apply.ts';
 import { durable } from './durable.ts';
 import { electionTimer, startPreVote } from './election.ts';
-import { heartbeatTimer } from './heartbeat.ts';
-import { unreachable } from './leader.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { read } from './reads/read-index.ts';
 import { receive } from './receive.ts';
+import { heartbeatTimer } from './replication/heartbeat.ts';
+import { unreachable } from './replication/leader.ts';
 import { snapshotTaken } from './snapshots/compaction.ts';
 import { snapshotVerified } from './snapshots/receiver.ts';
 import { snapshotRead } from './snapshots/transfer.ts';

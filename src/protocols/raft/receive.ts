@@ -6,9 +6,9 @@ import {
   voteReply,
   voteRequest,
 } from './election.ts';
-import { appendRequest, heartbeat, timeoutNow } from './follower.ts';
-import { appendReply, heartbeatReply, snapshotReply } from './leader.ts';
 import { readIndexReply, readIndexRequest } from './reads/read-index.ts';
+import { appendRequest, heartbeat, timeoutNow } from './replication/follower.ts';
+import { appendReply, heartbeatReply, snapshotReply } from './replication/leader.ts';
 import { becomeFollower } from './role.ts';
 import { snapshotChunk, snapshotOffer } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';

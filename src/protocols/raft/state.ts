@@ -9,8 +9,8 @@ import { lostEndOf } from './damage.ts';
 import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';
 import { type LogPosition, RaftLog } from './log.ts';
-import type { Progress } from './progress.ts';
 import { ReadQueue } from './reads/read-queue.ts';
+import type { Progress } from './replication/progress.ts';
 import type {
   Configuration,
   Effect,

@@ -4,8 +4,8 @@
  * voters will not protect the old leader from that campaign.
  */
 import { assert } from '../../util/assert.ts';
-import type { Progress } from './progress.ts';
-import { replicateTo } from './replication.ts';
+import type { Progress } from './replication/progress.ts';
+import { replicateTo } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { ReplicaId } from './types.ts';
 

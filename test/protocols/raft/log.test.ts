@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Inflights } from '../../../src/protocols/raft/inflights.ts';
 import { RaftLog } from '../../../src/protocols/raft/log.ts';
+import { Inflights } from '../../../src/protocols/raft/replication/inflights.ts';
 import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const someTerms = fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 12 });

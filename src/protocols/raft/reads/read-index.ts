@@ -5,7 +5,7 @@
  * protects its leader for an election time-out T on its own clock. With clocks that drift at most r
  * against true time, nobody else can be elected before t + T * (1 - r) / (1 + r) on our clock.
  */
-import { confirmedRoundUs, startWaitingReads } from '../heartbeat.ts';
+import { confirmedRoundUs, startWaitingReads } from '../replication/heartbeat.ts';
 import type { ReplicaState } from '../state.ts';
 import type { ReadGuarantee, ReadIndexReply, ReadIndexRequest } from '../types.ts';
 import { rejectRead } from './read-drop.ts';

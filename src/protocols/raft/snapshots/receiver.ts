@@ -3,9 +3,10 @@
  * doubled or overtaken chunk never lands; the answer counts what is durable. A transfer survives a
  * lost link, a restart and another leader, as long as (index, digest) stays the same.
  */
-import { commitTo } from '../commit.ts';
+
 import { heal } from '../damage.ts';
-import { hearLeader } from '../follower.ts';
+import { commitTo } from '../replication/commit.ts';
+import { hearLeader } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';
 import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';

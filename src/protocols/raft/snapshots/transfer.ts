@@ -3,7 +3,7 @@
  * The follower's durable bytes are the only account, so any leader with the same snapshot goes on
  * where another stopped.
  */
-import type { Progress } from '../progress.ts';
+import type { Progress } from '../replication/progress.ts';
 import type { ReplicaState } from '../state.ts';
 import type { Input, SnapshotReply } from '../types.ts';
 import { releasePinned } from './pins.ts';

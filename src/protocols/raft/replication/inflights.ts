@@ -2,8 +2,8 @@
  * Appends on the way to one follower, bounded in messages and in bytes. They are acknowledged in
  * order of their last index; a full window is a pause, not an error.
  */
-import { assert } from '../../util/assert.ts';
-import type { LogIndex } from './types.ts';
+import { assert } from '../../../util/assert.ts';
+import type { LogIndex } from '../types.ts';
 
 interface Flight {
   readonly lastIndex: LogIndex;

@@ -1,12 +1,12 @@
 /** What a leader says to its followers: entries, heartbeats, and "take over". */
-import { assert } from '../../util/assert.ts';
+import { assert } from '../../../util/assert.ts';
+import { heal } from '../damage.ts';
+import { startElection } from '../election.ts';
+import type { LogPosition } from '../log.ts';
+import { becomeFollower } from '../role.ts';
+import type { ReplicaState } from '../state.ts';
+import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
 import { commitTo } from './commit.ts';
-import { heal } from './damage.ts';
-import { startElection } from './election.ts';
-import type { LogPosition } from './log.ts';
-import { becomeFollower } from './role.ts';
-import type { ReplicaState } from './state.ts';
-import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from './types.ts';
 
 /** There is one leader per term, so whoever speaks as one in ours is it. */
 export function hearLeader(state: ReplicaState, from: ReplicaId): void {

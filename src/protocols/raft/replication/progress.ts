@@ -7,9 +7,9 @@
  *
  * Invariant: matchIndex < nextIndex.
  */
-import { assert } from '../../util/assert.ts';
+import { assert } from '../../../util/assert.ts';
+import type { LogIndex, RaftLimits, ReplicaId, Snapshot } from '../types.ts';
 import { Inflights } from './inflights.ts';
-import type { LogIndex, RaftLimits, ReplicaId, Snapshot } from './types.ts';
 
 export interface SnapshotTransfer {
   readonly snapshot: Snapshot;

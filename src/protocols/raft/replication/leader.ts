@@ -1,13 +1,14 @@
 /** What followers answer their leader. */
+
+import { releasePinned } from '../snapshots/pins.ts';
+import { resumeTransfer, snapshotProgress } from '../snapshots/transfer.ts';
+import type { ReplicaState } from '../state.ts';
+import { continueTransfer } from '../succession.ts';
+import type { AppendReply, HeartbeatReply, LogIndex, SnapshotReply } from '../types.ts';
 import { advanceCommit } from './commit.ts';
 import { contacted } from './heartbeat.ts';
 import type { Progress } from './progress.ts';
 import { replicateTo, resendWhereSilent } from './replication.ts';
-import { releasePinned } from './snapshots/pins.ts';
-import { resumeTransfer, snapshotProgress } from './snapshots/transfer.ts';
-import type { ReplicaState } from './state.ts';
-import { continueTransfer } from './succession.ts';
-import type { AppendReply, HeartbeatReply, LogIndex, SnapshotReply } from './types.ts';
 
 export function appendReply(state: ReplicaState, message: AppendReply): void {
   const peer = peerOf(state, message);

@@ -3,10 +3,10 @@
  * into messages and bounded by the follower's window. Entries leave while the leader's own disk
  * still writes them.
  */
-import { entryBytes } from './entry-size.ts';
+import { entryBytes } from '../entry-size.ts';
+import { offerSnapshot } from '../snapshots/transfer.ts';
+import type { ReplicaState } from '../state.ts';
 import type { Progress } from './progress.ts';
-import { offerSnapshot } from './snapshots/transfer.ts';
-import type { ReplicaState } from './state.ts';
 
 /** Everything that this follower may get now. */
 export function replicateTo(state: ReplicaState, peer: Progress): void {

@@ -2,13 +2,13 @@
  * Rounds. A round is a heartbeat to everybody; its echo from a majority proves that the leader led
  * when the round began. Reads, leases and the check that a majority still answers rest on it.
  */
-import { assert } from '../../util/assert.ts';
-import { quorumValue } from './configuration/quorum.ts';
+import { assert } from '../../../util/assert.ts';
+import { quorumValue } from '../configuration/quorum.ts';
+import { answerRead } from '../reads/read-release.ts';
+import { becomeFollower } from '../role.ts';
+import type { ReplicaState } from '../state.ts';
+import { expireTransfer, handOver } from '../succession.ts';
 import type { Progress } from './progress.ts';
-import { answerRead } from './reads/read-release.ts';
-import { becomeFollower } from './role.ts';
-import type { ReplicaState } from './state.ts';
-import { expireTransfer, handOver } from './succession.ts';
 
 export function heartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;

@@ -1,10 +1,10 @@
 /** The leader's own entries: into the log, to the disk, and a new configuration counts at once. */
-import { membersOf } from './configuration/configuration.ts';
-import { entryBytes } from './entry-size.ts';
+import { membersOf } from '../configuration/configuration.ts';
+import { entryBytes } from '../entry-size.ts';
+import { releasePinned } from '../snapshots/pins.ts';
+import type { ReplicaState } from '../state.ts';
+import type { Configuration, Entry, LogIndex, Term } from '../types.ts';
 import { Progress } from './progress.ts';
-import { releasePinned } from './snapshots/pins.ts';
-import type { ReplicaState } from './state.ts';
-import type { Configuration, Entry, LogIndex, Term } from './types.ts';
 
 export type NewEntry =
   | { readonly kind: 'noop' }

@@ -3,18 +3,18 @@
  * copies of an older term's entry proves nothing (Raft, section 5.4.2). What hangs on a commit
  * follows here: the state machine, reads that waited, and the next step of a membership change.
  */
-import { handToStateMachine } from './apply.ts';
-import { changeConfiguration } from './configuration/change.ts';
-import { isJoint, isVoter } from './configuration/configuration.ts';
-import { quorumValue } from './configuration/quorum.ts';
-import { entryBytes } from './entry-size.ts';
+import { handToStateMachine } from '../apply.ts';
+import { changeConfiguration } from '../configuration/change.ts';
+import { isJoint, isVoter } from '../configuration/configuration.ts';
+import { quorumValue } from '../configuration/quorum.ts';
+import { entryBytes } from '../entry-size.ts';
+import { becomeFollower } from '../role.ts';
+import type { ReplicaState } from '../state.ts';
+import { handOver } from '../succession.ts';
+import type { LogIndex } from '../types.ts';
 import { startWaitingReads } from './heartbeat.ts';
 import { appendOwn } from './leader-log.ts';
 import { replicate, tellCommit } from './replication.ts';
-import { becomeFollower } from './role.ts';
-import type { ReplicaState } from './state.ts';
-import { handOver } from './succession.ts';
-import type { LogIndex } from './types.ts';
 
 export function advanceCommit(state: ReplicaState): void {
   if (state.role !== 'leader') return;
