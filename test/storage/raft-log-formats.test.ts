@@ -3,24 +3,24 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Configuration, Entry } from '../../src/protocols/raft/types.ts';
+import { ByteReader } from '../../src/storage/raft-log/byte-reader.ts';
+import { ByteWriter } from '../../src/storage/raft-log/byte-writer.ts';
+import { crc32c } from '../../src/storage/raft-log/crc32c.ts';
 import {
   readBatchHeader,
   readBatchRecords,
   writeBatch,
-} from '../../src/storage/raft-log/batch-format.ts';
-import { ByteReader } from '../../src/storage/raft-log/byte-reader.ts';
-import { ByteWriter } from '../../src/storage/raft-log/byte-writer.ts';
-import { crc32c } from '../../src/storage/raft-log/crc32c.ts';
-import { MAGIC_SEGMENT, writeFileHeader } from '../../src/storage/raft-log/file-header.ts';
+} from '../../src/storage/raft-log/formats/batch-format.ts';
+import { MAGIC_SEGMENT, writeFileHeader } from '../../src/storage/raft-log/formats/file-header.ts';
 import {
   type LogRecord,
   readRecord,
   readSnapshot,
   writeRecord,
-} from '../../src/storage/raft-log/record-format.ts';
-import { readSegmentHeader } from '../../src/storage/raft-log/segment-header.ts';
+} from '../../src/storage/raft-log/formats/record-format.ts';
+import { readSegmentHeader } from '../../src/storage/raft-log/formats/segment-header.ts';
+import { readSnapshotHeader } from '../../src/storage/raft-log/formats/snapshot-format.ts';
 import { scanSegment } from '../../src/storage/raft-log/segment-scan.ts';
-import { readSnapshotHeader } from '../../src/storage/raft-log/snapshot-format.ts';
 import { readVote } from '../../src/storage/raft-log/vote-file.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { identity, snapshotOf } from './log-rig.ts';

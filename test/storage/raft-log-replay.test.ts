@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../src/raft.ts';
-import type { Batch } from '../../src/storage/raft-log/batch-format.ts';
+import type { Batch } from '../../src/storage/raft-log/formats/batch-format.ts';
 import { Replay } from '../../src/storage/raft-log/replay.ts';
 
 test("an own snapshot that the leader's overtook while it was saved does not count", () => {

@@ -9,6 +9,12 @@ import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
+import {
+  type LogSummary,
+  readSegmentHeader,
+  type SegmentHeader,
+} from './formats/segment-header.ts';
+import { readReceived, readSnapshotHeader } from './formats/snapshot-format.ts';
 import { corrupt } from './log-error.ts';
 import {
   FOLDER,
@@ -21,11 +27,9 @@ import {
   TEMPORARY_SUFFIX,
 } from './names.ts';
 import { Replay } from './replay.ts';
-import { type LogSummary, readSegmentHeader, type SegmentHeader } from './segment-header.ts';
 import { scanSegment, type TailDamage } from './segment-scan.ts';
 import type { SegmentEnd } from './segment-writer.ts';
 import type { PartialFile } from './snapshot-files.ts';
-import { readReceived, readSnapshotHeader } from './snapshot-format.ts';
 import { readVote, type StoredVote, VOTE_FILE_BYTES } from './vote-file.ts';
 
 export interface Recovered {

@@ -1,10 +1,10 @@
 /** Rebuilds the log from the records of all batches, in order. */
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
-import type { Batch } from './batch-format.ts';
+import type { Batch } from './formats/batch-format.ts';
+import type { LogRecord } from './formats/record-format.ts';
+import type { LogSummary } from './formats/segment-header.ts';
 import { corrupt } from './log-error.ts';
-import type { LogRecord } from './record-format.ts';
-import type { LogSummary } from './segment-header.ts';
 
 export class Replay {
   /** The contiguous entries that follow {@link #before}. */

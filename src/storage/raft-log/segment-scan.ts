@@ -16,9 +16,9 @@ import {
   readBatchHeader,
   readBatchRecords,
   SECTOR_BYTES,
-} from './batch-format.ts';
+} from './formats/batch-format.ts';
+import { ENTRY_RECORD_BYTES_MIN } from './formats/record-format.ts';
 import { corrupt } from './log-error.ts';
-import { ENTRY_RECORD_BYTES_MIN } from './record-format.ts';
 
 export interface ScannedSegment {
   readonly batches: readonly Batch[];

@@ -6,14 +6,14 @@ import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, type Outcome } from '../../util/errors.ts';
-import { SECTOR_BYTES, sectorEnd, writeBatch } from './batch-format.ts';
 import { ByteWriter } from './byte-writer.ts';
 import { createDurably } from './durable-file.ts';
+import { SECTOR_BYTES, sectorEnd, writeBatch } from './formats/batch-format.ts';
+import type { LogRecord } from './formats/record-format.ts';
+import { type LogSummary, writeSegmentHeader } from './formats/segment-header.ts';
 import { atPlace } from './log-error.ts';
 import { segmentFile } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
-import type { LogRecord } from './record-format.ts';
-import { type LogSummary, writeSegmentHeader } from './segment-header.ts';
 import { type Step, steps } from './steps.ts';
 
 export interface SegmentEnd {

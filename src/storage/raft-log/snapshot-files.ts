@@ -5,9 +5,13 @@ import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { createDurably } from './durable-file.ts';
+import {
+  type SnapshotLayout,
+  writeReceived,
+  writeSnapshotHeader,
+} from './formats/snapshot-format.ts';
 import { atPlace, corrupt } from './log-error.ts';
 import { PARTIAL_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
-import { type SnapshotLayout, writeReceived, writeSnapshotHeader } from './snapshot-format.ts';
 import { type Step, steps } from './steps.ts';
 
 /** A large snapshot goes to the disk in pieces, each synced, so that the log's writes get in between. */

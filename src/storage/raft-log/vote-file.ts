@@ -6,7 +6,7 @@
 import type { RaftLogIdentity } from '../../ports/raft-log.ts';
 import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { MAGIC_STATE, readFileHeader, writeFileHeader } from './file-header.ts';
+import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
 
 /** Each copy has a disk block of its own, which is written as a whole. */
 const COPY_BYTES = 4096;

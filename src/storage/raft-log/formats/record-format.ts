@@ -3,11 +3,11 @@
  * seeded with the record's position, so that a misplaced record fails its check.
  */
 
-import type { LogPosition } from '../../protocols/raft/log.ts';
-import type { Configuration, Entry, ReplicaId, Snapshot } from '../../protocols/raft/types.ts';
-import { ByteReader } from './byte-reader.ts';
-import type { ByteWriter } from './byte-writer.ts';
-import { crc32c } from './crc32c.ts';
+import type { LogPosition } from '../../../protocols/raft/log.ts';
+import type { Configuration, Entry, ReplicaId, Snapshot } from '../../../protocols/raft/types.ts';
+import { ByteReader } from '../byte-reader.ts';
+import type { ByteWriter } from '../byte-writer.ts';
+import { crc32c } from '../crc32c.ts';
 
 export const RECORD_HEADER_BYTES = 8;
 /** Kind, index and term: no entry is shorter. */

@@ -6,10 +6,10 @@
  * corruption, but a damaged last batch may have been torn by a power loss. The header also holds
  * the log's new end, so even a batch with damaged records shows which entries were lost.
  */
-import type { LogPosition } from '../../protocols/raft/log.ts';
-import { ByteReader } from './byte-reader.ts';
-import { ByteWriter } from './byte-writer.ts';
-import { crc32c } from './crc32c.ts';
+import type { LogPosition } from '../../../protocols/raft/log.ts';
+import { ByteReader } from '../byte-reader.ts';
+import { ByteWriter } from '../byte-writer.ts';
+import { crc32c } from '../crc32c.ts';
 import {
   type LogRecord,
   readPosition,

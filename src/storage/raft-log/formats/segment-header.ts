@@ -3,14 +3,14 @@
  * is synced and renamed before the first batch, so a damaged header is corruption. A segment's
  * existence proves that the previous segment is synced to its end.
  */
-import type { RaftLogIdentity } from '../../ports/raft-log.ts';
-import type { LogPosition } from '../../protocols/raft/log.ts';
-import type { Snapshot } from '../../protocols/raft/types.ts';
+import type { RaftLogIdentity } from '../../../ports/raft-log.ts';
+import type { LogPosition } from '../../../protocols/raft/log.ts';
+import type { Snapshot } from '../../../protocols/raft/types.ts';
+import type { ByteReader } from '../byte-reader.ts';
+import type { ByteWriter } from '../byte-writer.ts';
+import { corrupt } from '../log-error.ts';
 import { sectorEnd } from './batch-format.ts';
-import type { ByteReader } from './byte-reader.ts';
-import type { ByteWriter } from './byte-writer.ts';
 import { MAGIC_SEGMENT, readFileHeader, writeFileHeader } from './file-header.ts';
-import { corrupt } from './log-error.ts';
 import { readPosition, readSnapshot, writePosition, writeSnapshot } from './record-format.ts';
 
 /** The state of the log at one position, without the entries. */

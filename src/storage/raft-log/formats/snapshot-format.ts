@@ -2,14 +2,14 @@
  * A snapshot file: the header, the `received` count, then the data. `received` counts only bytes
  * that were synced before the count was written, so a broken transfer can safely resume there.
  */
-import type { RaftLogIdentity } from '../../ports/raft-log.ts';
-import type { Snapshot } from '../../protocols/raft/types.ts';
+import type { RaftLogIdentity } from '../../../ports/raft-log.ts';
+import type { Snapshot } from '../../../protocols/raft/types.ts';
+import { ByteReader } from '../byte-reader.ts';
+import { ByteWriter } from '../byte-writer.ts';
+import { crc32c } from '../crc32c.ts';
+import { corrupt } from '../log-error.ts';
 import { SECTOR_BYTES, sectorEnd } from './batch-format.ts';
-import { ByteReader } from './byte-reader.ts';
-import { ByteWriter } from './byte-writer.ts';
-import { crc32c } from './crc32c.ts';
 import { MAGIC_SNAPSHOT, readFileHeader, writeFileHeader } from './file-header.ts';
-import { corrupt } from './log-error.ts';
 import { readSnapshot, writeSnapshot } from './record-format.ts';
 
 export interface SnapshotLayout {

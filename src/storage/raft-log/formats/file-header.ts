@@ -3,12 +3,12 @@
  * fields of the file's kind. The layout of the first 16 bytes never changes, so that a newer file
  * can be told from a damaged file.
  */
-import type { RaftLogIdentity } from '../../ports/raft-log.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { ByteReader } from './byte-reader.ts';
-import { ByteWriter } from './byte-writer.ts';
-import { crc32c } from './crc32c.ts';
-import { corrupt } from './log-error.ts';
+import type { RaftLogIdentity } from '../../../ports/raft-log.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { ByteReader } from '../byte-reader.ts';
+import { ByteWriter } from '../byte-writer.ts';
+import { crc32c } from '../crc32c.ts';
+import { corrupt } from '../log-error.ts';
 
 export const FORMAT_VERSION = 1;
 const PREFIX_BYTES = 16;
