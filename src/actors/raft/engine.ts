@@ -19,8 +19,8 @@ import type { ReplicaMessage } from '../consensus/messages.ts';
 import { keepFounders, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
 import { SnapshotCourier } from './courier.ts';
-import { followerActor } from './follower.ts';
-import { Member } from './member.ts';
+import { followerActor } from './following/follower.ts';
+import { Member } from './following/member.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
 

@@ -24,7 +24,7 @@ import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { Spawner } from '../link/telemetry.ts';
 import { forwarded, ReplicaBatch } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
-import { ReplicaFeed } from './feed.ts';
+import { ReplicaFeed } from './following/feed.ts';
 import { ReplicaGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
 import { ReplicaNumbers } from './numbers.ts';

@@ -8,20 +8,20 @@
  * Nothing of it is kept on disk: after a restart it hears the state anew, and starts nothing before that.
  */
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../ports/raft-log.ts';
-import type { Random } from '../../ports/random.ts';
-import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { Command, Snapshot } from '../../protocols/raft/types.ts';
-import { DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
-import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import { forwarded } from './batch.ts';
+import type { SnapshotDigest } from '../../../ports/raft-log.ts';
+import type { Random } from '../../../ports/random.ts';
+import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
+import type { Command, Snapshot } from '../../../protocols/raft/types.ts';
+import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../../consensus/messages.ts';
+import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import { forwarded } from '../batch.ts';
+import { ReplicaMachine } from '../machine.ts';
+import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
+import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
+import { replicaPath } from '../wire.ts';
+import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from '../wire-decode.ts';
 import { ReplicaFeed } from './feed.ts';
-import { ReplicaMachine } from './machine.ts';
-import { PROPOSAL_LIMITS, REPLICA_LIMITS } from './options.ts';
-import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
-import { replicaPath } from './wire.ts';
-import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from './wire-decode.ts';
 
 export interface FollowerOptions {
   readonly self: string;

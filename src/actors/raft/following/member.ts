@@ -3,8 +3,8 @@
  * replica catches up with the log both are there, and each hears what is meant for it.
  */
 
-import type { ReplicaMessage } from '../consensus/messages.ts';
-import type { ActorRef, TellResult } from '../host/system.ts';
+import type { ReplicaMessage } from '../../consensus/messages.ts';
+import type { ActorRef, TellResult } from '../../host/system.ts';
 
 export class Member implements ActorRef<ReplicaMessage> {
   readonly path = '/member';
