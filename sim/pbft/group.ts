@@ -21,6 +21,8 @@ import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
 
 export const DOMAIN: Domain = { group: '9'.repeat(64), epoch: 1 };
 
+const decoder = new TextDecoder();
+
 export interface GroupOptions {
   /** The member that each core is; a number that comes twice has a twin, one above `members` no vote. */
   readonly cores: readonly MemberId[];
@@ -41,14 +43,14 @@ export class Journal implements PbftApplication {
   commands: string[] = [];
 
   execute(command: Uint8Array, author: MemberId): Uint8Array {
-    this.commands.push(`${author}:${new TextDecoder().decode(command)}`);
-    return new TextEncoder().encode(String(this.commands.length));
+    this.commands.push(`${author}:${decoder.decode(command)}`);
+    return Buffer.from(String(this.commands.length));
   }
   encode(): Uint8Array {
-    return new TextEncoder().encode(this.commands.join('\n'));
+    return Buffer.from(this.commands.join('\n'));
   }
   restore(bytes: Uint8Array): void {
-    const text = new TextDecoder().decode(bytes);
+    const text = decoder.decode(bytes);
     this.commands = text === '' ? [] : text.split('\n');
   }
 }
@@ -140,13 +142,13 @@ export class PbftGroup {
 
   propose(core: Core, text: string): number {
     this.#requestId += 1;
-    const command = new TextEncoder().encode(text);
+    const command = Buffer.from(text);
     this.step(core, { type: 'propose', requestId: this.#requestId, command });
     return this.#requestId;
   }
 
   step(core: Core, input: Input): void {
-    for (const effect of core.pbft.step({ ...input, nowUs: this.nowUs })) this.#begin(core, effect);
+    for (const effect of core.pbft.step(input, this.nowUs)) this.#begin(core, effect);
   }
 
   /** True when it holds before the time is over. */
@@ -189,7 +191,7 @@ export class PbftGroup {
         core.timers.delete(effect.id);
         return;
       case 'answered':
-        core.answers.set(effect.requestId, new TextDecoder().decode(effect.answer));
+        core.answers.set(effect.requestId, decoder.decode(effect.answer));
         return;
       case 'executed': {
         const { sequence, digest } = effect.certificate.vote;

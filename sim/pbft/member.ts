@@ -70,7 +70,7 @@ export class PbftMember {
 
   step(input: Input): void {
     const nowUs = this.#host.clock.nowUs();
-    for (const effect of this.pbft.step({ ...input, nowUs })) this.#begin(effect);
+    for (const effect of this.pbft.step(input, nowUs)) this.#begin(effect);
   }
 
   #begin(effect: Effect): void {

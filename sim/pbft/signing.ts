@@ -1,29 +1,27 @@
-/** Signatures of a simulation: as long as real ones, and only who knows a member's secret makes them. */
-import { createHash, hash } from 'node:crypto';
+/** Signatures of a simulation: as long as real ones, and bound to statement and signer. No lie signs for another member. */
+import { hash } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/signatures.ts';
+import { isEqual } from '../../src/protocols/pbft/bytes.ts';
 import type { MemberId } from '../../src/protocols/pbft/types.ts';
 
 /** Messages travel by reference, so most statements are signed and checked as the same object. */
-const known = new WeakMap<Uint8Array, Map<MemberId, Uint8Array>>();
+const known = new WeakMap<
+  Uint8Array,
+  { readonly member: MemberId; readonly signature: Uint8Array }
+>();
 
 export function simulatedSignature(member: MemberId, statement: Uint8Array): Uint8Array {
-  let signatures = known.get(statement);
-  if (signatures === undefined) {
-    signatures = new Map();
-    known.set(statement, signatures);
-  }
-  let signature = signatures.get(member);
-  if (signature === undefined) {
-    const sum = createHash('sha512').update(`secret of ${member}`).update(statement);
-    signature = new Uint8Array(sum.digest());
-    signatures.set(member, signature);
-  }
+  const last = known.get(statement);
+  if (last?.member === member) return last.signature;
+  const signature = Buffer.from(hash('sha256', statement, 'binary').repeat(2), 'binary');
+  signature.writeUInt32LE(member, 32);
+  known.set(statement, { member, signature });
   return signature;
 }
 
 export function isSimulatedSignature({ member, statement, signature }: SignatureCheck): boolean {
   const right = simulatedSignature(member, statement);
-  return right === signature || Buffer.from(signature).equals(right);
+  return right === signature || isEqual(signature, right);
 }
 
 export function sha256(bytes: Uint8Array): string {

@@ -272,7 +272,7 @@ class PbftReplica {
     const { pbft } = this.#running ?? {};
     if (pbft === undefined || this.#haltedBy !== null) return;
     const before = pbft.status();
-    for (const effect of pbft.step({ ...input, nowUs: context.nowUs() })) {
+    for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
     const { executed, workingView } = pbft.status();

@@ -1,4 +1,7 @@
 /** From a contradiction that was heard to a conviction that everybody can check. */
+
+import { isEqual } from './bytes.ts';
+import { checkOf } from './certificate.ts';
 import { type Court, judge } from './evidence.ts';
 import { primaryOf } from './quorum.ts';
 import type { PbftState } from './state.ts';
@@ -6,12 +9,19 @@ import { voteStatement } from './statement.ts';
 import type { Body, MemberId, Said, Signed, Vote } from './types.ts';
 import { leaveView } from './view-change.ts';
 
-/** Every signature in the proof, and those inside, was checked; or the one in it that is wrong is what convicts. */
-export function accuse(state: PbftState, proof: readonly Signed[]): void {
+/** Every signature in the proof, and inside it, was checked. `forged` are those that failed. */
+export function accuse(
+  state: PbftState,
+  proof: readonly Signed[],
+  forged: readonly Signed[] = [],
+): void {
   const court: Court = {
-    ...state.rules,
     nullDigest: state.nullDigest,
-    isSigned: (check) => state.gate.isKnown(check),
+    isSigned: ({ statement, signature }) =>
+      !forged.some(
+        (each) => isEqual(each.signature, signature) && isEqual(each.statement, statement),
+      ),
+    ...state.rules,
   };
   const conviction = judge(court, proof);
   if (conviction === null) return;
@@ -49,11 +59,11 @@ export function suspectProposal(
     (other) => other !== null,
   );
   for (const other of others) {
-    const checks = [other, claim].map((each) => ({ member, ...each }));
-    state.gate.ask(from, checks, ([isOtherTrue, isTrue]) => {
-      if (isOtherTrue && isTrue) accuse(state, [other, claim]);
+    const ofClaim = checkOf(member, claim);
+    state.gate.ask(from, [checkOf(member, other), ofClaim], (forged) => {
+      if (forged.length === 0) accuse(state, [other, claim]);
       // A false claim must not hide a true one.
-      else if (isTrue) state.witness.replaceProposal(vote, claim);
+      else if (!forged.includes(ofClaim)) state.witness.replaceProposal(vote, claim);
     });
   }
 }

@@ -16,8 +16,22 @@ export function encodeBatch(requests: readonly Signed[]): Uint8Array {
   return dwcp.PbftBatch.encode({ requests: [...requests] }).finish();
 }
 
-/** Null when there is anything in it but requests. */
+/** A batch is read when it is proposed, and again when it runs. */
+const readBatches = new WeakMap<
+  Uint8Array,
+  { domain: Domain; requests: readonly BatchedRequest[] | null }
+>();
+
+/** Null when the batch holds anything but requests. */
 export function decodeBatch(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
+  const known = readBatches.get(bytes);
+  if (known?.domain === domain) return known.requests;
+  const requests = decode(domain, bytes);
+  readBatches.set(bytes, { domain, requests });
+  return requests;
+}
+
+function decode(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
   try {
     const signed = allOf((dwcp.PbftBatch.decode(bytes).requests ?? []).map(signedFromWire));
     return allOf((signed ?? [null]).map((each) => each && requestIn(domain, each)));

@@ -12,8 +12,8 @@ import type { Digest, MemberId, Message, Standing, Vote, VoteType } from './type
 const SENT_AT_ONCE = 8;
 
 export function tellStanding(state: PbftState): void {
-  state.sendToOthers({ type: 'status', ...state.standing });
-  state.sendToListeners({ type: 'status', ...state.standing });
+  const last = state.isListener ? state.members : state.hosts;
+  for (let to = 1; to <= last; to += 1) if (to !== state.self) tellStandingTo(state, to);
   state.setTimer('status', state.timing.statusUs);
   const request = state.own.outstanding?.said ?? null;
   if (request !== null) state.sendToOthers(request);
@@ -22,6 +22,11 @@ export function tellStanding(state: PbftState): void {
   for (const digest of missingBatches(state)) {
     state.sendToOthers({ type: 'fetch', what: 'batch', digest });
   }
+}
+
+export function tellStandingTo(state: PbftState, to: MemberId): void {
+  const { view, active, low: stable, executed } = state;
+  send(state, to, { type: 'status', view, active, stable, executed });
 }
 
 /** A host that tells its request to the backups alone would cost an honest primary its view, and its name. */
@@ -36,6 +41,7 @@ function passOnRequests(state: PbftState): void {
 /** Batches that something committed or proposed names, and that did not come with it. */
 export function missingBatches(state: PbftState): readonly Digest[] {
   const next = state.slots.find(state.executed + 1)?.committed?.vote.digest;
+  if (next === undefined && state.early.size === 0) return [];
   const wanted = [next, ...[...state.early.values()].map(({ vote }) => vote.digest)];
   return [...new Set(wanted)]
     .filter((digest) => digest !== undefined)

@@ -15,9 +15,13 @@ export interface Rules {
 
 /** Members are counted, not entries: one that stands there twice proves nothing. */
 export function hasQuorum({ signatures }: Certificate, members: number): boolean {
-  const ids = new Set(signatures.map(({ member }) => member));
-  const areMembers = signatures.every(({ member }) => member <= members);
-  return ids.size === signatures.length && areMembers && ids.size >= quorumOf(members);
+  if (signatures.length < quorumOf(members) || signatures.length > members) return false;
+  const signers = signatures.map(({ member }) => member);
+  return signers.every((member, at) => member <= members && signers.indexOf(member) === at);
+}
+
+export function checkOf(member: MemberId, { statement, signature }: Signed): SignatureCheck {
+  return { member, statement, signature };
 }
 
 /** A prepared certificate is the primary's PRE-PREPARE and the PREPAREs of backups; others are of one kind. */
@@ -29,7 +33,7 @@ export function certificateChecks(
   const primary = type === 'prepare' ? primaryOf(vote.view, members) : null;
   return signatures.map(({ member, signature }) => {
     const said = member === primary ? 'prePrepare' : type;
-    return { member, signature, statement: voteStatement(domain, member, said, vote) };
+    return { member, statement: voteStatement(domain, member, said, vote), signature };
   });
 }
 
@@ -109,13 +113,14 @@ export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
 
 /** The signatures inside a statement, without its own. */
 export function innerChecks(body: Body, rules: Rules): readonly SignatureCheck[] {
+  const checks: SignatureCheck[] = [];
   if (body.type === 'viewChange') {
-    const { stable, prepared } = body;
-    const proof = stable === null ? [] : certificateChecks(rules, stable, 'checkpoint');
-    return [...proof, ...prepared.flatMap((each) => certificateChecks(rules, each, 'prepare'))];
+    if (body.stable !== null) checks.push(...certificateChecks(rules, body.stable, 'checkpoint'));
+    for (const each of body.prepared) checks.push(...certificateChecks(rules, each, 'prepare'));
+  } else if (body.type === 'newView') {
+    for (const each of viewChangesIn(body.view, body.viewChanges, rules) ?? []) {
+      checks.push(checkOf(each.member, each.signed), ...innerChecks(each.viewChange, rules));
+    }
   }
-  if (body.type !== 'newView') return [];
-  return (viewChangesIn(body.view, body.viewChanges, rules) ?? []).flatMap(
-    ({ member, signed, viewChange }) => [{ member, ...signed }, ...innerChecks(viewChange, rules)],
-  );
+  return checks;
 }

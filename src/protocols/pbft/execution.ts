@@ -17,6 +17,7 @@ export function executeCommitted(state: PbftState): void {
     if (state.active) state.failedViews = 0;
     state.emit({ type: 'executed', certificate });
     state.sendToListeners({ type: 'committed', certificate, batch });
+    settleRequests(state);
     if (sequence % state.limits.checkpointEvery === 0) takeCheckpoint(state, sequence);
   }
 }

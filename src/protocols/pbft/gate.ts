@@ -4,26 +4,29 @@
  */
 
 import type { SignatureCheck } from '../../ports/signatures.ts';
-import { isEqual, keyOf } from './bytes.ts';
+import { isEqual } from './bytes.ts';
 import type { Effect, MemberId } from './types.ts';
 
-const KNOWN_MAX = 8192;
+/** The bounds of one generation of known signatures. The gate holds two. */
+const KNOWN_MAX = 4096;
+const KNOWN_BYTES_MAX = 4 << 20;
 
 interface Question {
   readonly from: MemberId;
-  readonly checks: readonly SignatureCheck[];
-  /** Those that were not known when they were asked for. */
   readonly unknown: readonly SignatureCheck[];
-  readonly then: (valid: readonly boolean[]) => void;
+  /** Gets the checks that failed. */
+  readonly then: (forged: readonly SignatureCheck[]) => void;
 }
 
 export class Gate {
   readonly #perMember: number;
   readonly #emit: (effect: Effect) => void;
   readonly #waiting = new Map<number, Question>();
-  readonly #count = new Map<MemberId, number>();
-  /** By signature; the statement and its member must be the same too. Oldest first. */
-  readonly #known = new Map<string, SignatureCheck>();
+  /** Open questions, by the member that caused them. */
+  readonly #counts: number[] = [];
+  #known = new Map<number, SignatureCheck>();
+  #knownBefore = new Map<number, SignatureCheck>();
+  #knownBytes = 0;
   #id = 0;
 
   constructor(perMember: number, emit: (effect: Effect) => void) {
@@ -34,12 +37,12 @@ export class Gate {
   /** `then` is called at once when all is known. A member that floods loses what is too much. */
   ask(from: MemberId, checks: readonly SignatureCheck[], then: Question['then']): void {
     const unknown = checks.filter((check) => !this.isKnown(check));
-    if (unknown.length === 0) return then(checks.map(() => true));
-    const count = this.#count.get(from) ?? 0;
+    if (unknown.length === 0) return then(unknown);
+    const count = this.#counts[from] ?? 0;
     if (count >= this.#perMember) return;
-    this.#count.set(from, count + 1);
+    this.#counts[from] = count + 1;
     this.#id += 1;
-    this.#waiting.set(this.#id, { from, checks, unknown, then });
+    this.#waiting.set(this.#id, { from, unknown, then });
     this.#emit({ type: 'verify', id: this.#id, checks: unknown });
   }
 
@@ -47,25 +50,29 @@ export class Gate {
     const question = this.#waiting.get(id);
     if (question === undefined) return;
     this.#waiting.delete(id);
-    const { from, checks, unknown, then } = question;
-    this.#count.set(from, (this.#count.get(from) ?? 1) - 1);
-    const invalid = new Set(unknown.filter((_, at) => valid[at] !== true));
-    for (const check of unknown) if (!invalid.has(check)) this.#remember(check);
-    then(checks.map((check) => !invalid.has(check)));
+    const { from, unknown, then } = question;
+    this.#counts[from] = (this.#counts[from] ?? 1) - 1;
+    const forged: SignatureCheck[] = [];
+    unknown.forEach((check, at) => {
+      if (valid[at] === true) this.remember(check);
+      else forged.push(check);
+    });
+    then(forged);
   }
 
-  #remember(check: SignatureCheck): void {
+  /** The signature was checked, or this member made it. */
+  remember(check: SignatureCheck): void {
     this.#known.set(keyOf(check.signature), check);
-    if (this.#known.size <= KNOWN_MAX) return;
-    for (const oldest of this.#known.keys()) {
-      this.#known.delete(oldest);
-      return;
-    }
+    this.#knownBytes += check.statement.length;
+    if (this.#known.size < KNOWN_MAX && this.#knownBytes < KNOWN_BYTES_MAX) return;
+    this.#knownBefore = this.#known;
+    this.#known = new Map();
+    this.#knownBytes = 0;
   }
 
-  /** It was checked, not long ago. */
   isKnown({ member, statement, signature }: SignatureCheck): boolean {
-    const known = this.#known.get(keyOf(signature));
+    const key = keyOf(signature);
+    const known = this.#known.get(key) ?? this.#knownBefore.get(key);
     return (
       known !== undefined &&
       known.member === member &&
@@ -73,4 +80,9 @@ export class Gate {
       isEqual(known.statement, statement)
     );
   }
+}
+
+/** Two signatures with one key cost a second check, and no more. */
+function keyOf(signature: Uint8Array): number {
+  return ((signature[0] ?? 0) << 16) | ((signature[1] ?? 0) << 8) | (signature[2] ?? 0);
 }

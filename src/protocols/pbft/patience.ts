@@ -8,10 +8,14 @@ import { viewTimeoutUs } from './view-change.ts';
 export function awaitOldest(state: PbftState): void {
   if (!state.active || state.isListener) return;
   const { waitingFor } = state;
-  if (waitingFor !== null && !state.machine.isServed(waitingFor.member, waitingFor)) return;
+  const isUnchanged =
+    waitingFor === null
+      ? state.pending.size === 0
+      : !state.machine.isServed(waitingFor.member, waitingFor);
+  if (isUnchanged) return;
   const [oldest] = state.pending;
   if (oldest === undefined) {
-    if (waitingFor !== null) state.emit({ type: 'cancelTimer', id: 'view' });
+    state.emit({ type: 'cancelTimer', id: 'view' });
     state.waitingFor = null;
     return;
   }

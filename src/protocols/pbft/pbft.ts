@@ -9,8 +9,8 @@
  *   view-change leaving a primary              new-view    what goes over to the next one
  *   catch-up    what somebody missed           saying      signed, durable, then said
  */
-import { tellStanding, workingView } from './catch-up.ts';
-import { executeCommitted, settleRequests } from './execution.ts';
+import { tellStanding, tellStandingTo, workingView } from './catch-up.ts';
+import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
 import { awaitOldest } from './patience.ts';
 import { receive } from './receive.ts';
@@ -18,16 +18,19 @@ import { restore, sayAgain } from './restore.ts';
 import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
 import { take } from './take.ts';
-import type { Effect, Input, Pbft, PbftOptions, Timed } from './types.ts';
-import { considerViews, leaveView } from './view-change.ts';
+import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
+import { leaveView } from './view-change.ts';
 
 export function createPbft(options: PbftOptions): Pbft {
   const state = new PbftState(options);
   restore(state, options.restored);
   return {
-    step: (input) => step(state, input),
+    step: (input, nowUs) => step(state, input, nowUs),
     status: () => ({
-      ...state.standing,
+      view: state.view,
+      active: state.active,
+      stable: state.low,
+      executed: state.executed,
       primary: state.primary,
       workingView: workingView(state),
       halted: state.halted,
@@ -36,9 +39,9 @@ export function createPbft(options: PbftOptions): Pbft {
   };
 }
 
-function step(state: PbftState, input: Timed<Input>): readonly Effect[] {
+function step(state: PbftState, input: Input, nowUs: number): readonly Effect[] {
   if (state.halted !== null) return [];
-  state.begin(input.nowUs);
+  state.begin(nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
   perform(state, input);
   goOn(state);
@@ -69,11 +72,7 @@ function perform(
       return state.own.add(input);
     case 'linkUp':
       state.standings.delete(input.member);
-      return state.emit({
-        type: 'send',
-        to: input.member,
-        message: { type: 'status', ...state.standing },
-      });
+      return tellStandingTo(state, input.member);
   }
 }
 
@@ -82,9 +81,7 @@ function goOn(state: PbftState): void {
   for (let word = state.ownWords.shift(); word !== undefined; word = state.ownWords.shift()) {
     take(state, state.self, word.body, word.said);
   }
-  considerViews(state);
   executeCommitted(state);
-  settleRequests(state);
   const request = state.own.take();
   if (request !== null) say(state, request);
   propose(state);

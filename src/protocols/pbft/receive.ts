@@ -1,10 +1,17 @@
 /** What comes from others: read, checked against its signatures, looked at by the witness, then taken. */
 
-import type { SignatureCheck } from '../../ports/signatures.ts';
 import { accuse, suspectProposal } from './accusation.ts';
-import { type BatchedRequest, decodeBatch } from './batch.ts';
+import { decodeBatch } from './batch.ts';
+import { isEqual } from './bytes.ts';
 import { answerFetch, missingBatches, takeStanding } from './catch-up.ts';
-import { certificateChecks, hasQuorum, innerChecks, isSound, isStable } from './certificate.ts';
+import {
+  certificateChecks,
+  checkOf,
+  hasQuorum,
+  innerChecks,
+  isSound,
+  isStable,
+} from './certificate.ts';
 import { adoptStable, rootOf } from './checkpoint.ts';
 import { retryEarly } from './ordering.ts';
 import type { PbftState } from './state.ts';
@@ -12,7 +19,7 @@ import { decodeStatement } from './statement.ts';
 import { shareIfStrange } from './strange-votes.ts';
 import { take } from './take.ts';
 import { beginTransfer, takeChunk } from './transfer.ts';
-import type { MemberId, Message, Said } from './types.ts';
+import type { Body, Digest, MemberId, Message, Said, Signed } from './types.ts';
 
 type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 
@@ -30,9 +37,11 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
       return answerFetch(state, from, message.what, message.digest);
     case 'chunk':
       return takeChunk(state, message.bytes);
-    case 'batch':
-      if (!missingBatches(state).includes(state.digest(message.bytes))) return;
-      return takeBatch(state, from, message.bytes, () => retryEarly(state));
+    case 'batch': {
+      const digest = state.digest(message.bytes);
+      if (!missingBatches(state).includes(digest)) return;
+      return takeBatch(state, from, digest, message.bytes, () => retryEarly(state));
+    }
   }
 }
 
@@ -47,39 +56,62 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
   if (member > rules.members && body.type !== 'request') return;
   // A request that no batch holds would cost every primary its view.
   if (body.type === 'request' && signed.statement.length > state.limits.batchBytes) return;
-  if ('vote' in body && !state.isNear(body.vote.sequence)) return;
+  if (isNeedless(state, member, body, signed)) return;
   const sound = isSound(member, body, rules);
   const inner = sound ? innerChecks(body, rules) : [];
-  state.gate.ask(from, [{ member, ...signed }, ...inner], ([isSigned, ...others]) => {
-    // Whoever sent it knows that it is no word of that member.
-    if (!isSigned) return;
-    if (!sound || others.includes(false)) return accuse(state, [signed]);
+  const outer = checkOf(member, signed);
+  state.gate.ask(from, [outer, ...inner], (forged) => {
+    // A forgery proves nothing against the member that it names.
+    if (forged.includes(outer)) return;
+    if (!sound || forged.length > 0) return accuse(state, [signed], forged);
     const contradicted = state.witness.heard(member, body, signed);
     if (contradicted !== null) accuse(state, [contradicted, signed]);
     suspectProposal(state, from, body, said);
     if (from === member) shareIfStrange(state, body, signed);
     if (batch === null || body.type !== 'prePrepare') return take(state, member, body, said);
     if (state.digest(batch) !== body.vote.digest) return;
-    takeBatch(state, from, batch, () => take(state, member, body, said));
+    takeBatch(state, from, body.vote.digest, batch, () => take(state, member, body, said));
   });
 }
 
+/** Members repeat themselves until they see progress, and a repetition is not worth its signatures. */
+function isNeedless(
+  state: PbftState,
+  member: MemberId,
+  body: Body,
+  { statement }: Signed,
+): boolean {
+  switch (body.type) {
+    case 'request':
+      return state.machine.isServed(member, body);
+    case 'viewChange':
+    case 'newView': {
+      const known = body.type === 'newView' ? state.newView : state.viewChanges.get(member)?.signed;
+      return known ? isEqual(known.statement, statement) : false;
+    }
+    default:
+      return !state.isNear(body.vote.sequence);
+  }
+}
+
 /** Kept only when every request in it was signed by its host. */
-function takeBatch(state: PbftState, from: MemberId, bytes: Uint8Array, then: () => void): void {
-  const digest = state.digest(bytes);
+function takeBatch(
+  state: PbftState,
+  from: MemberId,
+  digest: Digest,
+  bytes: Uint8Array,
+  then: () => void,
+): void {
   if (state.batches.has(digest)) return then();
   const requests = decodeBatch(state.rules.domain, bytes);
   // The limit counts statements; the other half is for their signatures.
   if (requests === null || bytes.length > 1.5 * state.limits.batchBytes) return;
-  state.gate.ask(from, requests.map(checkOf), (valid) => {
-    if (valid.includes(false)) return;
+  const checks = requests.map(({ member, signed }) => checkOf(member, signed));
+  state.gate.ask(from, checks, (forged) => {
+    if (forged.length > 0) return;
     state.batches.set(digest, bytes);
     then();
   });
-}
-
-function checkOf({ member, signed }: BatchedRequest): SignatureCheck {
-  return { member, ...signed };
 }
 
 function takeCommitted(
@@ -91,8 +123,8 @@ function takeCommitted(
   const isWanted = sequence > state.executed && state.isInWindow(sequence) && view > 0;
   if (!isWanted || !hasQuorum(certificate, state.members) || state.digest(batch) !== digest) return;
   const checks = certificateChecks(state.rules, certificate, 'commit');
-  state.gate.ask(from, checks, (valid) => {
-    if (valid.includes(false) || !state.isInWindow(sequence)) return;
+  state.gate.ask(from, checks, (forged) => {
+    if (forged.length > 0 || !state.isInWindow(sequence)) return;
     // A quorum has looked at its requests.
     state.batches.set(digest, batch);
     state.slotAt(sequence).committed ??= certificate;
@@ -104,8 +136,8 @@ function takeStable(state: PbftState, from: MemberId, { certificate, chunks }: O
   if (sequence <= state.low || !isStable(certificate, state.rules)) return;
   if (rootOf(state.digest, chunks) !== digest) return;
   const checks = certificateChecks(state.rules, certificate, 'checkpoint');
-  state.gate.ask(from, checks, (valid) => {
-    if (valid.includes(false) || adoptStable(state, certificate)) return;
+  state.gate.ask(from, checks, (forged) => {
+    if (forged.length > 0 || adoptStable(state, certificate)) return;
     beginTransfer(state, from, certificate, chunks);
   });
 }

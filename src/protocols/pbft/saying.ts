@@ -9,8 +9,6 @@ import type { PbftState } from './state.ts';
 import { encodeStatement } from './statement.ts';
 import type { Body, Said } from './types.ts';
 
-const NOTHING_BESIDE = { batch: null, proposalSignature: null };
-
 /** Call it after `persist`: it waits for all that was written so far. */
 export function say(state: PbftState, body: Body, beside: Partial<Saying['beside']> = {}): void {
   const statement = encodeStatement(state.rules.domain, { member: state.self, body });
@@ -18,7 +16,7 @@ export function say(state: PbftState, body: Body, beside: Partial<Saying['beside
     body,
     statement,
     signature: null,
-    beside: { ...NOTHING_BESIDE, ...beside },
+    beside: { batch: beside.batch ?? null, proposalSignature: beside.proposalSignature ?? null },
     // A request promises nothing.
     token: body.type === 'request' ? 0 : state.tokenOfStep,
   });
@@ -28,6 +26,7 @@ export function signed(state: PbftState, id: number, signature: Uint8Array): voi
   const saying = state.sayings.find(id);
   if (saying === null) return;
   saying.signature = signature;
+  state.gate.remember({ member: state.self, statement: saying.statement, signature });
   if (saying.body.type === 'newView') {
     // Another one for the same view, after a crash, would be a second truth.
     state.founding = { statement: saying.statement, signature };
@@ -47,7 +46,8 @@ function publish(state: PbftState): void {
     state.durableToken,
   )) {
     if (signature === null || isOvertaken(state, body)) continue;
-    const said: Said = { type: 'said', signed: { statement, signature }, ...beside };
+    const { batch, proposalSignature } = beside;
+    const said: Said = { type: 'said', signed: { statement, signature }, batch, proposalSignature };
     state.sendToOthers(said);
     state.ownWords.push({ body, said });
   }

@@ -30,10 +30,12 @@ export class Sayings {
   }
 
   takeReady(durableToken: number): readonly Saying[] {
-    const ready = [...this.#sayings].filter(
-      ([, { signature, token }]) => signature !== null && token <= durableToken,
-    );
-    for (const [id] of ready) this.#sayings.delete(id);
-    return ready.map(([, saying]) => saying);
+    const ready: Saying[] = [];
+    this.#sayings.forEach((saying, id) => {
+      if (saying.signature === null || saying.token > durableToken) return;
+      this.#sayings.delete(id);
+      ready.push(saying);
+    });
+    return ready;
   }
 }

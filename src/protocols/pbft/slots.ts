@@ -58,8 +58,9 @@ export function signaturesFor(
   view: number,
   digest: Digest,
 ): readonly MemberSignature[] {
-  return [...votes]
-    .filter(([, { vote }]) => vote.view === view && vote.digest === digest)
-    .map(([member, { signature }]) => ({ member, signature }))
-    .sort((a, b) => a.member - b.member);
+  const signatures: MemberSignature[] = [];
+  votes.forEach(({ vote, signature }, member) => {
+    if (vote.view === view && vote.digest === digest) signatures.push({ member, signature });
+  });
+  return signatures;
 }

@@ -174,10 +174,6 @@ export class PbftState {
   get low(): number {
     return this.stable.certificate?.vote.sequence ?? 0;
   }
-  get standing(): Standing {
-    const { view, active, low: stable, executed } = this;
-    return { view, active, stable, executed };
-  }
 
   isInWindow(sequence: number): boolean {
     return sequence > this.low && sequence <= this.low + this.limits.window;

@@ -7,6 +7,7 @@ import { isEqual } from './bytes.ts';
 import type {
   Body,
   Certificate,
+  Digest,
   Domain,
   MemberId,
   Request,
@@ -31,13 +32,22 @@ export function encodeStatement(domain: Domain, { member, body }: Statement): Ui
 }
 
 function encode({ group, epoch }: Domain, member: MemberId, body: Body): Uint8Array {
-  const said = { domain: DOMAIN, group, epoch, member };
-  return dwcp.PbftStatement.encode({ ...said, ...bodyToWire(body) }).finish();
+  const wire: dwcp.IPbftStatement = { domain: DOMAIN, group, epoch, member };
+  return dwcp.PbftStatement.encode(Object.assign(wire, bodyToWire(body))).finish();
 }
 
 /** Votes come again and again, in certificates above all. */
-const KNOWN_VOTES_MAX = 4096;
-const knownVotes = new WeakMap<Domain, Map<string, Uint8Array>>();
+const knownVotes = new WeakMap<Domain, Map<Digest, KnownVote[]>>();
+const KNOWN_DIGESTS_MAX = 512;
+const KNOWN_PER_DIGEST_MAX = 128;
+
+interface KnownVote {
+  readonly member: MemberId;
+  readonly type: VoteType;
+  readonly view: number;
+  readonly sequence: number;
+  readonly statement: Uint8Array;
+}
 
 /** What the member signed who gave this vote. Shared: nobody writes to it. */
 export function voteStatement(
@@ -47,16 +57,19 @@ export function voteStatement(
   vote: Vote,
 ): Uint8Array {
   let known = knownVotes.get(domain);
-  if (known === undefined || known.size >= KNOWN_VOTES_MAX) {
+  if (known === undefined || known.size >= KNOWN_DIGESTS_MAX) {
     known = new Map();
     knownVotes.set(domain, known);
   }
-  const key = `${member}${type}${vote.view}/${vote.sequence}/${vote.digest}`;
-  let statement = known.get(key);
-  if (statement === undefined) {
-    statement = encode(domain, member, { type, vote });
-    known.set(key, statement);
+  const { view, sequence, digest } = vote;
+  const votes = known.get(digest) ?? [];
+  for (const each of votes) {
+    const isSamePlace = each.view === view && each.sequence === sequence;
+    if (each.member === member && isSamePlace && each.type === type) return each.statement;
   }
+  const statement = encode(domain, member, { type, vote });
+  if (votes.push({ member, type, view, sequence, statement }) > KNOWN_PER_DIGEST_MAX) votes.shift();
+  known.set(digest, votes);
   return statement;
 }
 
@@ -101,9 +114,9 @@ function bodyToWire(body: Body): dwcp.IPbftStatement {
     case 'request':
       return { request: { number: body.number, operations: [...body.operations] } };
     case 'viewChange': {
-      const stable = body.stable === null ? {} : { stable: certificateToWire(body.stable) };
+      const stable = body.stable && certificateToWire(body.stable);
       const prepared = body.prepared.map(certificateToWire);
-      return { viewChange: { view: body.view, ...stable, prepared } };
+      return { viewChange: { view: body.view, stable, prepared } };
     }
     case 'newView':
       return { newView: { view: body.view, viewChanges: [...body.viewChanges] } };
@@ -165,7 +178,7 @@ export function signedFromWire(wire: dwcp.IPbftSigned | null | undefined): Signe
 }
 
 export function voteToWire({ view, sequence, digest }: Vote): dwcp.IPbftVote {
-  return { ...(view === 0 ? {} : { view }), sequence, digest };
+  return { view: view || null, sequence, digest };
 }
 
 export function voteFromWire(wire: dwcp.IPbftVote | null | undefined): Vote | null {

@@ -1,5 +1,6 @@
 /** Somebody's word, signed and sound, or this member's own: to the part of the protocol that it is for. */
 import { takeCheckpointVote } from './checkpoint.ts';
+import { settleRequests } from './execution.ts';
 import { takeNewView } from './new-view.ts';
 import { ownProposalSigned, takeCommit, takePrepare, takeProposal } from './ordering.ts';
 import type { PbftState } from './state.ts';
@@ -44,6 +45,7 @@ function takeRequest(state: PbftState, member: MemberId, request: Request, said:
   const { own } = state;
   if (member === state.self && own.outstanding?.number === request.number) {
     own.outstanding.said = said;
+    settleRequests(state);
   }
   const known = state.pending.get(member)?.request.number ?? 0;
   if (request.number <= known || state.machine.isServed(member, request)) return;

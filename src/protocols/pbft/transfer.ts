@@ -1,5 +1,6 @@
 /** A state that this member lacks, chunk by chunk, from whoever has it: the certificate says what is right. */
 import { makeStable } from './checkpoint.ts';
+import { settleRequests } from './execution.ts';
 import type { PbftState } from './state.ts';
 import type { Certificate, Digest, MemberId } from './types.ts';
 
@@ -63,4 +64,5 @@ function goOn(state: PbftState, { chunks, received, certificate, source }: Trans
   state.machine.restore(bytes);
   state.executed = certificate.vote.sequence;
   makeStable(state, certificate, { state: bytes, chunks });
+  settleRequests(state);
 }

@@ -121,8 +121,6 @@ export type Input =
   | { readonly type: 'propose'; readonly requestId: number; readonly command: Uint8Array }
   | { readonly type: 'linkUp'; readonly member: MemberId };
 
-export type Timed<T> = T & { readonly nowUs: number };
-
 /** `view`: the primary's time is up. `status`: tell how far this member is. */
 export type TimerId = 'view' | 'status';
 
@@ -223,6 +221,6 @@ export interface PbftStatus extends Standing {
 }
 
 export interface Pbft {
-  step(input: Timed<Input>): readonly Effect[];
+  step(input: Input, nowUs: number): readonly Effect[];
   status(): PbftStatus;
 }

@@ -28,7 +28,10 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
 }
 
 export function sayViewChange(state: PbftState): void {
-  const prepared = state.slots.list().flatMap(([, slot]) => slot.prepared ?? []);
+  const prepared = state.slots
+    .list()
+    .map(([, slot]) => slot.prepared)
+    .filter((each) => each !== null);
   const stable = state.stable.certificate;
   say(state, { type: 'viewChange', view: state.view, stable, prepared });
 }
@@ -37,11 +40,12 @@ export function takeViewChange(state: PbftState, taken: SignedViewChange): void 
   const known = state.viewChanges.get(taken.member);
   if (known !== undefined && known.viewChange.view >= taken.viewChange.view) return;
   state.viewChanges.set(taken.member, taken);
+  joinOthers(state);
+  considerViews(state);
 }
 
-/** What the VIEW-CHANGEs that are here ask for: join, found the view, or hurry its primary. */
-export function considerViews(state: PbftState): void {
-  joinOthers(state);
+/** What the VIEW-CHANGEs that are here ask for: found the view, or hurry its primary. */
+function considerViews(state: PbftState): void {
   if (state.active) return;
   const all = [...state.viewChanges.values()];
   // Who is further on has left the view before, too.
@@ -58,11 +62,12 @@ export function considerViews(state: PbftState): void {
   say(state, { type: 'newView', view: state.view, viewChanges });
 }
 
-/** One of so many is honest, so there is a reason; the smallest of their views is the first to come about. */
+/** The highest view that more members have reached than may lie: an honest member is there, or further. */
 function joinOthers(state: PbftState): void {
-  const higher = [...state.viewChanges.values()]
-    .map(({ viewChange }) => viewChange.view)
-    .filter((view) => view > state.view);
-  if (higher.length < state.weakQuorum) return;
-  leaveView(state, Math.min(...higher), 'others left the view');
+  const higher: number[] = [];
+  for (const { viewChange } of state.viewChanges.values()) {
+    if (viewChange.view > state.view) higher.push(viewChange.view);
+  }
+  const view = higher.sort((a, b) => b - a)[state.weakQuorum - 1];
+  if (view !== undefined) leaveView(state, view, 'others left the view');
 }

@@ -7,10 +7,13 @@ import { primaryOf } from './quorum.ts';
 import { voteStatement } from './statement.ts';
 import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from './types.ts';
 
-/** Of one place, from all members: a liar cannot fill memory with views that never were. */
-const VOTES_PER_SEQUENCE_MAX = 1024;
+/** Of one member for one place: a liar cannot fill memory with views that never were. */
+const VOTES_MAX = 96;
+/** In place of a member: proposals that anybody says the primary signed, unchecked. */
+const CLAIMED = 0;
 
 interface Kept {
+  readonly type: VoteType;
   readonly vote: Vote;
   readonly signature: Uint8Array;
 }
@@ -20,7 +23,8 @@ export class Witness {
   readonly #members: number;
   /** Sequence numbers that are remembered below the newest stable checkpoint. */
   readonly #horizon: number;
-  readonly #votes = new Map<number, Map<string, Kept>>();
+  /** By sequence number, then by member; the oldest first. */
+  readonly #votes = new Map<number, Kept[][]>();
   readonly #viewChanges = new Map<MemberId, { viewChange: ViewChange; signed: Signed }>();
 
   constructor(domain: Domain, members: number, horizon: number) {
@@ -37,40 +41,26 @@ export class Witness {
     }
     if (!('vote' in body)) return null;
     const { vote, type } = body;
-    const other = this.#other(member, type, vote);
-    if (other !== null) return other;
-    this.#put(keyOf(member, type, vote.view), { vote, signature: signed.signature });
+    const other = this.#contradicted(member, { type, vote, signature: signed.signature });
+    if (other !== null) return this.#signed(member, other);
     const later = this.#viewChanges.get(member);
     const isBroken = type === 'commit' && later && isForgotten(vote, later.viewChange);
     return isBroken ? later.signed : null;
-  }
-
-  /** The vote of another digest for the same place, if the member gave one. */
-  #other(member: MemberId, type: VoteType, vote: Vote): Signed | null {
-    const kept = this.#votes.get(vote.sequence)?.get(keyOf(member, type, vote.view));
-    if (kept === undefined || !isContradiction(kept.vote, vote)) return null;
-    return this.#signed(member, type, kept);
   }
 
   /**
    * A proposal that contradicts what somebody claims that the primary signed; both are still to be checked.
    * The first claim for each place is kept.
    */
-  otherProposal(vote: Vote, claim: Signed): Signed | null {
-    const kept = this.#votes.get(vote.sequence)?.get(claimKey(vote.view));
-    if (kept === undefined) this.replaceProposal(vote, claim);
-    if (kept === undefined || !isContradiction(kept.vote, vote)) return null;
-    const statement = voteStatement(
-      this.#domain,
-      primaryOf(vote.view, this.#members),
-      'prePrepare',
-      kept.vote,
-    );
-    return { statement, signature: kept.signature };
+  otherProposal(vote: Vote, { signature }: Signed): Signed | null {
+    const other = this.#contradicted(CLAIMED, { type: 'prePrepare', vote, signature });
+    return other && this.#signed(primaryOf(vote.view, this.#members), other);
   }
 
   replaceProposal(vote: Vote, { signature }: Signed): void {
-    this.#put(claimKey(vote.view), { vote, signature });
+    const claims = this.#votesOf(CLAIMED, vote.sequence);
+    const at = claims.findIndex((kept) => kept.vote.view === vote.view);
+    if (at >= 0) claims[at] = { type: 'prePrepare', vote, signature };
   }
 
   forget(stable: number): void {
@@ -79,35 +69,37 @@ export class Witness {
     }
   }
 
-  #put(key: string, kept: Kept): void {
-    const { sequence } = kept.vote;
-    let votes = this.#votes.get(sequence);
-    if (votes === undefined) {
-      votes = new Map();
-      this.#votes.set(sequence, votes);
-    }
-    if (votes.size < VOTES_PER_SEQUENCE_MAX) votes.set(key, kept);
+  /** Keeps the first vote of its kind in a view. Returns that vote where `given` names another digest. */
+  #contradicted(member: MemberId, given: Kept): Kept | null {
+    const votes = this.#votesOf(member, given.vote.sequence);
+    const first = votes.find(
+      ({ type, vote }) => type === given.type && vote.view === given.vote.view,
+    );
+    if (first !== undefined) return isContradiction(first.vote, given.vote) ? first : null;
+    if (votes.push(given) > VOTES_MAX) votes.shift();
+    return null;
+  }
+
+  #votesOf(member: MemberId, sequence: number): Kept[] {
+    const place = this.#votes.get(sequence) ?? [];
+    if (place.length === 0) this.#votes.set(sequence, place);
+    place[member] ??= [];
+    return place[member];
   }
 
   #forgottenBy(member: MemberId, viewChange: ViewChange): Signed | null {
-    for (const votes of this.#votes.values()) {
-      for (const [key, kept] of votes) {
-        if (!key.startsWith(`${member}/commit/`)) continue;
-        if (isForgotten(kept.vote, viewChange)) return this.#signed(member, 'commit', kept);
-      }
+    const low = viewChange.stable?.vote.sequence ?? 0;
+    for (const sequence of this.#votes.keys()) {
+      if (sequence <= low) continue;
+      const commit = this.#votesOf(member, sequence).find(
+        ({ type, vote }) => type === 'commit' && isForgotten(vote, viewChange),
+      );
+      if (commit !== undefined) return this.#signed(member, commit);
     }
     return null;
   }
 
-  #signed(member: MemberId, type: VoteType, { vote, signature }: Kept): Signed {
+  #signed(member: MemberId, { type, vote, signature }: Kept): Signed {
     return { statement: voteStatement(this.#domain, member, type, vote), signature };
   }
-}
-
-function claimKey(view: number): string {
-  return `claim/${view}`;
-}
-
-function keyOf(member: MemberId, type: VoteType, view: number): string {
-  return `${member}/${type}/${view}`;
 }
