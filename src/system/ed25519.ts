@@ -34,6 +34,7 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
     verify: (checks, done) => {
       const valid = checks.map(() => false);
       let left = checks.length;
+      if (left === 0) setImmediate(done, succeeded(valid));
       for (const [at, { member, statement, signature }] of checks.entries()) {
         const answer = (isValid: boolean): void => {
           valid[at] = isValid;

@@ -1,0 +1,16 @@
+import assert from 'node:assert/strict';
+import { generateKeyPairSync } from 'node:crypto';
+import { test } from 'node:test';
+import { ed25519, rawPublicKey } from '../../src/system/ed25519.ts';
+import { promised } from '../../src/util/promised.ts';
+
+test('every list of checks is answered in its order, the empty list too', async () => {
+  const { privateKey } = generateKeyPairSync('ed25519');
+  const keys = ed25519({ privateKey, publicKeys: [rawPublicKey(privateKey)] });
+  const statement = Uint8Array.of(1);
+  const signature = await promised<Uint8Array>((done) => keys.sign(statement, done));
+  const good = { member: 1, statement, signature };
+  const checks = [{ ...good, member: 2 }, good, { ...good, statement: Uint8Array.of(2) }];
+  assert.deepEqual(await promised((done) => keys.verify(checks, done)), [false, true, false]);
+  assert.deepEqual(await promised((done) => keys.verify([], done)), []);
+});
