@@ -78,10 +78,15 @@ function saidFromWire(wire: dwcp.IPbftSaid): Said | null {
   if (signed === null) return null;
   return {
     type: 'said',
-    signed,
+    signed: { statement: copyOf(signed.statement), signature: copyOf(signed.signature) },
     batch: wire.batch ?? null,
-    proposalSignature: proposalSignature?.length === 64 ? proposalSignature : null,
+    proposalSignature: proposalSignature?.length === 64 ? copyOf(proposalSignature) : null,
   };
+}
+
+/** Votes are kept for long, and a view would keep the whole frame that a vote came in. */
+function copyOf(view: Uint8Array): Uint8Array {
+  return new Uint8Array(view);
 }
 
 function standingFromWire(wire: dwcp.IPbftStatus): (Standing & { readonly type: 'status' }) | null {

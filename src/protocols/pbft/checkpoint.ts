@@ -61,6 +61,9 @@ export function makeStable(
 ): void {
   const { sequence } = certificate.vote;
   state.stable = { certificate, state: bytes, chunks };
+  // A transfer that ended later would take this member back, behind votes that it has dropped.
+  if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
+    state.transfer = null;
   state.slots.dropThrough(sequence);
   for (const map of [state.checkpoints, state.checkpointVotes, state.early]) {
     for (const each of map.keys()) if (each <= sequence) map.delete(each);
@@ -71,7 +74,8 @@ export function makeStable(
   state.replaceRecords(recordsOf(state));
 }
 
-function dropBatches(state: PbftState): void {
+/** Keeps the batches that a place of the window names. */
+export function dropBatches(state: PbftState): void {
   const used = new Set([state.nullDigest]);
   for (const [, { accepted, prepared, committed }] of state.slots.list()) {
     for (const each of [accepted, prepared, committed]) if (each) used.add(each.vote.digest);

@@ -1,6 +1,6 @@
 /** What goes over into a new view: a pure function of the VIEW-CHANGEs that founded it. */
 import type { SignedViewChange } from './certificate.ts';
-import type { Certificate, Digest } from './types.ts';
+import type { Certificate, Digest, Vote } from './types.ts';
 
 export interface NewViewOrder {
   /** The highest checkpoint that any of them proves. */
@@ -19,7 +19,7 @@ export function orderOf(
     if ((proof?.vote.sequence ?? 0) > (stable?.vote.sequence ?? 0)) stable = proof;
   }
   const low = stable?.vote.sequence ?? 0;
-  const latest = new Map<number, Certificate['vote']>();
+  const latest = new Map<number, Vote>();
   let high = low;
   for (const { vote } of viewChanges.flatMap(({ viewChange }) => viewChange.prepared)) {
     if (vote.sequence <= low) continue;
@@ -32,4 +32,9 @@ export function orderOf(
     digests.set(sequence, latest.get(sequence)?.digest ?? nullDigest);
   }
   return { stable, digests };
+}
+
+/** No certificate went over for places below the checkpoint, so those are closed, also to a member that lacks the checkpoint. */
+export function fitsOrder({ stable, digests }: NewViewOrder, { sequence, digest }: Vote): boolean {
+  return sequence > (stable?.vote.sequence ?? 0) && (digests.get(sequence) ?? digest) === digest;
 }

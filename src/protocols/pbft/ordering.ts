@@ -1,5 +1,6 @@
 /** The three phases: a proposal, a quorum that accepts it, a quorum that knows that. */
 import { encodeBatch } from './batch.ts';
+import { fitsOrder } from './new-view-order.ts';
 import { say } from './saying.ts';
 import { keepNewest, type Slot, signaturesFor } from './slots.ts';
 import type { EarlyProposal, PbftState } from './state.ts';
@@ -45,14 +46,16 @@ export function takeProposal(state: PbftState, proposal: EarlyProposal): void {
   const isHere = view === state.view && state.active && state.batches.has(digest);
   if (!isHere) {
     const known = state.early.get(sequence);
-    if (known === undefined || known.vote.view <= view) state.early.set(sequence, proposal);
+    // The nearest view counts: a liar is the primary of views that never come.
+    const isNearer = known === undefined || known.vote.view < state.view || view <= known.vote.view;
+    if (isNearer) state.early.set(sequence, proposal);
     return;
   }
   state.early.delete(sequence);
   const { accepted } = state.slotAt(sequence);
   // The first one counts; whether another one is a lie the witness knows.
   if (accepted?.vote.view === view) return;
-  if ((state.order?.digests.get(sequence) ?? digest) !== digest) return;
+  if (state.order !== null && !fitsOrder(state.order, proposal.vote)) return;
   accept(state, proposal.vote, proposal.signature);
   const { signature: proposalSignature } = proposal;
   say(state, { type: 'prepare', vote: proposal.vote }, { proposalSignature });

@@ -12,7 +12,7 @@ import {
   isSound,
   isStable,
 } from './certificate.ts';
-import { adoptStable, rootOf } from './checkpoint.ts';
+import { adoptStable, dropBatches, rootOf } from './checkpoint.ts';
 import { retryEarly } from './ordering.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
@@ -111,6 +111,8 @@ function takeBatch(
     if (forged.length > 0) return;
     state.batches.set(digest, bytes);
     then();
+    // A liar may propose without end while no checkpoint comes.
+    if (state.batches.size > 2 * state.limits.window) dropBatches(state);
   });
 }
 

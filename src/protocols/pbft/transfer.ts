@@ -1,5 +1,7 @@
 /** A state that this member lacks, chunk by chunk, from whoever has it: the certificate says what is right. */
-import { makeStable } from './checkpoint.ts';
+
+import { joined } from '../consensus/sessions/table.ts';
+import { adoptStable, makeStable } from './checkpoint.ts';
 import { settleRequests } from './execution.ts';
 import type { PbftState } from './state.ts';
 import type { Certificate, Digest, MemberId } from './types.ts';
@@ -23,7 +25,9 @@ export function beginTransfer(
 ): void {
   const { sequence } = certificate.vote;
   if (sequence <= (state.transfer?.certificate.vote.sequence ?? state.low)) return;
-  const received = new Map(state.transfer?.received ?? []);
+  const received = new Map(
+    [...(state.transfer?.received ?? [])].filter(([digest]) => chunks.includes(digest)),
+  );
   const isOfDamagedState = sequence <= state.executed;
   state.transfer = { certificate, chunks, received, isOfDamagedState, source };
   goOn(state, state.transfer);
@@ -54,13 +58,9 @@ function goOn(state: PbftState, { chunks, received, certificate, source }: Trans
     return state.emit({ type: 'send', to: source, message });
   }
   state.transfer = null;
-  const parts = chunks.map((digest) => received.get(digest) ?? new Uint8Array());
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.length;
-  }
+  // The member may have caught up meanwhile, and its application must not go back.
+  if (adoptStable(state, certificate)) return;
+  const bytes = joined(chunks.flatMap((digest) => received.get(digest) ?? []));
   state.machine.restore(bytes);
   state.executed = certificate.vote.sequence;
   makeStable(state, certificate, { state: bytes, chunks });
