@@ -30,6 +30,7 @@ export type ErrorCode =
   | 'ERR_DWCP_OUTCOME_UNKNOWN' // fenced was sent, and this host has not applied whose the guest is, or not heard that it runs
   | 'ERR_DWCP_NO_QUORUM' // the group has no majority here: what runs goes on, nothing starts or moves
   | 'ERR_DWCP_CONSENT' // hosts that do not trust each other: more voters have to ask for the same
+  | 'ERR_DWCP_STUCK' // every voter was primary in turn, and nothing ran
   | 'ERR_DWCP_QUARANTINE' // the destination is convicted, or under too much suspicion
   | 'ERR_DWCP_NOT_OWNER' // the replicated log says that another host owns the VM
   | 'ERR_DWCP_VERIFY_FAILED' // source memory and landed pages differ
