@@ -65,6 +65,11 @@ export class PbftCluster {
     const cores = sides.map((side) => new PbftMember(this, host, side, this.#storeOf(host, side)));
     host.on<Carried>('pbft', ({ from, side, message }) => {
       if (message.type === 'said' && lie === undefined) this.watch.heard(message.signed);
+      // A liar heeds no reminder of its lies.
+      if (lie !== undefined && message.type === 'reminder') {
+        for (const core of cores) core.receive(from, { type: 'reminder', word: null });
+        return;
+      }
       const heardBy = this.liars.get(from)?.hasTwin ? side : this.#sideOf(from);
       const core = cores.length === 1 ? cores[0] : cores[heardBy];
       core?.receive(from, message);
@@ -80,7 +85,10 @@ export class PbftCluster {
   send(host: SimHost, from: PbftMember, to: MemberId, message: Message): void {
     const lie = this.liars.get(from.id);
     const isForTwin =
-      lie?.hasTwin && !this.liars.get(to)?.hasTwin && this.#sideOf(to) !== from.side;
+      message.type !== 'recollect' &&
+      lie?.hasTwin &&
+      !this.liars.get(to)?.hasTwin &&
+      this.#sideOf(to) !== from.side;
     if (isForTwin) return;
     const told = lie?.tell(host.random('lies'), from.id, to, message) ?? {
       messages: [message],

@@ -204,6 +204,7 @@ export class PbftGroup {
       case 'viewChanged':
       case 'suspected':
         return;
+      case 'forgot':
       case 'halted':
         core.isUp = false;
     }

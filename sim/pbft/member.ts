@@ -107,6 +107,7 @@ export class PbftMember {
         return this.#cluster.watch.executed(this.id, effect.certificate);
       case 'convicted':
         return this.#cluster.watch.convicted(this.id, effect.conviction);
+      case 'forgot':
       case 'suspected':
         return;
       case 'viewChanged':

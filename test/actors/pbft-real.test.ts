@@ -80,6 +80,26 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.equal(machines.get(primary)?.get('vm2')?.owner, other);
     assert.equal(machines.get(primary)?.get('vm1')?.owner, 'a');
   });
+
+  it('refuse a command that no batch holds, and go on', async () => {
+    const member = running.get('c') ?? assert.fail();
+    await assert.rejects(member.propose(new Uint8Array(600_000), null), { code: 'ERR_DWCP_LIMIT' });
+    await member.read(PATIENCE_MS);
+  });
+
+  it('stop a host that lost its log and kept its key, and say how it comes back', async () => {
+    // Without c, both others need the votes of d.
+    await running.get('c')?.stop();
+    for (const name of ['a', 'b']) await running.get(name)?.read(PATIENCE_MS);
+    await running.get('d')?.stop();
+    await rm(join(directory, 'd', 'pbft'), { recursive: true });
+    await start('d');
+    await assert.rejects(propose('d', { type: 'register', vm: 'vm3', host: 'd' }), {
+      code: 'ERR_DWCP_STORAGE',
+      message: /is an old copy/,
+      hint: /dwcp group add d/,
+    });
+  });
 });
 
 describe('four hosts, one of which lies', () => {

@@ -43,7 +43,7 @@ function inside(
   const { era } = first.charter;
   return {
     isOfNamesake: () => false,
-    spawn: ({ actors, log: applied, electionMs, send, report, onEvidence, onSuspicion }) =>
+    spawn: ({ actors, log: applied, electionMs, send, report, onEvidence, onSuspicion, onHalt }) =>
       spawnPbftReplica(actors, {
         ...applied.hooks(),
         ...keys,
@@ -58,6 +58,7 @@ function inside(
         report,
         onEvidence,
         onSuspicion,
+        onHalt,
         send: (peer, said) => {
           for (const body of tampered(peer, said)) send(peer, { from: PATH, to: PATH, body });
         },

@@ -4,7 +4,7 @@ import type { AuthoredApplication } from '../../protocols/consensus/application.
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { Era } from '../../protocols/ownership/types.ts';
 import type { PbftLimits, PbftTiming, Signed } from '../../protocols/pbft/types.ts';
-import type { Completion } from '../../util/errors.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
 export interface PbftReplicaOptions {
@@ -30,6 +30,8 @@ export interface PbftReplicaOptions {
   readonly onStatus?: (status: ReplicaStatus) => void;
   readonly onApplied?: (appliedIndex: number) => void;
   readonly onEvidence?: (evidence: Evidence) => void;
+  /** The data directory is an old copy, and the member has stopped. */
+  readonly onHalt?: (error: DwcpError) => void;
   readonly onSuspicion?: (host: string, reason: string) => void;
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }

@@ -8,11 +8,18 @@ interface Proposal {
 }
 
 const WAITING_MAX = 4096;
+/** More than a request's statement holds beside its commands. */
+const STATEMENT_BYTES = 256;
 
 export class PbftProposals {
   readonly #proposals = new Map<number, Proposal>();
+  readonly #commandBytesMax: number;
   #id = 0;
   bytes = 0;
+
+  constructor(batchBytes: number) {
+    this.#commandBytesMax = batchBytes - STATEMENT_BYTES;
+  }
 
   get count(): number {
     return this.#proposals.size;
@@ -22,12 +29,10 @@ export class PbftProposals {
     return [...this.#proposals.values()].some(({ deadlineUs }) => deadlineUs !== null);
   }
 
-  /** Null when it was refused, and told so. */
-  add(proposal: Proposal): number | null {
-    if (this.#proposals.size >= WAITING_MAX) {
-      const error = new DwcpError('ERR_DWCP_LIMIT', `${WAITING_MAX} commands wait for the group`, {
-        hint: 'Try again when some of them were answered.',
-      });
+  /** Null when the proposal was refused, and told so. `queued` counts the core's commands, expired ones included. */
+  add(proposal: Proposal, queued: number): number | null {
+    const error = this.#refusal(proposal.command, Math.max(queued, this.count));
+    if (error !== null) {
       proposal.done(failed(error));
       return null;
     }
@@ -53,6 +58,20 @@ export class PbftProposals {
 
   close(error: DwcpError): void {
     for (const id of this.#proposals.keys()) this.#take(id)?.done(failed(error));
+  }
+
+  #refusal({ length }: Uint8Array, waiting: number): DwcpError | null {
+    // No member would take the request, and all later commands of this host would wait behind it.
+    if (length > this.#commandBytesMax) {
+      return new DwcpError(
+        'ERR_DWCP_LIMIT',
+        `a command has ${length} bytes, and a batch holds ${this.#commandBytesMax}`,
+      );
+    }
+    if (waiting < WAITING_MAX) return null;
+    return new DwcpError('ERR_DWCP_LIMIT', `${WAITING_MAX} commands wait for the group`, {
+      hint: 'Try again when some of them were answered.',
+    });
   }
 
   #take(id: number): Proposal | null {

@@ -14,6 +14,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { Spawner } from '../link/telemetry.ts';
+import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
 import { decodeCards, encodeCards, Founding, genesisDigest } from './founding.ts';
 import type { PbftReplicaMessage } from './messages.ts';
 import type { Genesis, PbftReplicaOptions } from './options.ts';
@@ -66,16 +67,18 @@ class PbftReplica {
   readonly #hosts: readonly string[];
   readonly #linked = new Set<string>();
   readonly #founding: Founding;
-  readonly #proposals = new PbftProposals();
+  readonly #proposals: PbftProposals;
   readonly #refused = new Set<string>();
   #running: Running | null = null;
   #isFounded = false;
-  #haltedBy: string | null = null;
+  #isWatching = false;
+  #haltedBy: DwcpError | null = null;
 
   constructor(options: PbftReplicaOptions, context: Context) {
     const { group, members, keyring, era } = options;
     assert(/^[A-Za-z0-9._-]{1,64}$/.test(group), `a group's name, got ${group}`);
     this.#options = options;
+    this.#proposals = new PbftProposals(checkedLimits(options.limits).batchBytes);
     this.#voters = [...members].sort();
     const votes = ({ nodeId }: VoterCard): boolean => members.includes(nodeId);
     const listeners = era?.cards.filter((card) => !votes(card)) ?? [];
@@ -152,7 +155,7 @@ class PbftReplica {
 
   #founded(outcome: Outcome<void>, context: Context): void {
     const { founders } = this.#founding;
-    if (!outcome.ok) return this.#halted(outcome.error.message);
+    if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
     assert(founders !== null, 'who was written down is known');
     context.cancelTimer('introduce');
     // Somebody may wait for the last card.
@@ -200,10 +203,13 @@ class PbftReplica {
     { patienceMs, done }: Pick<Told<'propose'>, 'patienceMs' | 'done'>,
     context: Context,
   ): void {
-    if (this.#haltedBy !== null) return done(failed(this.#haltedError()));
+    if (this.#haltedBy !== null) return done(failed(this.#haltedBy));
     const nowUs = context.nowUs();
     const deadlineUs = patienceMs === null ? null : nowUs + Math.ceil(patienceMs * 1000);
-    const requestId = this.#proposals.add({ command, deadlineUs, done });
+    const requestId = this.#proposals.add(
+      { command, deadlineUs, done },
+      this.#running?.pbft.status().waiting ?? 0,
+    );
     if (requestId === null) return;
     if (patienceMs !== null) this.#watchPatience(context);
     if (this.#running !== null) this.#step({ type: 'propose', requestId, command }, context);
@@ -221,6 +227,8 @@ class PbftReplica {
   }
 
   #watchPatience(context: Context): void {
+    if (this.#isWatching) return;
+    this.#isWatching = true;
     const message = { type: 'timer', id: 'patience' } as const;
     context.setTimer('patience', context.nowUs() + PATIENCE_US, message);
   }
@@ -228,8 +236,11 @@ class PbftReplica {
   #onTimer(id: Told<'timer'>['id'], context: Context): void {
     if (id === 'introduce') return this.#running === null ? this.#introduce(context) : undefined;
     if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
-    const status = this.#status();
-    this.#proposals.expire(context.nowUs(), () => noQuorum(status));
+    this.#isWatching = false;
+    const why = this.#running?.pbft.status().stuck ?? null;
+    this.#proposals.expire(context.nowUs(), () =>
+      why === null ? noQuorum(this.#status()) : stuck(why),
+    );
     if (this.#proposals.hasDeadline) this.#watchPatience(context);
   }
 
@@ -275,8 +286,9 @@ class PbftReplica {
     for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
-    const { executed, workingView } = pbft.status();
-    if (workingView !== before.workingView) this.#tellStatus();
+    const { executed, workingView, stuck: why } = pbft.status();
+    if (why !== null && before.stuck === null) this.#gotStuck(stuck(why));
+    if (workingView !== before.workingView || why !== before.stuck) this.#tellStatus();
     if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 
@@ -325,13 +337,25 @@ class PbftReplica {
       case 'convicted':
         return this.#convicted(effect.conviction);
       case 'halted':
-        return this.#halted(effect.reason);
+        return this.#halted(diskFailed(effect.reason));
+      case 'forgot': {
+        const error = wentBack(this.#options.self, this.#hostOf(effect.witness), effect.what);
+        this.#options.onHalt?.(error);
+        return this.#halted(error);
+      }
     }
   }
 
   #answered(input: Outcome<Input>, context: Context): void {
     if (input.ok) return this.#step(input.value, context);
     this.#step({ type: 'persistFailed', reason: input.error.message }, context);
+  }
+
+  /** Proposals without a time limit wait on: a fenced guest needs its answer. */
+  #gotStuck(error: DwcpError): void {
+    const { group, report } = this.#options;
+    report?.({ group, code: error.code }, error.message);
+    this.#proposals.expire(Number.POSITIVE_INFINITY, () => error);
   }
 
   #convicted({ accused, offence, proof }: Conviction): void {
@@ -359,7 +383,7 @@ class PbftReplica {
           ? this.#founding.missing
           : this.#voters.filter((host) => host !== self && !this.#linked.has(host)),
       isOutside: this.#founding.isKeyLost,
-      haltedBy: this.#haltedBy,
+      haltedBy: this.#haltedBy?.message ?? null,
     });
   }
 
@@ -367,16 +391,10 @@ class PbftReplica {
     this.#options.onStatus?.(this.#status());
   }
 
-  #halted(reason: string): void {
-    this.#haltedBy = `this member has stopped: ${reason}`;
-    this.#proposals.close(this.#haltedError());
+  #halted(error: DwcpError): void {
+    this.#haltedBy = error;
+    this.#proposals.close(error);
     this.#tellStatus();
-  }
-
-  #haltedError(): DwcpError {
-    return new DwcpError('ERR_DWCP_STORAGE', this.#haltedBy ?? 'this member has stopped', {
-      hint: 'Mend the disk and start this host anew; the others go on while they are a quorum.',
-    });
   }
 }
 
@@ -385,10 +403,4 @@ function answerTo<T>(context: Context, toInput: (value: T) => Input): Completion
     type: 'input',
     input: outcome.ok ? succeeded(toInput(outcome.value)) : outcome,
   }));
-}
-
-function noHandOver(): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', 'nobody leads a group without trust for long', {
-    hint: 'Its primary changes by itself when it is silent or slow.',
-  });
 }

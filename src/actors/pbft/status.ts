@@ -49,6 +49,8 @@ function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts
   const quorum = quorumOf(voters.length);
   if (voters.length - missing.length < quorum)
     return `no quorum: ${silent}, and ${quorum} of ${voters.length} hosts must agree`;
+  if (status.isRecollecting) return 'this host asks the other voters what it signed last';
+  if (status.stuck !== null) return `the group is stuck: ${status.stuck}`;
   return status.workingView === null
     ? `the group looks for a new primary (view ${status.view})`
     : null;

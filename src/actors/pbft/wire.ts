@@ -33,6 +33,10 @@ function toWire(message: Message): dwcp.IPbftMessage {
       const { certificate, chunks } = message;
       return { stable: { certificate: certificateToWire(certificate), chunks: [...chunks] } };
     }
+    case 'recollect':
+      return { recollect: true };
+    case 'reminder':
+      return { reminder: { word: message.word } };
     case 'fetch':
       return { fetch: { [message.what]: message.digest } };
     default:
@@ -53,6 +57,8 @@ function fromWire(wire: dwcp.PbftMessage): Message | null {
   const { said, status, committed, stable, fetch, batch, chunk } = wire;
   if (said) return saidFromWire(said);
   if (status) return standingFromWire(status);
+  if (wire.recollect) return { type: 'recollect' };
+  if (wire.reminder) return { type: 'reminder', word: signedFromWire(wire.reminder.word) };
   if (committed) {
     const certificate = certificateFromWire(committed.certificate);
     const content = committed.batch ?? new Uint8Array();
@@ -63,13 +69,15 @@ function fromWire(wire: dwcp.PbftMessage): Message | null {
     const chunks = stable.chunks ?? [];
     return certificate && chunks.every(isDigest) ? { type: 'stable', certificate, chunks } : null;
   }
-  if (fetch) {
-    const what = fetch.batch ? 'batch' : 'chunk';
-    const digest = fetch[what];
-    return isDigest(digest) ? { type: 'fetch', what, digest } : null;
-  }
+  if (fetch) return fetchFromWire(fetch);
   if (batch) return { type: 'batch', bytes: batch };
   return chunk ? { type: 'chunk', bytes: chunk } : null;
+}
+
+function fetchFromWire(wire: dwcp.IPbftFetch): Message | null {
+  const what = wire.batch ? 'batch' : 'chunk';
+  const digest = wire[what];
+  return isDigest(digest) ? { type: 'fetch', what, digest } : null;
 }
 
 function saidFromWire(wire: dwcp.IPbftSaid): Said | null {

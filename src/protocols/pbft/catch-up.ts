@@ -25,6 +25,7 @@ export function tellStanding(state: PbftState): void {
 }
 
 export function tellStandingTo(state: PbftState, to: MemberId): void {
+  if (state.isRecollecting) return send(state, to, { type: 'recollect' });
   const { view, active, low: stable, executed } = state;
   send(state, to, { type: 'status', view, active, stable, executed });
 }
@@ -50,6 +51,7 @@ export function missingBatches(state: PbftState): readonly Digest[] {
 
 /** A member that left a view alone is served like a listener until the others leave it, too. */
 export function workingView(state: PbftState): number | null {
+  if (state.isRecollecting) return null;
   if (state.active && !state.isListener) return state.view;
   const views = [...state.standings].flatMap(([member, { view, active }]) =>
     active && member <= state.members ? view : [],

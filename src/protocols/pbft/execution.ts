@@ -25,7 +25,9 @@ export function executeCommitted(state: PbftState): void {
 /** After anything ran, or a state came from others. */
 export function settleRequests(state: PbftState): void {
   for (const [member, { request }] of state.pending) {
-    if (state.machine.isServed(member, request)) state.pending.delete(member);
+    if (!state.machine.isServed(member, request)) continue;
+    state.pending.delete(member);
+    state.stuck = null;
   }
   for (const [requestId, answer] of state.own.answers(state.machine.servedOf(state.self))) {
     state.emit({ type: 'answered', requestId, answer });

@@ -14,7 +14,7 @@ import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
 import { awaitOldest } from './patience.ts';
 import { receive } from './receive.ts';
-import { restore, sayAgain } from './restore.ts';
+import { restore } from './restore.ts';
 import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
 import { take } from './take.ts';
@@ -34,6 +34,9 @@ export function createPbft(options: PbftOptions): Pbft {
       primary: state.primary,
       workingView: workingView(state),
       halted: state.halted,
+      isRecollecting: state.isRecollecting,
+      stuck: state.stuck,
+      pending: state.pending.size,
       waiting: state.own.count,
     }),
   };
@@ -44,7 +47,7 @@ function step(state: PbftState, input: Input, nowUs: number): readonly Effect[] 
   state.begin(nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
   perform(state, input);
-  goOn(state);
+  if (!state.isRecollecting && state.halted === null) goOn(state);
   return state.finish();
 }
 
@@ -54,7 +57,6 @@ function perform(
 ): void {
   switch (input.type) {
     case 'start':
-      sayAgain(state);
       return tellStanding(state);
     case 'message':
       return receive(state, input.from, input.message);

@@ -14,6 +14,7 @@ import {
 } from './certificate.ts';
 import { adoptStable, dropBatches, rootOf } from './checkpoint.ts';
 import { retryEarly } from './ordering.ts';
+import { remind, takeReminder } from './recollection.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
 import { shareIfStrange } from './strange-votes.ts';
@@ -24,6 +25,10 @@ import type { Body, Digest, MemberId, Message, Said, Signed } from './types.ts';
 type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 
 export function receive(state: PbftState, from: MemberId, message: Message): void {
+  if (message.type === 'reminder') return takeReminder(state, from, message.word);
+  if (message.type === 'recollect') return remind(state, from);
+  // A newer state would hide what the disk forgot.
+  if (state.isRecollecting) return;
   switch (message.type) {
     case 'said':
       return state.isListener ? undefined : hear(state, from, message);
@@ -64,6 +69,7 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
     // A forgery proves nothing against the member that it names.
     if (forged.includes(outer)) return;
     if (!sound || forged.length > 0) return accuse(state, [signed], forged);
+    state.lastWords.heard(member, body, signed);
     const contradicted = state.witness.heard(member, body, signed);
     if (contradicted !== null) accuse(state, [contradicted, signed]);
     suspectProposal(state, from, body, said);

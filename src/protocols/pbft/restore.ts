@@ -1,4 +1,6 @@
 /** A new life takes up every promise of the one before, and says again what nobody may have heard. */
+
+import { certificateChecks } from './certificate.ts';
 import { chunksOf } from './checkpoint.ts';
 import { enter, proposeAgain } from './new-view.ts';
 import { say } from './saying.ts';
@@ -35,9 +37,15 @@ function takeRecord(state: PbftState, record: PbftRecord): void {
       state.slotAt(vote.sequence).accepted = { vote, signature };
       return;
     }
-    case 'prepared':
-      state.slotAt(record.certificate.vote.sequence).prepared = record.certificate;
+    case 'prepared': {
+      const { certificate } = record;
+      const { vote } = certificate;
+      state.slotAt(vote.sequence).prepared = certificate;
+      for (const word of certificateChecks(state.rules, certificate, 'prepare')) {
+        state.lastWords.heard(word.member, { type: 'prepare', vote }, word);
+      }
       return;
+    }
     case 'closed':
       state.view = record.view;
       state.active = false;

@@ -3,6 +3,7 @@ import { assert } from '../../util/assert.ts';
 import { NULL_BATCH } from './batch.ts';
 import type { Rules, SignedViewChange } from './certificate.ts';
 import { Gate } from './gate.ts';
+import { LastWords } from './last-words.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import type { NewViewOrder } from './new-view-order.ts';
@@ -83,6 +84,12 @@ export class PbftState {
   nowUs = 0;
   halted: string | null = null;
 
+  // after a restart
+  /** This member does not know yet whether its disk went back, and signs nothing. */
+  isRecollecting: boolean;
+  readonly remindedBy: Set<MemberId> = new Set();
+  readonly lastWords: LastWords = new LastWords();
+
   // the view
   view = 1;
   active = true;
@@ -99,6 +106,8 @@ export class PbftState {
   timedView = 0;
   /** Views in a row in which nothing ran. */
   failedViews = 0;
+  /** See `PbftStatus`. */
+  stuck: string | null = null;
 
   // the order
   /** Of the next proposal, while this member is the primary. */
@@ -145,6 +154,8 @@ export class PbftState {
     this.limits = checkedLimits(options.limits);
     const { checkpointEvery, window } = this.limits;
     this.rules = { domain, members, checkpointEvery, window };
+    // A key has signed nothing before its first life.
+    this.isRecollecting = options.life > 1 && !this.isListener;
     this.quorum = quorumOf(members);
     this.weakQuorum = weakQuorumOf(members);
     this.digest = digest;

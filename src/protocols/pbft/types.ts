@@ -72,6 +72,10 @@ export type Message =
       readonly certificate: Certificate;
       readonly chunks: readonly Digest[];
     }
+  /** Asks for a reminder. */
+  | { readonly type: 'recollect' }
+  /** The receiver's own furthest word, as far as the sender has heard any. */
+  | { readonly type: 'reminder'; readonly word: Signed | null }
   | { readonly type: 'fetch'; readonly what: 'batch' | 'chunk'; readonly digest: Digest }
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
 
@@ -149,6 +153,8 @@ export type Effect =
   | { readonly type: 'suspected'; readonly member: MemberId; readonly reason: string }
   /** Proof, good for anybody who has the group's keys. */
   | { readonly type: 'convicted'; readonly conviction: Conviction }
+  /** The disk went back: `witness` has this member's signature under `what`. The member has halted. */
+  | { readonly type: 'forgot'; readonly what: string; readonly witness: MemberId }
   | { readonly type: 'halted'; readonly reason: string };
 
 export interface Conviction {
@@ -216,6 +222,11 @@ export interface PbftStatus extends Standing {
   /** The view in which the group works as far as this host hears, perhaps without it; null between views. */
   readonly workingView: number | null;
   readonly halted: string | null;
+  readonly isRecollecting: boolean;
+  /** Why nothing runs, once as many views in a row have failed as there are members. The group goes on trying. */
+  readonly stuck: string | null;
+  /** Requests of any host that wait. */
+  readonly pending: number;
   /** Commands of this host that wait. */
   readonly waiting: number;
 }

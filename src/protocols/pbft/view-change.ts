@@ -4,6 +4,7 @@
  */
 import type { SignedViewChange } from './certificate.ts';
 import { say } from './saying.ts';
+import { signaturesFor } from './slots.ts';
 import type { PbftState } from './state.ts';
 import type { Signed } from './types.ts';
 
@@ -16,15 +17,29 @@ export function viewTimeoutUs({ timing, failedViews }: PbftState): number {
 
 export function leaveView(state: PbftState, view: number, reason: string): void {
   if (view <= state.view) return;
+  state.failedViews += 1;
+  if (state.failedViews >= state.members && state.pending.size > 0) state.stuck = whyStuck(state);
   state.view = view;
   state.active = false;
   state.founding = null;
-  state.failedViews += 1;
   state.waitingFor = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
   state.persist({ type: 'closed', view });
   sayViewChange(state);
   state.emit({ type: 'viewChanged', view, reason });
+}
+
+/** How far the next batch came in the view that ends. */
+function whyStuck(state: PbftState): string {
+  const { view, quorum, failedViews } = state;
+  const failed = `${failedViews} views in a row ran nothing, and in the last`;
+  if (!state.active) return `${failed} the primary did not take office`;
+  const slot = state.slots.find(state.executed + 1);
+  if (slot?.accepted?.vote.view !== view) return `${failed} no valid proposal came`;
+  const { digest } = slot.accepted.vote;
+  return slot.prepared?.vote.view === view
+    ? `${failed} only ${signaturesFor(slot.commits, view, digest).length} of ${quorum} members committed the proposal`
+    : `${failed} only ${signaturesFor(slot.prepares, view, digest).length + 1} of ${quorum} members accepted the proposal`;
 }
 
 export function sayViewChange(state: PbftState): void {

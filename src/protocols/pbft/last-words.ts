@@ -1,0 +1,27 @@
+/** The furthest promise of each member, with which the member is reminded when it starts again. */
+import type { Body, MemberId, Signed } from './types.ts';
+
+interface Word {
+  readonly view: number;
+  /** Orders the words of a view: its VIEW-CHANGE, then the votes by their places, a COMMIT last. */
+  readonly rank: number;
+  readonly signed: Signed;
+}
+
+export class LastWords {
+  readonly #words = new Map<MemberId, Word>();
+
+  heard(member: MemberId, body: Body, signed: Signed): void {
+    if (body.type === 'request' || body.type === 'newView' || body.type === 'checkpoint') return;
+    const { view } = body.type === 'viewChange' ? body : body.vote;
+    const rank =
+      body.type === 'viewChange' ? 0 : 2 * body.vote.sequence + Number(body.type === 'commit');
+    const last = this.#words.get(member);
+    const isFurther = last === undefined || (view - last.view || rank - last.rank) > 0;
+    if (isFurther) this.#words.set(member, { view, rank, signed });
+  }
+
+  of(member: MemberId): Signed | null {
+    return this.#words.get(member)?.signed ?? null;
+  }
+}

@@ -1,0 +1,47 @@
+/**
+ * Recollection: a member that starts again asks the others for the last word that they have from it, and takes no part
+ * until a quorum has answered. An own word that the disk does not know proves that the disk went back. No liar can stop
+ * a member this way, since the proof bears the member's own signature.
+ */
+
+import { tellStanding } from './catch-up.ts';
+import { checkOf } from './certificate.ts';
+import { sayAgain } from './restore.ts';
+import type { PbftState } from './state.ts';
+import { decodeStatement } from './statement.ts';
+import type { Body, MemberId, Signed } from './types.ts';
+
+export function remind(state: PbftState, to: MemberId): void {
+  state.emit({ type: 'send', to, message: { type: 'reminder', word: state.lastWords.of(to) } });
+}
+
+export function takeReminder(state: PbftState, from: MemberId, word: Signed | null): void {
+  if (!state.isRecollecting || from > state.members) return;
+  const statement = word && decodeStatement(state.rules.domain, word.statement);
+  const forgotten = statement?.member === state.self ? forgottenIn(state, statement.body) : null;
+  if (word === null || forgotten === null) return count(state, from);
+  state.gate.ask(from, [checkOf(state.self, word)], (forged) => {
+    if (forged.length > 0) return;
+    state.halted = `it signed ${forgotten}, which its disk does not know`;
+    state.emit({ type: 'forgot', what: forgotten, witness: from });
+  });
+}
+
+function count(state: PbftState, from: MemberId): void {
+  if (state.remindedBy.add(from).size + 1 < state.quorum) return;
+  state.isRecollecting = false;
+  sayAgain(state);
+  tellStanding(state);
+}
+
+/** The word, for people, unless the record that was durable before the word is still here. */
+function forgottenIn(state: PbftState, body: Body): string | null {
+  if (body.type === 'viewChange')
+    return body.view > state.view ? `a change to view ${body.view}` : null;
+  if (!('vote' in body) || body.type === 'checkpoint') return null;
+  const { view, sequence } = body.vote;
+  const slot = state.slots.find(sequence);
+  const record = body.type === 'commit' ? slot?.prepared : slot?.accepted;
+  const isKnown = view <= state.view && (sequence <= state.low || view <= (record?.vote.view ?? 0));
+  return isKnown ? null : `a vote for batch ${sequence} in view ${view}`;
+}
