@@ -23,12 +23,20 @@ export interface Ownership {
   ): void;
   /** This host stopped its copy for good. A group without trust commits no migration before its log has that word. */
   fenced?(migrationId: string): void;
+  readonly runWords?: RunWords | undefined;
   /** As of what this host has applied, which may be old: for status, and for what only refuses. */
   get(vm: string): VmOwnership | null;
   list(): readonly VmOwnership[];
   /** After each applied command that changed a VM, in log order; also for what a snapshot brought. */
   onChange(listener: (vm: string, now: VmOwnership | null) => void): void;
   group(): GroupView;
+}
+
+/** A destination's word that a moved guest runs there. A group without trust wants that word signed. */
+export interface RunWords {
+  sign(migrationId: string): Uint8Array | null;
+  /** False: the source keeps its frozen copy, and asks again. */
+  accept(migrationId: string, word: Uint8Array | null): boolean;
 }
 
 export interface GroupView {

@@ -131,6 +131,8 @@ export class NodeInbox {
 
   #send(peer: string, migrationId: string, message: MigrationMessage, context: NodeContext): void {
     const envelope = encodeMessage(migrationId, message);
+    if (envelope.resumed)
+      envelope.resumed.word = this.#options.ownership.runWords?.sign(migrationId) ?? null;
     context.effect(() => this.#parts.links.send(peer, envelope));
   }
 }

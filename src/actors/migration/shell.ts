@@ -78,6 +78,10 @@ export class MigrationShell<M> {
         if (!decoded.ok) {
           return { type: 'message', message: { type: 'migrationFailed', error: decoded.error } };
         }
+        const { resumed } = command.envelope;
+        const { runWords } = this.#parts.ownership;
+        if (resumed && runWords?.accept(this.migrationId, resumed.word ?? null) === false)
+          return null;
         return decoded.value === null ? null : { type: 'message', message: decoded.value };
       }
     }
@@ -116,6 +120,8 @@ export class MigrationShell<M> {
           context.effect(() => this.#parts.ownership.fenced?.(this.migrationId));
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
+        if (envelope.resumed)
+          envelope.resumed.word = this.#parts.ownership.runWords?.sign(this.migrationId) ?? null;
         return context.effect(() => this.sendEnvelope(envelope));
       }
       case 'propose': {
