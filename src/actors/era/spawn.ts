@@ -8,6 +8,7 @@ import { keepEvidence } from '../pbft/evidence.ts';
 import type { PeerNews } from '../router.ts';
 import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { OpenedGroup } from './open.ts';
+import { SignedRunWords } from './run-words.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
 import { ERA_PATH, successorActor } from './successor.ts';
 import { EngineSwitch } from './switch.ts';
@@ -52,7 +53,12 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     spawnReplica: (_, log) => engines.start(log),
   });
   const { log } = owner;
-  const ownership = new WaryOwnership(host, owner.ownership, log);
+  const ownership = new WaryOwnership(
+    host,
+    owner.ownership,
+    log,
+    new SignedRunWords({ ...options, log }),
+  );
   const successor = actors.spawn(successorActor({ ...options, log, engines }));
   const keys = actors.spawn(keyExchangeActor({ ...options, log }));
   const steward = actors.spawn(

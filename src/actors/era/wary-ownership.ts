@@ -3,7 +3,7 @@
  * goes into the log, the destination's commit waits for that fence, and no VM is sent to a host in quarantine.
  */
 import type { HostRepute } from '../../ports/group.ts';
-import type { GroupView, Ownership } from '../../ports/ownership.ts';
+import type { GroupView, Ownership, RunWords } from '../../ports/ownership.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -25,6 +25,7 @@ interface WaitingCommit {
 export class WaryOwnership implements Ownership {
   /** The steward keeps them current. */
   reputes: readonly HostRepute[] = [];
+  readonly runWords: RunWords | undefined;
   readonly #self: string;
   readonly #inner: Ownership;
   readonly #log: AppliedLog;
@@ -33,7 +34,8 @@ export class WaryOwnership implements Ownership {
   /** At most one for each migration that this host receives. */
   readonly #commits = new Set<WaitingCommit>();
 
-  constructor(self: string, inner: Ownership, log: AppliedLog) {
+  constructor(self: string, inner: Ownership, log: AppliedLog, runWords?: RunWords) {
+    this.runWords = runWords;
     this.#self = self;
     this.#inner = inner;
     this.#log = log;

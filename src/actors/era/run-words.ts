@@ -1,0 +1,96 @@
+/**
+ * The destination's signed word that a VM runs there. Under PBFT the source lets its frozen copy go on nothing less, and
+ * logs the word, so that the destination cannot deny it later. Under Raft the authenticated link is enough.
+ */
+import { dwcp } from '#wire';
+import type { RunWords } from '../../ports/ownership.ts';
+import {
+  cardFromWire,
+  type HostSignature,
+  type Signer,
+} from '../../protocols/consensus/hand-over.ts';
+import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import type { PbftParts } from '../pbft/options.ts';
+
+interface RunWordsOptions
+  extends Pick<EngineParts, 'digest'>,
+    Pick<EngineWiring, 'log' | 'report'> {
+  readonly pbft: Pick<PbftParts, 'openKeys'>;
+}
+
+const DOMAIN = 'dwcp-runs-1';
+
+export class SignedRunWords implements RunWords {
+  readonly #options: RunWordsOptions;
+  /** Null until an era of PBFT has opened the keys. */
+  #signer: Signer | null = null;
+
+  constructor(options: RunWordsOptions) {
+    this.#options = options;
+    // A migration's entries are applied before its word is needed.
+    options.log.entryListeners.push(() => {
+      if (this.#signer !== null || !this.#isWary) return;
+      options.pbft.openKeys(this.#group, (keys) => {
+        if (keys.ok) this.#signer = keys.value.keyring;
+      });
+    });
+  }
+
+  sign(migrationId: string): Uint8Array | null {
+    const claim = this.#isWary ? this.#claimOf(migrationId) : null;
+    const signed = claim && this.#signer?.sign(new TextEncoder().encode(claim.text));
+    return signed ? dwcp.EraSignature.encode(signed).finish() : null;
+  }
+
+  accept(migrationId: string, word: Uint8Array | null): boolean {
+    if (!this.#isWary) return true;
+    const claim = this.#claimOf(migrationId);
+    const signed = word && decode(word);
+    if (claim === null || signed?.card.nodeId !== claim.host) return false;
+    if (!this.#signer?.isSigned(new TextEncoder().encode(claim.text), signed)) return false;
+    const signature = Buffer.from(signed.signature).toString('base64');
+    this.#options.report(
+      { statement: claim.text, card: signed.card, signature },
+      `${claim.host} signed that the VM runs there`,
+    );
+    return true;
+  }
+
+  get #isWary(): boolean {
+    return this.#options.log.machine.charter.era.engine === 'pbft';
+  }
+
+  get #group(): string {
+    return groupOf(this.#options.log.machine.hosts.founders, this.#options.digest);
+  }
+
+  /** The same before and after the commit, since the word may reach the source first. */
+  #claimOf(migrationId: string): { readonly host: string; readonly text: string } | null {
+    for (const { vm, owner, epoch, by, migration } of this.#options.log.machine.list()) {
+      const isOpen = migration?.migrationId === migrationId;
+      if (!isOpen && (by.type !== 'migrated' || by.migrationId !== migrationId)) continue;
+      const host = isOpen ? migration.to : owner;
+      return {
+        host,
+        text: JSON.stringify([
+          DOMAIN,
+          this.#group,
+          vm,
+          isOpen ? epoch + 1 : epoch,
+          migrationId,
+          host,
+        ]),
+      };
+    }
+    return null;
+  }
+}
+
+function decode(word: Uint8Array): HostSignature | null {
+  try {
+    const { card, signature } = dwcp.EraSignature.decode(word);
+    return { card: cardFromWire(card ?? {}), signature: Uint8Array.from(signature) };
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { MigrationShell } from '../../../src/actors/migration/shell.ts';
+import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import { DiskStorage } from '../../../src/storage/records.ts';
+import { Group } from '../../sim/agent-group.ts';
+
+const FOUR = [...'abcd'];
+
+test("a source hears that a VM runs only over its destination's signature for that move", () => {
+  const group = new Group(FOUR, FOUR, [], { group: () => ({ consensus: 'pbft' }) });
+  group.until(() => FOUR.every((name) => group.runs(name)), 'all run');
+  const { ownership } = group.node('a');
+  const words = new Map<string, Uint8Array | null>();
+  const parts = {
+    ownership,
+    storage: new DiskStorage(group.host('a').disk),
+    insist: () => {},
+    log: () => {},
+  };
+  const isHeard = (word: Uint8Array | null = null): boolean => {
+    const envelope = { resumed: { migrationId: 'm2', word } };
+    return new MigrationShell('m2', null, parts).translate({ type: 'envelope', envelope }) !== null;
+  };
+  for (const migrationId of ['m1', 'm2']) {
+    const vm = `vm-${migrationId}`;
+    group.adopts('a', vm);
+    const prepare: OwnershipCommand = {
+      type: 'prepare',
+      vm,
+      epoch: ownership.get(vm)?.epoch ?? 0,
+      migrationId,
+      from: 'a',
+      to: 'b',
+    };
+    ownership.propose(prepare, null, () => {});
+    const { world } = group;
+    world.run(world.nowUs + 1_000_000, () =>
+      FOUR.every((name) => group.node(name).ownership.get(vm)?.migration),
+    );
+    for (const name of ['b', 'c']) {
+      words.set(
+        `${name} ${migrationId}`,
+        group.node(name).ownership.runWords?.sign(migrationId) ?? assert.fail(),
+      );
+    }
+  }
+  words.set('nothing', null).set('garbage', Uint8Array.of(255));
+  assert.deepEqual(
+    [...words].filter(([, word]) => isHeard(word)).map(([name]) => name),
+    ['b m2'],
+  );
+});
