@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { checkEvidence, evidenceDocument } from '../../src/actors/pbft/evidence.ts';
 import type { Evidence } from '../../src/actors/pbft/options.ts';
-import { type StartedPbft, startPbft } from '../../src/actors/pbft/start.ts';
+import { startPbft } from '../../src/actors/pbft/start.ts';
+import type { StandaloneMember } from '../../src/actors/standalone.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { OwnWord } from '../../src/protocols/consensus/own-word.ts';
@@ -15,10 +16,11 @@ import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 
 const NAMES = ['a', 'b', 'c', 'd'];
+const LINEARIZABLE = { kind: 'linearizable' } as const;
 const PATIENCE_MS = 20_000;
 
 describe('four hosts that do not trust each other, over TLS links, with their logs in files', () => {
-  const running = new Map<string, StartedPbft>();
+  const running = new Map<string, StandaloneMember>();
   const machines = new Map<string, OwnershipMachine>();
   const ports = new Map<string, number>();
   let authority: Authority;
@@ -64,7 +66,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.deepEqual(lie.ok ? null : lie.code, 'otherOwner');
     const claim = { type: 'claim', vm: 'vm1', epoch: 1, host: 'b', operator: 'b' } as const;
     assert.equal((await propose('b', claim)).ok, false);
-    await running.get('d')?.read(PATIENCE_MS);
+    await running.get('d')?.read(LINEARIZABLE, PATIENCE_MS);
     assert.equal(machines.get('d')?.get('vm1')?.owner, 'a');
   });
 
@@ -76,7 +78,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.ok((await propose(other, { type: 'register', vm: 'vm2', host: other })).ok);
     assert.notEqual((await running.get(other)?.status())?.leader, primary);
     await start(primary);
-    await running.get(primary)?.read(PATIENCE_MS);
+    await running.get(primary)?.read(LINEARIZABLE, PATIENCE_MS);
     assert.equal(machines.get(primary)?.get('vm2')?.owner, other);
     assert.equal(machines.get(primary)?.get('vm1')?.owner, 'a');
   });
@@ -84,13 +86,13 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   it('refuse a command that no batch holds, and go on', async () => {
     const member = running.get('c') ?? assert.fail();
     await assert.rejects(member.propose(new Uint8Array(600_000), null), { code: 'ERR_DWCP_LIMIT' });
-    await member.read(PATIENCE_MS);
+    await member.read(LINEARIZABLE, PATIENCE_MS);
   });
 
   it('stop a host that lost its log and kept its key, and say how it comes back', async () => {
     // Without c, both others need the votes of d.
     await running.get('c')?.stop();
-    for (const name of ['a', 'b']) await running.get(name)?.read(PATIENCE_MS);
+    for (const name of ['a', 'b']) await running.get(name)?.read(LINEARIZABLE, PATIENCE_MS);
     await running.get('d')?.stop();
     await rm(join(directory, 'd', 'pbft'), { recursive: true });
     await start('d');
@@ -128,7 +130,7 @@ describe('four hosts, one of which lies', () => {
       const command = encodeCommand({ type: 'register', vm: 'vm1', host: 'c' });
       const answer = decodeAnswer((await members[2]?.propose(command, PATIENCE_MS)) as Uint8Array);
       assert.equal(answer?.vm?.owner, 'c');
-      while (found.length < 3) await members[2]?.read(PATIENCE_MS);
+      while (found.length < 3) await members[2]?.read(LINEARIZABLE, PATIENCE_MS);
       for (const evidence of found) {
         const text = JSON.stringify(evidenceDocument(evidence));
         assert.equal(checkEvidence(text, authority.certificatePem).accused, 'a');

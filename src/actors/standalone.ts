@@ -1,0 +1,135 @@
+/**
+ * A member of a consensus group without guests around it, under either engine: real links, a data directory of its own,
+ * and whatever application the embedder replicates.
+ */
+import { mkdir } from 'node:fs/promises';
+import { NODE_DEFAULTS } from '../api.ts';
+import type { NodeIdentity } from '../identity/authority.ts';
+import type { Disk } from '../ports/disk.ts';
+import type { HostPort } from '../ports/transport.ts';
+import type { ReadGuarantee } from '../protocols/raft/types.ts';
+import { lockDataDirectory } from '../storage/data-directory-lock.ts';
+import { NodeDisk } from '../storage/node-disk.ts';
+import { systemClock } from '../system/clock.ts';
+import { systemRandom } from '../system/random.ts';
+import { createNativeBulkTransport } from '../transports/native-bulk.ts';
+import { createTlsControlTransport } from '../transports/tls-control.ts';
+import { type Completion, DwcpError, failed } from '../util/errors.ts';
+import { promised } from '../util/promised.ts';
+import type { ReadPoint, ReplicaCommand, ReplicaStatus } from './consensus/messages.ts';
+import { createNactHost } from './host/nact-host.ts';
+import type { ActorHost, ActorRef } from './host/system.ts';
+import type { LinkReport } from './link/reports.ts';
+import { type ListeningPorts, type PeerOptions, spawnLinks } from './link/spawn.ts';
+import { nobody, PeerLinks, Router } from './router.ts';
+
+export interface StandaloneOptions {
+  readonly identity: NodeIdentity;
+  /** The other members. */
+  readonly peers: readonly PeerOptions[];
+  /** Port 0 for any. */
+  readonly listen: HostPort;
+  /** Made when missing; one process at a time. */
+  readonly dataDir: string;
+  readonly onFatal?: (error: Error) => void;
+}
+
+export interface StandaloneParts {
+  readonly host: ActorHost;
+  readonly disk: Disk;
+  /** Envelopes to `replica` reach the peer's engine. */
+  readonly links: PeerLinks;
+  /** This host, then its peers. */
+  readonly members: readonly string[];
+}
+
+/** `ReplicaCommand` says what each call is refused with. */
+export interface StandaloneMember {
+  readonly ports: ListeningPorts;
+  propose(command: Uint8Array, patienceMs: number | null): Promise<Uint8Array>;
+  read(guarantee: ReadGuarantee, patienceMs: number | null): Promise<ReadPoint>;
+  transferLeadership(to: string): Promise<void>;
+  status(): Promise<ReplicaStatus>;
+  stop(): Promise<void>;
+}
+
+export async function startStandalone(
+  options: StandaloneOptions,
+  spawn: (parts: StandaloneParts) => Promise<ActorRef<ReplicaCommand>>,
+): Promise<StandaloneMember> {
+  const { dataDir, identity, peers, onFatal } = options;
+  await mkdir(dataDir, { recursive: true, mode: 0o700 });
+  const lock = await lockDataDirectory(dataDir);
+  const disk = new NodeDisk(dataDir);
+  const host = createNactHost({
+    clock: systemClock(),
+    ...(onFatal === undefined ? {} : { onFatal }),
+  });
+  const close = async (): Promise<void> => {
+    await new Promise<void>((resolve) => host.shutdown(resolve));
+    await promised<void>((done) => disk.close(done));
+    await lock.release();
+  };
+  try {
+    const links = new PeerLinks();
+    const members = [identity.nodeId, ...peers.map(({ id }) => id)];
+    const replica = await spawn({ host, disk, links, members });
+    const router = new Router(nobody(), links).register('replica', replica, 'lose');
+    return memberOf(replica, await connect(host, options, router), close);
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+function connect(
+  host: ActorHost,
+  { identity, peers, listen }: StandaloneOptions,
+  report: ActorRef<LinkReport>,
+): Promise<ListeningPorts> {
+  return promised((done) => {
+    spawnLinks(host, {
+      nodeId: identity.nodeId,
+      peers,
+      report,
+      random: systemRandom(),
+      control: createTlsControlTransport({ identity }),
+      bulk: createNativeBulkTransport(),
+      controlListen: listen,
+      bulkListen: { host: listen.host, port: 0 },
+      streams: 1,
+      congestionControl: 'cubic',
+      mode: 'datacenter',
+      windowBytes: NODE_DEFAULTS.windowBytes,
+      chunkBytes: NODE_DEFAULTS.chunkBytes,
+      onListening: done,
+    });
+  });
+}
+
+function memberOf(
+  replica: ActorRef<ReplicaCommand>,
+  ports: ListeningPorts,
+  close: () => Promise<void>,
+): StandaloneMember {
+  let stopped: Promise<void> | null = null;
+  const ask = <T>(message: (done: Completion<T>) => ReplicaCommand): Promise<T> =>
+    promised<T>((done) => {
+      const told = replica.tell(message(done));
+      if (told === 'accepted') return;
+      const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+      done(failed(new DwcpError(code, `the replica is ${told}`)));
+    });
+  return {
+    ports,
+    propose: (command, patienceMs) =>
+      ask((done) => ({ type: 'propose', command, patienceMs, done })),
+    read: (guarantee, patienceMs) => ask((done) => ({ type: 'read', guarantee, patienceMs, done })),
+    transferLeadership: (to) => ask((done) => ({ type: 'transferLeadership', to, done })),
+    status: () => ask((done) => ({ type: 'status', done })),
+    stop: () => {
+      stopped ??= close();
+      return stopped;
+    },
+  };
+}
