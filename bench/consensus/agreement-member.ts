@@ -2,8 +2,10 @@
 
 import { startPbft } from '../../src/actors/pbft/start.ts';
 import { startReplica } from '../../src/actors/raft/start.ts';
+import type { StandaloneMember } from '../../src/actors/standalone.ts';
 import type { NodeIdentity } from '../../src/identity/authority.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
+import { assert } from '../../src/util/assert.ts';
 import { quantile } from '../statistics.ts';
 
 export type Engine = 'pbft' | 'raft';
@@ -18,29 +20,44 @@ export interface MemberPlan {
 
 export type MemberOrder =
   | ({ readonly type: 'start' } & MemberPlan)
-  | {
-      readonly type: 'load';
-      readonly operations: number;
-      readonly inflight: number;
-      readonly valueBytes: number;
-    }
+  | ({ readonly type: 'load' } & Load)
   | { readonly type: 'count' };
+
+export interface Load {
+  /** Each client asks once, and again until this time is over. */
+  readonly forMs: number;
+  readonly inflight: number;
+  readonly valueBytes: number;
+}
 
 export type MemberAnswer =
   | { readonly type: 'started' }
-  | { readonly type: 'loaded'; readonly seconds: number; readonly medianMs: number }
-  | { readonly type: 'counted'; readonly operations: number; readonly bytes: number };
+  | {
+      readonly type: 'loaded';
+      readonly operations: number;
+      readonly seconds: number;
+      readonly medianMs: number;
+    }
+  | {
+      readonly type: 'counted';
+      readonly operations: number;
+      readonly bytes: number;
+      readonly processorUs: number;
+      readonly leader: string | null;
+    };
 
+const VALUE = Buffer.alloc(1 << 16, 'what every member must have run');
 const PATIENCE_MS = 60_000;
 
-/** Counts what it was given, so that nobody can say that it ran what it did not. */
+/** Counts the commands, and the bytes of those that arrived right. */
 class Counter {
   operations = 0;
   bytes = 0;
 
   execute(command: Uint8Array): Uint8Array {
     this.operations += 1;
-    this.bytes += command.length;
+    if (VALUE.compare(command, 0, command.length, 0, command.length) === 0)
+      this.bytes += command.length;
     return new Uint8Array(1);
   }
   encode(): Uint8Array {
@@ -53,45 +70,51 @@ class Counter {
 }
 
 const application = new Counter();
-let propose: ((command: Uint8Array) => Promise<unknown>) | null = null;
+let running: StandaloneMember | null = null;
 
-async function start({ engine, ...plan }: MemberPlan): Promise<void> {
+async function start({ engine, ...plan }: MemberPlan): Promise<MemberAnswer> {
   const options = { ...plan, group: 'bench', application };
-  const member = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
-  propose = (command) => member.propose(command, PATIENCE_MS);
+  running = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
   // Whoever has this answer is in a group that works.
-  await propose(new Uint8Array(1));
+  await running.propose(VALUE.subarray(0, 1), PATIENCE_MS);
+  return { type: 'started' };
 }
 
-async function load(order: MemberOrder & { type: 'load' }): Promise<MemberAnswer> {
-  const { operations, inflight, valueBytes } = order;
-  const command = new Uint8Array(valueBytes).fill(1);
+async function load(
+  member: StandaloneMember,
+  { forMs, inflight, valueBytes }: Load,
+): Promise<MemberAnswer> {
+  const command = VALUE.subarray(0, valueBytes);
   const latenciesMs: number[] = [];
   const startedMs = performance.now();
-  let begun = 0;
   const client = async (): Promise<void> => {
-    while (begun < operations) {
-      begun += 1;
+    do {
       const askedMs = performance.now();
-      await propose?.(command);
+      await member.propose(command, PATIENCE_MS);
       latenciesMs.push(performance.now() - askedMs);
-    }
+    } while (performance.now() < startedMs + forMs);
   };
   await Promise.all(Array.from({ length: inflight }, client));
   const seconds = (performance.now() - startedMs) / 1000;
-  return { type: 'loaded', seconds, medianMs: quantile(latenciesMs, 0.5) };
+  return {
+    type: 'loaded',
+    operations: latenciesMs.length,
+    seconds,
+    medianMs: quantile(latenciesMs, 0.5),
+  };
 }
 
 async function obey(order: MemberOrder): Promise<MemberAnswer> {
-  if (order.type === 'load') return load(order);
-  if (order.type === 'start') {
-    await start(order);
-    return { type: 'started' };
-  }
+  if (order.type === 'start') return start(order);
+  assert(running !== null, 'a member starts first');
+  if (order.type === 'load') return load(running, order);
+  const { leader } = await running.status();
   const { operations, bytes } = application;
-  return { type: 'counted', operations, bytes };
+  const { user, system } = process.cpuUsage();
+  return { type: 'counted', operations, bytes, processorUs: user + system, leader };
 }
 
+process.on('disconnect', () => process.exit(0));
 process.on('message', (order: MemberOrder) => {
   obey(order).then(
     (answer) => process.send?.(answer),

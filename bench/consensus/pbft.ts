@@ -5,19 +5,39 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
 import { faultyMax } from '../../src/protocols/pbft/quorum.ts';
-import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
-import { benchDocument, measureCase, sideResult } from '../harness.ts';
+import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
+import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
 import { chosen } from '../settings.ts';
 import { atLeast, atMost, pairwise } from '../statistics.ts';
-import { AgreementGroup, type Load, type Loaded } from './agreement-group.ts';
-import type { Engine } from './agreement-member.ts';
+import { AgreementGroup, type Loaded } from './agreement-group.ts';
+import type { Engine, Load } from './agreement-member.ts';
+import { signatureFloor } from './signature-floor.ts';
 
 const VALUE_BYTES = 1024;
 const OPERATIONS_MIN = 3_000;
 /** Of the latency, to Raft's in the run beside it. */
 const LATENCY_RATIO_MAX = 4;
+
+/** Of the rate with silent backups, to the rate without. */
+const FAULTY_RATIO_MIN = 0.9;
+/** The targets are set for this size. */
+const TARGET_MEMBERS = 4;
+const RUN_MS = 400;
+/** V8 compiles the hot paths meanwhile. */
+const WARM_UP: Load = { forMs: 4_000, inflight: 10, valueBytes: VALUE_BYTES };
+
+type Groups = Readonly<Record<Engine, AgreementGroup>>;
+
+interface Cell {
+  readonly members: number;
+  readonly silent: number;
+  readonly inflight: number;
+  /** Operations/s of the same load without silent members. */
+  readonly healthy?: number | undefined;
+}
 
 export const pbftBench: Bench = {
   name: 'pbft',
@@ -56,53 +76,101 @@ async function measureGroups(
       groups.push(group);
       return group;
     };
-    const pbft = await start('pbft');
-    const raft = await start('raft');
-    for (const silent of withFaulty ? [0, faultyMax(count)] : [0]) {
-      for (const group of silent > 0 ? groups : []) group.kill(silent);
-      for (const inflight of loads) {
-        const name = `${count} members, ${silent} silent, ${inflight} in flight, 1 KiB`;
-        results.push(...(await measureLoad(name, pbft, raft, inflight, options)));
-      }
+    const both = { pbft: await start('pbft'), raft: await start('raft') };
+    for (const group of options.quick ? [] : groups) await group.load(WARM_UP);
+    const healthy = new Map<number, number>();
+    for (const inflight of loads) {
+      const measured = await measureCell(both, { members: count, silent: 0, inflight }, options);
+      healthy.set(inflight, measured[0].ours.median);
+      results.push(...measured);
+    }
+    if (!withFaulty) return;
+    if (count === TARGET_MEMBERS) results.push(await measureSilentPrimary(both.pbft));
+    const silent = faultyMax(count);
+    for (const group of groups) await group.killBackups(silent);
+    for (const inflight of loads) {
+      results.push(
+        ...(await measureCell(
+          both,
+          { members: count, silent, inflight, healthy: healthy.get(inflight) },
+          options,
+        )),
+      );
     }
   });
   return results;
 }
 
-async function measureLoad(
-  name: string,
-  pbft: AgreementGroup,
-  raft: AgreementGroup,
-  inflight: number,
+/** The rate, then latency and processor time of the same runs. */
+async function measureCell(
+  groups: Groups,
+  cell: Cell,
   { quick, onProgress }: BenchRunOptions,
-): Promise<readonly BenchResult[]> {
-  const operations = quick ? 4 * inflight : Math.min(5_000, 200 * inflight);
-  const load: Load = { operations, inflight, valueBytes: VALUE_BYTES };
-  const runs = { pbft: [] as Loaded[], raft: [] as Loaded[] };
-  const runOf = (group: AgreementGroup, seen: Loaded[]) => async (): Promise<number> => {
-    const loaded = await group.load(load);
-    seen.push(loaded);
-    return loaded.operationsPerSec;
-  };
+): Promise<readonly [BenchResult, ...BenchResult[]]> {
+  const { members, silent, inflight } = cell;
+  const name = `${members} members, ${silent} silent, ${inflight} in flight, 1 KiB`;
+  const runs: Record<Engine, Loaded[]> = { pbft: [], raft: [] };
+  const contender = (engine: Engine): Contender => ({
+    name: `dwcp ${engine}`,
+    run: async () => {
+      const loaded = await groups[engine].load({
+        forMs: quick ? 50 : RUN_MS,
+        inflight,
+        valueBytes: VALUE_BYTES,
+      });
+      runs[engine].push(loaded);
+      return loaded.operationsPerSec;
+    },
+  });
   const warmups = quick ? 0 : 1;
   const rate = await measureCase({
     case: name,
     unit: 'operations/s',
     higherIsBetter: true,
-    floor: null,
+    floor: signatureFloor(members, inflight),
     onProgress,
     repetitions: quick ? 2 : 5,
     warmups,
-    ours: { name: 'dwcp pbft', run: runOf(pbft, runs.pbft) },
-    peers: [{ name: 'dwcp raft', run: runOf(raft, runs.raft) }],
-    targets: (ours) =>
-      inflight >= 100 ? [atLeast('operations in batches', OPERATIONS_MIN, ours.median)] : [],
+    ours: contender('pbft'),
+    peers: [contender('raft')],
+    targets: ({ median }) => rateTargets(cell, median),
   });
-  const msOf = (seen: readonly Loaded[]): readonly number[] =>
-    seen.slice(warmups).map(({ medianMs }) => medianMs);
-  const [ours, theirs] = [msOf(runs.pbft), msOf(runs.raft)];
-  const peer = pairwise('dwcp raft', ours, theirs);
-  const latency = sideResult(`${name}: median latency`, 'ms', false, ours, [peer]);
-  const target = atMost('latency to Raft', LATENCY_RATIO_MAX, peer.ratio.median);
-  return [rate, { ...latency, targets: [target] }];
+  const beside = (what: string, unit: string, figure: keyof Loaded): BenchResult => {
+    const of = (engine: Engine): number[] => runs[engine].slice(warmups).map((run) => run[figure]);
+    return sideResult(`${name}: ${what}`, unit, false, of('pbft'), [
+      pairwise('dwcp raft', of('pbft'), of('raft')),
+    ]);
+  };
+  const latency = beside('median latency', 'ms', 'medianMs');
+  const targets = latency.peers.map(({ ratio }) =>
+    atMost('latency to Raft', LATENCY_RATIO_MAX, ratio.median),
+  );
+  return [
+    rate,
+    members === TARGET_MEMBERS ? { ...latency, targets } : latency,
+    beside('processor time of an operation', 'us', 'processorUs'),
+  ];
+}
+
+function rateTargets({ members, inflight, healthy }: Cell, rate: number): readonly Target[] {
+  if (members !== TARGET_MEMBERS) return [];
+  if (healthy !== undefined)
+    return [atLeast('rate to that of a healthy group', FAULTY_RATIO_MIN, rate / healthy)];
+  return inflight >= 100 ? [atLeast('operations in batches', OPERATIONS_MIN, rate)] : [];
+}
+
+async function measureSilentPrimary(group: AgreementGroup): Promise<BenchResult> {
+  const samples: number[] = [];
+  while (samples.length < 3) samples.push(await group.outlastLeader());
+  const result = sideResult(
+    `${TARGET_MEMBERS} members: an answer despite a silent primary`,
+    'ms',
+    false,
+    samples,
+    [],
+  );
+  return {
+    ...result,
+    targets: [atMost('twice the time-out', (2 * PBFT_TIMING.requestUs) / 1000, result.ours.median)],
+  };
 }

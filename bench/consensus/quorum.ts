@@ -6,7 +6,7 @@ import { Gate } from '../../src/protocols/pbft/gate.ts';
 import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';
 import { quorumOf } from '../../src/protocols/pbft/quorum.ts';
 import { voteStatement } from '../../src/protocols/pbft/statement.ts';
-import type { Certificate, Effect } from '../../src/protocols/pbft/types.ts';
+import type { Certificate } from '../../src/protocols/pbft/types.ts';
 import { ed25519, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';
 import { assert } from '../../src/util/assert.ts';
 import { promised } from '../../src/util/promised.ts';
@@ -35,7 +35,7 @@ async function measureGroup(
 ): Promise<readonly BenchResult[]> {
   const rules = rulesOf(members);
   const keys = Array.from({ length: members }, () => generateKeyPairSync('ed25519').privateKey);
-  const count = quick ? 8 : 400;
+  const count = quick ? 8 : 200;
   const certificates = Array.from({ length: count }, (_each, at) =>
     certificateChecks(rules, certificateOf(rules, keys, at + 1), 'commit'),
   );
@@ -47,7 +47,8 @@ async function measureGroup(
     const valid = await promised<readonly boolean[]>((done) => signatures.verify(checks, done));
     assert(!valid.includes(false), 'every signature is good');
   };
-  const gate = knowing(certificates.flat());
+  // Known signatures come again as other bytes, which the gate has to compare.
+  const gate = knowing(structuredClone(certificates.flat()));
   const ways: Readonly<Record<string, Check>> = {
     'one by one': async (all) => {
       for (const checks of all) await believe(checks);
@@ -109,15 +110,7 @@ function certificateOf(rules: Rules, keys: readonly KeyObject[], sequence: numbe
 
 /** As a member that has checked them before. */
 function knowing(checks: readonly SignatureCheck[]): Gate {
-  const asked: Extract<Effect, { type: 'verify' }>[] = [];
-  const gate = new Gate(checks.length, (effect) => {
-    if (effect.type === 'verify') asked.push(effect);
-  });
-  gate.ask(1, checks, () => {});
-  for (const { id, checks: all } of asked)
-    gate.answered(
-      id,
-      all.map(() => true),
-    );
+  const gate = new Gate(0, () => {});
+  for (const check of checks) gate.remember(check);
   return gate;
 }
