@@ -143,7 +143,7 @@ export class PbftGroup {
   propose(core: Core, text: string): number {
     this.#requestId += 1;
     const command = Buffer.from(text);
-    this.step(core, { type: 'propose', requestId: this.#requestId, command });
+    this.step(core, { type: 'propose', commands: [{ requestId: this.#requestId, command }] });
     return this.#requestId;
   }
 

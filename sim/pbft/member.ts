@@ -61,7 +61,7 @@ export class PbftMember {
   propose(command: Uint8Array, answered: (answer: Uint8Array) => void): void {
     this.#requestId += 1;
     this.#waiting.set(this.#requestId, answered);
-    this.step({ type: 'propose', requestId: this.#requestId, command });
+    this.step({ type: 'propose', commands: [{ requestId: this.#requestId, command }] });
   }
 
   receive(from: MemberId, message: Message): void {

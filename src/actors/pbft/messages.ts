@@ -8,5 +8,7 @@ export type PbftReplicaMessage =
   | { readonly type: 'timer'; readonly id: TimerId | 'introduce' | 'patience' }
   /** What the core asked to be done is done, well or not. */
   | { readonly type: 'input'; readonly input: Outcome<Input> }
+  /** All that was in the mailbox with the first new proposal has been taken. */
+  | { readonly type: 'flush' }
   /** The founders are written down. */
   | { readonly type: 'founded'; readonly outcome: Outcome<void> };

@@ -1,4 +1,6 @@
 /** Who on this host waits for which answer, and until when. */
+
+import type { Command } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
 interface Proposal {
@@ -15,6 +17,7 @@ export class PbftProposals {
   readonly #proposals = new Map<number, Proposal>();
   readonly #commandBytesMax: number;
   #id = 0;
+  #takenId = 0;
   bytes = 0;
 
   constructor(batchBytes: number) {
@@ -29,21 +32,28 @@ export class PbftProposals {
     return [...this.#proposals.values()].some(({ deadlineUs }) => deadlineUs !== null);
   }
 
-  /** Null when the proposal was refused, and told so. `queued` counts the core's commands, expired ones included. */
-  add(proposal: Proposal, queued: number): number | null {
+  /** False when the proposal was refused, and told so. `queued` counts the core's commands, expired ones included. */
+  add(proposal: Proposal, queued: number): boolean {
     const error = this.#refusal(proposal.command, Math.max(queued, this.count));
     if (error !== null) {
       proposal.done(failed(error));
-      return null;
+      return false;
     }
     this.#id += 1;
     this.#proposals.set(this.#id, proposal);
     this.bytes += proposal.command.length;
-    return this.#id;
+    return true;
   }
 
-  waiting(): readonly { readonly requestId: number; readonly command: Uint8Array }[] {
-    return [...this.#proposals].map(([requestId, { command }]) => ({ requestId, command }));
+  /** The commands that came since the last call, and still wait. */
+  takeNew(): readonly Command[] {
+    const commands: Command[] = [];
+    for (let requestId = this.#takenId + 1; requestId <= this.#id; requestId += 1) {
+      const command = this.#proposals.get(requestId)?.command;
+      if (command !== undefined) commands.push({ requestId, command });
+    }
+    this.#takenId = this.#id;
+    return commands;
   }
 
   answered(requestId: number, answer: Uint8Array): void {

@@ -8,7 +8,7 @@
 import type { Signatures, VoterCard } from '../../ports/signatures.ts';
 import { checkedLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
-import type { Conviction, Effect, Input, Pbft } from '../../protocols/pbft/types.ts';
+import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
@@ -72,6 +72,9 @@ class PbftReplica {
   #running: Running | null = null;
   #isFounded = false;
   #isWatching = false;
+  #isFlushing = false;
+  /** A message to all is encoded once. */
+  #sent: { readonly message: Message; readonly body: Uint8Array } | null = null;
   #haltedBy: DwcpError | null = null;
 
   constructor(options: PbftReplicaOptions, context: Context) {
@@ -112,6 +115,8 @@ class PbftReplica {
         return this.#onTimer(message.id, context);
       case 'input':
         return this.#answered(message.input, context);
+      case 'flush':
+        return this.#flush(context);
       case 'founded':
         return this.#founded(message.outcome, context);
     }
@@ -189,9 +194,7 @@ class PbftReplica {
     });
     this.#running = { pbft, genesis, signatures: keyring.signatures([...founders, ...listeners]) };
     this.#step({ type: 'start' }, context);
-    for (const { requestId, command } of this.#proposals.waiting()) {
-      this.#step({ type: 'propose', requestId, command }, context);
-    }
+    this.#flush(context);
     this.#options.onApplied?.(pbft.status().executed);
     this.#tellStatus();
   }
@@ -206,13 +209,18 @@ class PbftReplica {
     if (this.#haltedBy !== null) return done(failed(this.#haltedBy));
     const nowUs = context.nowUs();
     const deadlineUs = patienceMs === null ? null : nowUs + Math.ceil(patienceMs * 1000);
-    const requestId = this.#proposals.add(
-      { command, deadlineUs, done },
-      this.#running?.pbft.status().waiting ?? 0,
-    );
-    if (requestId === null) return;
+    const queued = this.#running?.pbft.status().waiting ?? 0;
+    if (!this.#proposals.add({ command, deadlineUs, done }, queued)) return;
     if (patienceMs !== null) this.#watchPatience(context);
-    if (this.#running !== null) this.#step({ type: 'propose', requestId, command }, context);
+    if (this.#running === null || this.#isFlushing) return;
+    this.#isFlushing = true;
+    // A completion is never refused.
+    context.completion<void>(() => ({ type: 'flush' }))(succeeded(undefined));
+  }
+
+  #flush(context: Context): void {
+    this.#isFlushing = false;
+    this.#step({ type: 'propose', commands: this.#proposals.takeNew() }, context);
   }
 
   /** An empty command has its place in the order, and so has what was applied before it. */
@@ -293,7 +301,7 @@ class PbftReplica {
   }
 
   #begin(effect: Effect, context: Context): void {
-    const { group, log, send, report } = this.#options;
+    const { group, log, report } = this.#options;
     const { signatures } = this.#running as Running;
     switch (effect.type) {
       case 'sign': {
@@ -315,10 +323,8 @@ class PbftReplica {
         const done = answerTo<void>(context, () => ({ type: 'persisted', token }));
         return log.log.write(records, replaces, done);
       }
-      case 'send': {
-        const body = encodeMessage(group, effect.message);
-        return body.length > BODY_BYTES_MAX ? undefined : send(this.#hostOf(effect.to), body);
-      }
+      case 'send':
+        return this.#send(effect.to, effect.message);
       case 'setTimer':
         return context.setTimer(effect.id, effect.atUs, { type: 'timer', id: effect.id });
       case 'cancelTimer':
@@ -344,6 +350,13 @@ class PbftReplica {
         return this.#halted(error);
       }
     }
+  }
+
+  #send(to: number, message: Message): void {
+    const { group, send } = this.#options;
+    if (this.#sent?.message !== message)
+      this.#sent = { message, body: encodeMessage(group, message) };
+    if (this.#sent.body.length <= BODY_BYTES_MAX) send(this.#hostOf(to), this.#sent.body);
   }
 
   #answered(input: Outcome<Input>, context: Context): void {

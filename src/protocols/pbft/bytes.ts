@@ -1,6 +1,16 @@
+/** From this length on, two views cost less than they save. */
+const LONG_BYTES = 512;
+
 export function isEqual(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
-  if (a.length !== b.length) return false;
-  for (let at = 0; at < a.length; at += 1) if (a[at] !== b[at]) return false;
-  return true;
+  const { length } = a;
+  if (length !== b.length) return false;
+  let at = 0;
+  if (length >= LONG_BYTES) {
+    const left = new DataView(a.buffer, a.byteOffset, length);
+    const right = new DataView(b.buffer, b.byteOffset, length);
+    while (at + 4 <= length && left.getInt32(at, true) === right.getInt32(at, true)) at += 4;
+  }
+  while (at < length && a[at] === b[at]) at += 1;
+  return at === length;
 }

@@ -7,7 +7,7 @@ export const PBFT_TIMING: PbftTiming = { requestUs: 1_000_000, statusUs: 200_000
 export const PBFT_LIMITS: PbftLimits = {
   checkpointEvery: 16,
   window: 32,
-  requestBytes: 64 << 10,
+  requestBytes: 256 << 10,
   batchBytes: 512 << 10,
   chunkBytes: 128 << 10,
   uncheckedPerMember: 256,

@@ -4,12 +4,7 @@
  */
 import { assert } from '../../util/assert.ts';
 import type { Served } from './machine.ts';
-import type { Request, Said } from './types.ts';
-
-interface Command {
-  readonly requestId: number;
-  readonly command: Uint8Array;
-}
+import type { Command, Request, Said } from './types.ts';
 
 interface Outstanding {
   readonly number: number;
@@ -37,8 +32,8 @@ export class OwnRequests {
     return this.#queue.length + (this.outstanding?.commands.length ?? 0);
   }
 
-  add(command: Command): void {
-    this.#queue.push(command);
+  add(commands: readonly Command[]): void {
+    this.#queue.push(...commands);
   }
 
   /** The next request, while none is outstanding. */

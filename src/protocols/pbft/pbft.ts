@@ -71,7 +71,7 @@ function perform(
       state.emit({ type: 'suspected', member: state.primary, reason: 'slow or silent as primary' });
       return leaveView(state, state.view + 1, 'its primary took too long');
     case 'propose':
-      return state.own.add(input);
+      return state.own.add(input.commands);
     case 'linkUp':
       state.standings.delete(input.member);
       return tellStandingTo(state, input.member);

@@ -113,6 +113,11 @@ export type PbftRecord =
   /** Before anything is said in the view. */
   | { readonly type: 'entered'; readonly newView: Signed };
 
+export interface Command {
+  readonly requestId: number;
+  readonly command: Uint8Array;
+}
+
 export type Input =
   | { readonly type: 'start' }
   | { readonly type: 'message'; readonly from: MemberId; readonly message: Message }
@@ -122,7 +127,8 @@ export type Input =
   | { readonly type: 'persisted'; readonly token: number }
   | { readonly type: 'persistFailed'; readonly reason: string }
   | { readonly type: 'timer'; readonly id: TimerId }
-  | { readonly type: 'propose'; readonly requestId: number; readonly command: Uint8Array }
+  /** Commands that come together share a request, and its signature. */
+  | { readonly type: 'propose'; readonly commands: readonly Command[] }
   | { readonly type: 'linkUp'; readonly member: MemberId };
 
 /** `view`: the primary's time is up. `status`: tell how far this member is. */
