@@ -5,6 +5,7 @@ import type {
   Message,
   Pbft,
   PbftLimits,
+  PbftStatus,
   PbftTiming,
 } from '../../src/protocols/pbft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
@@ -33,6 +34,7 @@ interface Carried {
 }
 
 const RESTART_US = 200_000;
+const ANSWERS_AFTER_HEALING = 5;
 
 export class PbftCluster {
   readonly members: number;
@@ -43,6 +45,8 @@ export class PbftCluster {
   readonly limits: Partial<PbftLimits>;
   readonly #world: World;
   readonly #stores = new Map<string, PbftStore>();
+  #healed: { readonly answered: number; readonly sequence: number } | null = null;
+  #hasProgressed = false;
 
   constructor(world: World, options: PbftClusterOptions) {
     this.#world = world;
@@ -63,8 +67,8 @@ export class PbftCluster {
     const lie = this.liars.get(host.index + 1);
     const sides = lie?.hasTwin ? [0, 1] : [0];
     const cores = sides.map((side) => new PbftMember(this, host, side, this.#storeOf(host, side)));
+    host.state = cores[0];
     host.on<Carried>('pbft', ({ from, side, message }) => {
-      if (message.type === 'said' && lie === undefined) this.watch.heard(message.signed);
       // A liar heeds no reminder of its lies.
       if (lie !== undefined && message.type === 'reminder') {
         for (const core of cores) core.receive(from, { type: 'reminder', word: null });
@@ -113,6 +117,20 @@ export class PbftCluster {
       host.restart();
       this.boot(host);
     });
+  }
+
+  statusOf({ state }: SimHost): PbftStatus | null {
+    return state instanceof PbftMember ? state.pbft.status() : null;
+  }
+
+  /** Since the first call, clients got answers and every honest member has run something new. */
+  hasProgressed(answered: number): boolean {
+    this.#healed ??= { answered, sequence: this.watch.furthest };
+    const { sequence } = this.#healed;
+    this.#hasProgressed ||=
+      answered >= this.#healed.answered + ANSWERS_AFTER_HEALING &&
+      this.honest.every((host) => (this.statusOf(host)?.executed ?? 0) > sequence);
+    return this.#hasProgressed;
   }
 
   finalState(): unknown {

@@ -1,7 +1,7 @@
 /** How members lie: what leaves in place of what their cores say. They have their own key and no other. */
 import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
-import type { Body, MemberId, Message } from '../../src/protocols/pbft/types.ts';
+import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import { ownWord, said } from './liars.ts';
 import { sha256, simulatedSignature } from './signing.ts';
@@ -24,6 +24,8 @@ const withMore = (...messages: Message[]): Told => ({ messages, delayUs: 0 });
 /** More than any quorum here. */
 const STUFFED = 7;
 const nothing: Told = { messages: [], delayUs: 0 };
+/** The first certificate for each place, by the liar's stream of chance, which is its own for a whole run. */
+const hoards = new WeakMap<LabelledStream, Map<number, Certificate>>();
 
 function changed(self: MemberId, message: Message, change: (body: Body) => Body | null): Told {
   const word = ownWord(self, message);
@@ -88,6 +90,51 @@ export const LIES: Readonly<Record<string, Lie>> = {
         type: 'committed',
         certificate: { vote, signatures },
         batch: NULL_BATCH,
+      });
+    },
+  },
+  /** Founds the next view by itself: without proof, or with its own VIEW-CHANGE again and again. */
+  usurping: {
+    hasTwin: false,
+    tell: (random, self, _to, message) => {
+      if (message.type !== 'status' || !random.chance(300)) return asIs(message);
+      const view = message.view + 1;
+      const { signed } = said(self, { type: 'viewChange', view, stable: null, prepared: [] });
+      const viewChanges = Array.from({ length: STUFFED * random.below(2) }, () => signed);
+      const vote = { view, sequence: message.executed + 1, digest: NULL_DIGEST };
+      return withMore(
+        message,
+        said(self, { type: 'newView', view, viewChanges }),
+        said(self, { type: 'prePrepare', vote }),
+      );
+    },
+  },
+  /** Tells of a view that nobody is in. */
+  boasting: {
+    hasTwin: false,
+    tell: (random, _self, _to, message) =>
+      asIs(
+        message.type === 'status'
+          ? { ...message, view: message.view + 1 + random.below(4), active: true }
+          : message,
+      ),
+  },
+  /** Keeps its votes to itself, so that it alone has some certificates, and shows each only once it is outdated. */
+  hoarding: {
+    hasTwin: false,
+    tell: (random, self, _to, message) => {
+      const type = ownWord(self, message)?.body.type;
+      if (type === 'prepare' || type === 'commit') return nothing;
+      return changed(self, message, (body) => {
+        if (body.type !== 'viewChange') return null;
+        const hoard = hoards.get(random) ?? new Map<number, Certificate>();
+        hoards.set(random, hoard);
+        const prepared = body.prepared.flatMap((newest) => {
+          const oldest = hoard.get(newest.vote.sequence) ?? newest;
+          hoard.set(newest.vote.sequence, oldest);
+          return oldest.vote.view < newest.vote.view ? oldest : [];
+        });
+        return { ...body, prepared };
       });
     },
   },

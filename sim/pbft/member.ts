@@ -53,7 +53,7 @@ export class PbftMember {
       timing,
       limits,
     });
-    this.pbft = cluster.mutate(pbft, this.id);
+    this.pbft = cluster.watch.observed(this.id, cluster.mutate(pbft, this.id));
     host.disk.writeAt(FILE, 0, new Uint8Array(1), () => {});
     this.step({ type: 'start' });
   }
@@ -104,9 +104,7 @@ export class PbftMember {
         this.#waiting.delete(effect.requestId);
         return;
       case 'executed':
-        return this.#cluster.watch.executed(this.id, effect.certificate);
       case 'convicted':
-        return this.#cluster.watch.convicted(this.id, effect.conviction);
       case 'forgot':
       case 'suspected':
         return;

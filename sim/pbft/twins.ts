@@ -48,9 +48,10 @@ export function describeTwinsCase(number: number): string {
   return `case ${number} (${parts.join(', ')} without the twin)`;
 }
 
+/** Neighbouring cases begin alike, so the statements of their first rounds are encoded and signed once. */
 function splitsOf(number: number): readonly number[] {
   return Array.from({ length: ROUNDS }, (_, round) => {
-    return 1 + (Math.floor(number / SPLITS ** round) % SPLITS);
+    return 1 + (Math.floor(number / SPLITS ** (ROUNDS - 1 - round)) % SPLITS);
   });
 }
 

@@ -59,6 +59,8 @@ export function byzantineScenario(change: Partial<PbftClusterOptions> = {}): Sce
         audit: (run) => (isLost(run.world) ? null : (linearizability.audit?.(run) ?? null)),
       },
     ],
+    progressed: ({ world, clients }) => clusterIn(world).hasProgressed(clients.answered),
+    stateOf: (host) => clusterIn(host.world).statusOf(host),
     unrecoverable: ({ world }) => (isLost(world) ? 'more hosts lie than may' : null),
     finalState: ({ world }: Run<KvInput>) => clusterIn(world).finalState(),
     probes: ['a view ended', 'a liar was convicted'],

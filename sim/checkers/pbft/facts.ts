@@ -1,8 +1,11 @@
 /** What the checkers of a group with liars see: what honest members ran, and whom they accuse. */
 import { faultyMax } from '../../../src/protocols/pbft/quorum.ts';
 import type {
+  Body,
   Certificate,
   Conviction,
+  Effect,
+  Input,
   MemberId,
   Signed,
 } from '../../../src/protocols/pbft/types.ts';
@@ -14,6 +17,18 @@ export interface PbftFacts {
   readonly ran: ReadonlyMap<number, readonly Certificate[]>;
   /** Every NEW-VIEW that an honest member has heard. */
   readonly newViews: readonly Signed[];
+  /** By view, the honest members that signed a VIEW-CHANGE to it. */
+  readonly changedTo: ReadonlyMap<number, ReadonlySet<MemberId>>;
+}
+
+/** Follows one life of an honest member. Answers say what the member did wrong. */
+export interface Observer {
+  readonly name: string;
+  /** Before the step. */
+  input?(input: Input, nowUs: number): string | null;
+  /** After the step, for each effect but `send`. */
+  effect?(effect: Effect): string | null;
+  signs?(body: Body): string | null;
 }
 
 /** Answers say what is wrong. */

@@ -1,0 +1,82 @@
+import { isSound } from '../../../src/protocols/pbft/certificate.ts';
+import { type Court, judge } from '../../../src/protocols/pbft/evidence.ts';
+import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
+import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
+import type {
+  Effect,
+  Input,
+  MemberId,
+  Offence,
+  Pbft,
+  Signed,
+} from '../../../src/protocols/pbft/types.ts';
+import { courtOf } from './court.ts';
+import type { Observer, PbftFacts } from './facts.ts';
+
+/**
+ * A member that has heard two votes for one place in its window, or an invalid change of view, convicts the signer as soon
+ * as its checks are done. Every conviction holds before a third party.
+ */
+export class LiesConvicted implements Observer {
+  readonly name = 'lies-convicted';
+  readonly #liars: ReadonlySet<MemberId>;
+  readonly #court: Court;
+  readonly #pbft: Pbft;
+  readonly #firstVotes = new Map<string, Signed>();
+  readonly #judged = new Set<Uint8Array>();
+  readonly #owed = new Map<MemberId, Offence>();
+  readonly #convicted = new Set<MemberId>();
+  #checking = 0;
+
+  constructor({ liars, members }: PbftFacts, pbft: Pbft) {
+    this.#liars = liars;
+    this.#court = courtOf(members);
+    this.#pbft = pbft;
+  }
+
+  input(input: Input): string | null {
+    if (this.#owed.size > 0 && this.#checking === 0 && this.#pbft.status().halted === null) {
+      return `has proof against ${[...this.#owed].join('; ')}, and convicts nobody`;
+    }
+    if (input.type === 'verified') this.#checking -= 1;
+    if (input.type === 'message' && input.message.type === 'said')
+      this.#hears(input.message.signed);
+    return null;
+  }
+
+  effect(effect: Effect): string | null {
+    if (effect.type === 'verify') this.#checking += 1;
+    if (effect.type !== 'convicted') return null;
+    const { accused, offence, proof } = effect.conviction;
+    this.#convicted.add(accused);
+    this.#owed.delete(accused);
+    return judge(this.#court, proof)?.offence === offence
+      ? null
+      : `convicts ${accused} of ${offence} without proof`;
+  }
+
+  #hears(signed: Signed): void {
+    const { member = 0, body } = decodeStatement(this.#court.domain, signed.statement) ?? {};
+    if (body === undefined || !this.#liars.has(member) || this.#convicted.has(member)) return;
+    const { stable, isRecollecting } = this.#pbft.status();
+    const isDeaf = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    if (isDeaf || this.#judged.has(signed.statement)) return;
+    this.#judged.add(signed.statement);
+    if (!('vote' in body)) return this.#judge([signed]);
+    const { view, sequence } = body.vote;
+    const isHeeded =
+      sequence > stable &&
+      sequence <= stable + this.#court.window &&
+      isSound(member, body, this.#court);
+    if (!isHeeded) return;
+    const place = `${member} ${body.type} ${view} ${sequence}`;
+    const first = this.#firstVotes.get(place);
+    if (first === undefined) this.#firstVotes.set(place, signed);
+    else this.#judge([first, signed]);
+  }
+
+  #judge(proof: readonly Signed[]): void {
+    const conviction = judge(this.#court, proof);
+    if (conviction !== null) this.#owed.set(conviction.accused, conviction.offence);
+  }
+}

@@ -1,0 +1,67 @@
+import { quorumOf } from '../../../src/protocols/pbft/quorum.ts';
+import type { Body, Effect, Input, Pbft } from '../../../src/protocols/pbft/types.ts';
+import type { Observer, PbftFacts } from './facts.ts';
+
+/** Longer than any message of the scenario travels: beyond this a time-out need not grow. */
+const AMPLE_US = 10_000_000;
+
+/** A member gives up on a primary only with a reason, waits longer each time, and says when nothing helps. */
+export class Patience implements Observer {
+  readonly name = 'patience';
+  readonly #facts: PbftFacts;
+  readonly #pbft: Pbft;
+  #nowUs = 0;
+  /** Null once a batch has run within the time-out, so that the view was no failure. */
+  #timeoutUs: number | null = null;
+  /** Since a batch ran: the last time-out that ended, and the views that were left. */
+  #expiredUs = 0;
+  #viewsLeft = 0;
+  #view: number;
+
+  constructor(facts: PbftFacts, pbft: Pbft) {
+    this.#facts = facts;
+    this.#pbft = pbft;
+    this.#view = pbft.status().view;
+  }
+
+  input(input: Input, nowUs: number): string | null {
+    this.#nowUs = nowUs;
+    if (input.type !== 'timer' || input.id !== 'view') return null;
+    const { view, active, pending, halted } = this.#pbft.status();
+    if (halted !== null) return null;
+    if (active && pending === 0) return `leaves view ${view} while no request waits`;
+    if (!active && !this.#hasQuorumReached(view))
+      return `gives up view ${view} before a quorum has reached it`;
+    if (this.#timeoutUs === null) return null;
+    if (this.#timeoutUs <= Math.min(this.#expiredUs, AMPLE_US))
+      return `waits no longer in view ${view} than in the view that failed before`;
+    this.#expiredUs = this.#timeoutUs;
+    return null;
+  }
+
+  effect(effect: Effect): null {
+    if (effect.type === 'setTimer' && effect.id === 'view')
+      this.#timeoutUs = effect.atUs - this.#nowUs;
+    if (effect.type === 'executed') {
+      this.#timeoutUs = null;
+      this.#expiredUs = 0;
+      this.#viewsLeft = 0;
+    }
+    return null;
+  }
+
+  signs(body: Body): string | null {
+    if (body.type !== 'viewChange' || body.view <= this.#view) return null;
+    this.#view = body.view;
+    this.#viewsLeft += 1;
+    const { pending, stuck } = this.#pbft.status();
+    const isMute = this.#viewsLeft >= this.#facts.members && pending > 0 && stuck === null;
+    return isMute ? `does not say that ${this.#viewsLeft} views in a row ran nothing` : null;
+  }
+
+  #hasQuorumReached(view: number): boolean {
+    const { changedTo, liars, members } = this.#facts;
+    const honest = new Set([...changedTo].flatMap(([to, by]) => (to >= view ? [...by] : [])));
+    return honest.size + liars.size >= quorumOf(members);
+  }
+}
