@@ -7,7 +7,7 @@ import { primaryOf } from './quorum.ts';
 import type { PbftState } from './state.ts';
 import { voteStatement } from './statement.ts';
 import type { Body, MemberId, Said, Signed, Vote } from './types.ts';
-import { leaveView } from './view-change.ts';
+import { leaveView } from './views/view-change.ts';
 
 /** Every signature in the proof, and inside it, was checked. `forged` are those that failed. */
 export function accuse(

@@ -10,9 +10,9 @@
 
 import type { SignatureCheck } from '../../ports/signatures.ts';
 import { innerChecks, isSound, type Rules, viewChangesIn } from './certificate.ts';
-import { orderOf } from './new-view-order.ts';
 import { decodeStatement } from './statement.ts';
 import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from './types.ts';
+import { orderOf } from './views/new-view-order.ts';
 
 export interface Court extends Rules {
   readonly nullDigest: Digest;

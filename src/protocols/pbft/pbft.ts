@@ -12,14 +12,14 @@
 import { tellStanding, tellStandingTo, workingView } from './catch-up.ts';
 import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
-import { awaitOldest } from './patience.ts';
 import { receive } from './receive.ts';
 import { restore } from './restore.ts';
 import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
 import { take } from './take.ts';
 import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
-import { leaveView } from './view-change.ts';
+import { awaitOldest } from './views/patience.ts';
+import { leaveView } from './views/view-change.ts';
 
 export function createPbft(options: PbftOptions): Pbft {
   const state = new PbftState(options);

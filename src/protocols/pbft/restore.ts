@@ -2,12 +2,12 @@
 
 import { certificateChecks } from './certificate.ts';
 import { chunksOf } from './checkpoint.ts';
-import { enter, proposeAgain } from './new-view.ts';
 import { say } from './saying.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
 import type { PbftRecord } from './types.ts';
-import { sayViewChange } from './view-change.ts';
+import { enter, proposeAgain } from './views/new-view.ts';
+import { sayViewChange } from './views/view-change.ts';
 
 export function restore(state: PbftState, records: readonly PbftRecord[]): void {
   for (const record of records) takeRecord(state, record);

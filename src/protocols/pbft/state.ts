@@ -6,7 +6,6 @@ import { Gate } from './gate.ts';
 import { LastWords } from './last-words.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
-import type { NewViewOrder } from './new-view-order.ts';
 import { OwnRequests } from './own-requests.ts';
 import { primaryOf, quorumOf, weakQuorumOf } from './quorum.ts';
 import { Sayings } from './sayings.ts';
@@ -30,6 +29,7 @@ import type {
   TimerId,
   Vote,
 } from './types.ts';
+import type { NewViewOrder } from './views/new-view-order.ts';
 import { Witness } from './witness.ts';
 
 /** A request that did not run yet, of whichever host. */

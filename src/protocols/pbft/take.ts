@@ -1,11 +1,11 @@
 /** Somebody's word, signed and sound, or this member's own: to the part of the protocol that it is for. */
 import { takeCheckpointVote } from './checkpoint.ts';
 import { settleRequests } from './execution.ts';
-import { takeNewView } from './new-view.ts';
 import { ownProposalSigned, takeCommit, takePrepare, takeProposal } from './ordering.ts';
 import type { PbftState } from './state.ts';
 import type { Body, MemberId, Request, Said, VoteType } from './types.ts';
-import { takeViewChange } from './view-change.ts';
+import { takeNewView } from './views/new-view.ts';
+import { takeViewChange } from './views/view-change.ts';
 
 export function take(state: PbftState, member: MemberId, body: Body, said: Said): void {
   const { signed } = said;

@@ -2,7 +2,7 @@
  * How long the primary may take: counted for one request at a time, the one that waits longest, and
  * only while there is one. So a busy group keeps its primary, and one that leaves somebody out loses it.
  */
-import type { PbftState } from './state.ts';
+import type { PbftState } from '../state.ts';
 import { viewTimeoutUs } from './view-change.ts';
 
 export function awaitOldest(state: PbftState): void {

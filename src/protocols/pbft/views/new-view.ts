@@ -1,10 +1,10 @@
 /** Entering a view: what may have been committed before is proposed again, in the same places. */
-import { viewChangesIn } from './certificate.ts';
-import { adoptStable } from './checkpoint.ts';
+import { viewChangesIn } from '../certificate.ts';
+import { adoptStable } from '../checkpoint.ts';
+import { proposeVote, retryEarly } from '../ordering.ts';
+import type { PbftState } from '../state.ts';
+import type { Signed } from '../types.ts';
 import { orderOf } from './new-view-order.ts';
-import { proposeVote, retryEarly } from './ordering.ts';
-import type { PbftState } from './state.ts';
-import type { Signed } from './types.ts';
 
 /** Its signatures, and those inside, were checked. */
 export function takeNewView(

@@ -1,6 +1,6 @@
 /** What goes over into a new view: a pure function of the VIEW-CHANGEs that founded it. */
-import type { SignedViewChange } from './certificate.ts';
-import type { Certificate, Digest, Vote } from './types.ts';
+import type { SignedViewChange } from '../certificate.ts';
+import type { Certificate, Digest, Vote } from '../types.ts';
 
 export interface NewViewOrder {
   /** The highest checkpoint that any of them proves. */

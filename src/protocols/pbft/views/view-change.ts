@@ -2,11 +2,11 @@
  * Leaving a view whose primary is silent, slow or a liar. Everybody takes along what may have been
  * committed, with the proof of it; a COMMIT that was sent never keeps a member in its view.
  */
-import type { SignedViewChange } from './certificate.ts';
-import { say } from './saying.ts';
-import { signaturesFor } from './slots.ts';
-import type { PbftState } from './state.ts';
-import type { Signed } from './types.ts';
+import type { SignedViewChange } from '../certificate.ts';
+import { say } from '../saying.ts';
+import { signaturesFor } from '../slots.ts';
+import type { PbftState } from '../state.ts';
+import type { Signed } from '../types.ts';
 
 /** A view lasts at most so many times the time-out of a request, however many failed before. */
 const BACKOFF_MAX = 64;
