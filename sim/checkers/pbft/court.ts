@@ -1,5 +1,5 @@
 import { NULL_BATCH } from '../../../src/protocols/pbft/batch.ts';
-import type { Court } from '../../../src/protocols/pbft/evidence.ts';
+import type { Court } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { DOMAIN } from '../../pbft/group.ts';
 import { isSimulatedSignature, sha256 } from '../../pbft/signing.ts';

@@ -1,4 +1,4 @@
-import { culprits } from '../../../src/protocols/pbft/forensics.ts';
+import { culprits } from '../../../src/protocols/pbft/evidence/forensics.ts';
 import { weakQuorumOf } from '../../../src/protocols/pbft/quorum.ts';
 import { courtOf } from './court.ts';
 import { otherRun, type PbftChecker } from './facts.ts';

@@ -1,5 +1,5 @@
 import { isSound } from '../../../src/protocols/pbft/certificate.ts';
-import { type Court, judge } from '../../../src/protocols/pbft/evidence.ts';
+import { type Court, judge } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type {

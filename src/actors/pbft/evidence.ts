@@ -4,7 +4,7 @@ import { checkCard } from '../../identity/voter-card.ts';
 import type { VoterCard } from '../../ports/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
-import { judge } from '../../protocols/pbft/evidence.ts';
+import { judge } from '../../protocols/pbft/evidence/evidence.ts';
 import { decodeStatement } from '../../protocols/pbft/statement.ts';
 import type { Body, Domain, Signed } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';

@@ -1,9 +1,9 @@
 /** The three phases: a proposal, a quorum that accepts it, a quorum that knows that. */
 import { encodeBatch } from './batch.ts';
+import { shareStrangeVotes } from './evidence/strange-votes.ts';
 import { say } from './saying.ts';
 import { keepNewest, type Slot, signaturesFor } from './slots.ts';
 import type { EarlyProposal, PbftState } from './state.ts';
-import { shareStrangeVotes } from './strange-votes.ts';
 import type { Digest, MemberId, Signed, Vote } from './types.ts';
 import { fitsOrder } from './views/new-view-order.ts';
 

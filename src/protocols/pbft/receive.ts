@@ -1,6 +1,5 @@
 /** What comes from others: read, checked against its signatures, looked at by the witness, then taken. */
 
-import { accuse, suspectProposal } from './accusation.ts';
 import { decodeBatch } from './batch.ts';
 import { isEqual } from './bytes.ts';
 import { answerFetch, missingBatches, takeStanding } from './catch-up.ts';
@@ -13,11 +12,12 @@ import {
   isStable,
 } from './certificate.ts';
 import { adoptStable, dropBatches, rootOf } from './checkpoint.ts';
+import { accuse, suspectProposal } from './evidence/accusation.ts';
+import { shareIfStrange } from './evidence/strange-votes.ts';
 import { retryEarly } from './ordering.ts';
 import { remind, takeReminder } from './recollection.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
-import { shareIfStrange } from './strange-votes.ts';
 import { take } from './take.ts';
 import { beginTransfer, takeChunk } from './transfer.ts';
 import type { Body, Digest, MemberId, Message, Said, Signed } from './types.ts';

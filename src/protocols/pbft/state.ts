@@ -2,6 +2,7 @@
 import { assert } from '../../util/assert.ts';
 import { NULL_BATCH } from './batch.ts';
 import type { Rules, SignedViewChange } from './certificate.ts';
+import { Witness } from './evidence/witness.ts';
 import { Gate } from './gate.ts';
 import { LastWords } from './last-words.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
@@ -30,7 +31,6 @@ import type {
   Vote,
 } from './types.ts';
 import type { NewViewOrder } from './views/new-view-order.ts';
-import { Witness } from './witness.ts';
 
 /** A request that did not run yet, of whichever host. */
 export interface PendingRequest {

@@ -2,11 +2,12 @@
  * A vote for something else than this member has accepted may be one half of a lie, whose other half
  * somebody else has heard. So everybody hears of it.
  */
+
+import type { Slot } from '../slots.ts';
+import type { PbftState } from '../state.ts';
+import { voteStatement } from '../statement.ts';
+import type { Body, Signed } from '../types.ts';
 import { isContradiction } from './evidence.ts';
-import type { Slot } from './slots.ts';
-import type { PbftState } from './state.ts';
-import { voteStatement } from './statement.ts';
-import type { Body, Signed } from './types.ts';
 
 export function shareIfStrange(state: PbftState, body: Body, signed: Signed): void {
   if (body.type !== 'prepare' && body.type !== 'commit') return;

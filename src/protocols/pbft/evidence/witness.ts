@@ -2,10 +2,11 @@
  * What each member signed, kept until it is too old to contradict anything: whoever says two things that
  * no honest member says both of is convicted as soon as the second one is heard, by whatever way.
  */
+
+import { primaryOf } from '../quorum.ts';
+import { voteStatement } from '../statement.ts';
+import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from '../types.ts';
 import { isContradiction, isForgotten } from './evidence.ts';
-import { primaryOf } from './quorum.ts';
-import { voteStatement } from './statement.ts';
-import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from './types.ts';
 
 /** Of one member for one place: a liar cannot fill memory with views that never were. */
 const VOTES_MAX = 96;

@@ -8,11 +8,11 @@
  *   PRE-PREPARE other than what the own NEW-VIEW gives                  that primary
  */
 
-import type { SignatureCheck } from '../../ports/signatures.ts';
-import { innerChecks, isSound, type Rules, viewChangesIn } from './certificate.ts';
-import { decodeStatement } from './statement.ts';
-import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from './types.ts';
-import { orderOf } from './views/new-view-order.ts';
+import type { SignatureCheck } from '../../../ports/signatures.ts';
+import { innerChecks, isSound, type Rules, viewChangesIn } from '../certificate.ts';
+import { decodeStatement } from '../statement.ts';
+import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from '../types.ts';
+import { orderOf } from '../views/new-view-order.ts';
 
 export interface Court extends Rules {
   readonly nullDigest: Digest;

@@ -1,13 +1,13 @@
 /** From a contradiction that was heard to a conviction that everybody can check. */
 
-import { isEqual } from './bytes.ts';
-import { checkOf } from './certificate.ts';
+import { isEqual } from '../bytes.ts';
+import { checkOf } from '../certificate.ts';
+import { primaryOf } from '../quorum.ts';
+import type { PbftState } from '../state.ts';
+import { voteStatement } from '../statement.ts';
+import type { Body, MemberId, Said, Signed, Vote } from '../types.ts';
+import { leaveView } from '../views/view-change.ts';
 import { type Court, judge } from './evidence.ts';
-import { primaryOf } from './quorum.ts';
-import type { PbftState } from './state.ts';
-import { voteStatement } from './statement.ts';
-import type { Body, MemberId, Said, Signed, Vote } from './types.ts';
-import { leaveView } from './views/view-change.ts';
 
 /** Every signature in the proof, and inside it, was checked. `forged` are those that failed. */
 export function accuse(

@@ -4,10 +4,10 @@
  * these are the members that committed both batches; across views those whose VIEW-CHANGE forgot the
  * first one, so that another could take its place.
  */
-import { viewChangesIn } from './certificate.ts';
+import { viewChangesIn } from '../certificate.ts';
+import { decodeStatement, voteStatement } from '../statement.ts';
+import type { Certificate, Conviction, MemberSignature, Signed } from '../types.ts';
 import { type Court, judge } from './evidence.ts';
-import { decodeStatement, voteStatement } from './statement.ts';
-import type { Certificate, Conviction, MemberSignature, Signed } from './types.ts';
 
 /** `newViews`: all that anybody honest has seen. */
 export function culprits(
