@@ -1,6 +1,6 @@
 /** What is committed runs in the order of its sequence numbers, and every few batches the state is voted on. */
 import { decodeBatch } from './batch.ts';
-import { takeCheckpoint } from './checkpoint.ts';
+import { takeCheckpoint } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';
 
 export function executeCommitted(state: PbftState): void {

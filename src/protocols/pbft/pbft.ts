@@ -9,11 +9,12 @@
  *   view-change leaving a primary              new-view    what goes over to the next one
  *   catch-up    what somebody missed           saying      signed, durable, then said
  */
-import { tellStanding, tellStandingTo, workingView } from './catch-up.ts';
+
 import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
 import { receive } from './receive.ts';
-import { restore } from './restore.ts';
+import { tellStanding, tellStandingTo, workingView } from './recovery/catch-up.ts';
+import { restore } from './recovery/restore.ts';
 import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
 import { take } from './take.ts';

@@ -2,7 +2,6 @@
 
 import { decodeBatch } from './batch.ts';
 import { isEqual } from './bytes.ts';
-import { answerFetch, missingBatches, takeStanding } from './catch-up.ts';
 import {
   certificateChecks,
   checkOf,
@@ -11,15 +10,16 @@ import {
   isSound,
   isStable,
 } from './certificate.ts';
-import { adoptStable, dropBatches, rootOf } from './checkpoint.ts';
 import { accuse, suspectProposal } from './evidence/accusation.ts';
 import { shareIfStrange } from './evidence/strange-votes.ts';
 import { retryEarly } from './ordering.ts';
-import { remind, takeReminder } from './recollection.ts';
+import { answerFetch, missingBatches, takeStanding } from './recovery/catch-up.ts';
+import { adoptStable, dropBatches, rootOf } from './recovery/checkpoint.ts';
+import { remind, takeReminder } from './recovery/recollection.ts';
+import { beginTransfer, takeChunk } from './recovery/transfer.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
 import { take } from './take.ts';
-import { beginTransfer, takeChunk } from './transfer.ts';
 import type { Body, Digest, MemberId, Message, Said, Signed } from './types.ts';
 
 type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;

@@ -4,14 +4,14 @@ import { NULL_BATCH } from './batch.ts';
 import type { Rules, SignedViewChange } from './certificate.ts';
 import { Witness } from './evidence/witness.ts';
 import { Gate } from './gate.ts';
-import { LastWords } from './last-words.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
 import { primaryOf, quorumOf, weakQuorumOf } from './quorum.ts';
+import { LastWords } from './recovery/last-words.ts';
+import type { Transfer } from './recovery/transfer.ts';
 import { Sayings } from './sayings.ts';
 import { type GivenVote, type Slot, Slots } from './slots.ts';
-import type { Transfer } from './transfer.ts';
 import type {
   Body,
   Certificate,

@@ -1,7 +1,8 @@
 /** Somebody's word, signed and sound, or this member's own: to the part of the protocol that it is for. */
-import { takeCheckpointVote } from './checkpoint.ts';
+
 import { settleRequests } from './execution.ts';
 import { ownProposalSigned, takeCommit, takePrepare, takeProposal } from './ordering.ts';
+import { takeCheckpointVote } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';
 import type { Body, MemberId, Request, Said, VoteType } from './types.ts';
 import { takeNewView } from './views/new-view.ts';

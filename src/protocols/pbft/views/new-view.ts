@@ -1,7 +1,7 @@
 /** Entering a view: what may have been committed before is proposed again, in the same places. */
 import { viewChangesIn } from '../certificate.ts';
-import { adoptStable } from '../checkpoint.ts';
 import { proposeVote, retryEarly } from '../ordering.ts';
+import { adoptStable } from '../recovery/checkpoint.ts';
 import type { PbftState } from '../state.ts';
 import type { Signed } from '../types.ts';
 import { orderOf } from './new-view-order.ts';

@@ -2,12 +2,13 @@
  * Members tell each other how far they are, and whoever is further sends what is missing. So every other
  * message may be lost without harm.
  */
+
+import type { Slot } from '../slots.ts';
+import type { PbftState } from '../state.ts';
+import { voteStatement } from '../statement.ts';
+import type { Digest, MemberId, Message, Standing, Vote, VoteType } from '../types.ts';
 import { chunksOf } from './checkpoint.ts';
-import type { Slot } from './slots.ts';
-import type { PbftState } from './state.ts';
-import { voteStatement } from './statement.ts';
 import { retryTransfer } from './transfer.ts';
-import type { Digest, MemberId, Message, Standing, Vote, VoteType } from './types.ts';
 
 const SENT_AT_ONCE = 8;
 

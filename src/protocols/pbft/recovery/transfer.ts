@@ -1,10 +1,10 @@
 /** A state that this member lacks, chunk by chunk, from whoever has it: the certificate says what is right. */
 
-import { joined } from '../consensus/sessions/table.ts';
+import { joined } from '../../consensus/sessions/table.ts';
+import { settleRequests } from '../execution.ts';
+import type { PbftState } from '../state.ts';
+import type { Certificate, Digest, MemberId } from '../types.ts';
 import { adoptStable, makeStable } from './checkpoint.ts';
-import { settleRequests } from './execution.ts';
-import type { PbftState } from './state.ts';
-import type { Certificate, Digest, MemberId } from './types.ts';
 
 export interface Transfer {
   readonly certificate: Certificate;

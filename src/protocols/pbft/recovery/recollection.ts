@@ -4,12 +4,12 @@
  * a member this way, since the proof bears the member's own signature.
  */
 
+import { checkOf } from '../certificate.ts';
+import type { PbftState } from '../state.ts';
+import { decodeStatement } from '../statement.ts';
+import type { Body, MemberId, Signed } from '../types.ts';
 import { tellStanding } from './catch-up.ts';
-import { checkOf } from './certificate.ts';
 import { sayAgain } from './restore.ts';
-import type { PbftState } from './state.ts';
-import { decodeStatement } from './statement.ts';
-import type { Body, MemberId, Signed } from './types.ts';
 
 export function remind(state: PbftState, to: MemberId): void {
   state.emit({ type: 'send', to, message: { type: 'reminder', word: state.lastWords.of(to) } });

@@ -1,13 +1,13 @@
 /** A new life takes up every promise of the one before, and says again what nobody may have heard. */
 
-import { certificateChecks } from './certificate.ts';
+import { certificateChecks } from '../certificate.ts';
+import { say } from '../saying.ts';
+import type { PbftState } from '../state.ts';
+import { decodeStatement } from '../statement.ts';
+import type { PbftRecord } from '../types.ts';
+import { enter, proposeAgain } from '../views/new-view.ts';
+import { sayViewChange } from '../views/view-change.ts';
 import { chunksOf } from './checkpoint.ts';
-import { say } from './saying.ts';
-import type { PbftState } from './state.ts';
-import { decodeStatement } from './statement.ts';
-import type { PbftRecord } from './types.ts';
-import { enter, proposeAgain } from './views/new-view.ts';
-import { sayViewChange } from './views/view-change.ts';
 
 export function restore(state: PbftState, records: readonly PbftRecord[]): void {
   for (const record of records) takeRecord(state, record);

@@ -1,5 +1,5 @@
 /** The furthest promise of each member, with which the member is reminded when it starts again. */
-import type { Body, MemberId, Signed } from './types.ts';
+import type { Body, MemberId, Signed } from '../types.ts';
 
 interface Word {
   readonly view: number;

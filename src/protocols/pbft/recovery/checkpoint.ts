@@ -1,8 +1,8 @@
 /** Every few batches members vote on their state; what a quorum agrees on takes the place of all before. */
-import { say } from './saying.ts';
-import { signaturesFor } from './slots.ts';
-import type { Checkpoint, PbftState } from './state.ts';
-import type { Certificate, Digest, MemberId, PbftRecord, Vote } from './types.ts';
+import { say } from '../saying.ts';
+import { signaturesFor } from '../slots.ts';
+import type { Checkpoint, PbftState } from '../state.ts';
+import type { Certificate, Digest, MemberId, PbftRecord, Vote } from '../types.ts';
 
 export function chunksOf(state: Uint8Array, chunkBytes: number): readonly Uint8Array[] {
   const chunks: Uint8Array[] = [];
