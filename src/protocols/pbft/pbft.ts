@@ -3,11 +3,11 @@
  * of its members lie, as long as more than two thirds of them do not. One member is one machine: an input
  * goes in, effects come out, in the order they must be begun.
  *
- *   receive     reads, has signatures checked (gate), looks for lies (witness, evidence, accusation)
- *   ordering    proposal, PREPARE, COMMIT      execution   runs what is committed, answers
- *   checkpoint  what makes the past go         transfer    a state from others
- *   view-change leaving a primary              new-view    what goes over to the next one
- *   catch-up    what somebody missed           saying      signed, durable, then said
+ *   receive     reads, has signatures checked (gate)    saying      signed, durable, then said
+ *   ordering    proposal, PREPARE, COMMIT               execution   runs what is committed, answers
+ *   views/      leaving a primary, and what goes over to the next
+ *   evidence/   what members signed, and whom that convicts
+ *   recovery/   checkpoints, restarts, and what a member missed
  */
 
 import { executeCommitted } from './execution.ts';
