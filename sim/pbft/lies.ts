@@ -50,6 +50,18 @@ export const LIES: Readonly<Record<string, Lie>> = {
             return { ...body, vote: { ...body.vote, digest: NULL_DIGEST } };
           }),
   },
+  /** Follows each proposal with another for the same place. */
+  fickle: {
+    hasTwin: false,
+    tell: (_random, self, _to, message) => {
+      const body = ownWord(self, message)?.body;
+      if (body?.type !== 'prePrepare') return asIs(message);
+      return withMore(
+        message,
+        said(self, { ...body, vote: { ...body.vote, digest: NULL_DIGEST } }),
+      );
+    },
+  },
   /** A primary that stays just below the time-out. */
   slow: {
     hasTwin: false,
@@ -81,7 +93,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
     tell: (_random, self, to, message) => {
       const body = ownWord(self, message)?.body;
       if (body?.type === 'prePrepare')
-        return withMore(message, said(self, { ...body, type: 'prepare' }));
+        return withMore(said(self, { ...body, type: 'prepare' }), message);
       if (body?.type !== 'prepare' || to % 2 === 0) return asIs(message);
       const vote = { ...body.vote, digest: NULL_DIGEST };
       const { signature } = said(self, { type: 'commit', vote }).signed;
