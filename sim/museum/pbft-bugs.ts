@@ -145,7 +145,7 @@ export const pbftBugs: readonly Bug[] = [
   {
     id: 'restarted-members-await-each-other',
     story:
-      'A member that starts again needs answers that only running members give, so two of four that restart at once never resume.',
+      'A member that starts again needs an answer of every other, which only running members give, so two of four that restart at once never resume.',
     source: 'https://github.com/bft-smart/fabric-orderingservice/issues/7',
     scenario: 'byzantine',
     checkers: ['progress'],

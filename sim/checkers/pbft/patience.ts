@@ -11,8 +11,8 @@ export class Patience implements Observer {
   readonly #facts: PbftFacts;
   readonly #pbft: Pbft;
   #nowUs = 0;
-  /** Null once a batch has run within the time-out, so that the view was no failure. */
-  #timeoutUs: number | null = null;
+  /** Zero once a batch has run within the time-out, so that the view was no failure. */
+  #timeoutUs = 0;
   /** Since a batch ran: the last time-out that ended, and the views that were left. */
   #expiredUs = 0;
   #viewsLeft = 0;
@@ -32,22 +32,20 @@ export class Patience implements Observer {
     if (active && pending === 0) return `leaves view ${view} while no request waits`;
     if (!active && !this.#hasQuorumReached(view))
       return `gives up view ${view} before a quorum has reached it`;
-    if (this.#timeoutUs === null) return null;
-    if (this.#timeoutUs <= Math.min(this.#expiredUs, AMPLE_US))
-      return `waits no longer in view ${view} than in the view that failed before`;
     this.#expiredUs = this.#timeoutUs;
     return null;
   }
 
-  effect(effect: Effect): null {
-    if (effect.type === 'setTimer' && effect.id === 'view')
-      this.#timeoutUs = effect.atUs - this.#nowUs;
+  effect(effect: Effect): string | null {
     if (effect.type === 'executed') {
-      this.#timeoutUs = null;
+      this.#timeoutUs = 0;
       this.#expiredUs = 0;
       this.#viewsLeft = 0;
     }
-    return null;
+    if (effect.type !== 'setTimer' || effect.id !== 'view') return null;
+    this.#timeoutUs = effect.atUs - this.#nowUs;
+    const hasGrown = this.#timeoutUs > Math.min(this.#expiredUs, AMPLE_US);
+    return hasGrown ? null : 'waits no longer than in the view that failed before';
   }
 
   signs(body: Body): string | null {
