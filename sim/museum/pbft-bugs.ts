@@ -5,7 +5,7 @@ export const pbftBugs: readonly Bug[] = [
   {
     id: 'second-proposal-accepted',
     story:
-      'A backup accepts another proposal for a place where it accepted one already, so that it votes for two batches and a primary that lies has its way.',
+      'A backup stays with its primary and accepts another proposal for a place where it accepted one already, so that it votes for two batches and a primary that lies has its way.',
     source: 'https://github.com/joaomlneto/byzzbench',
     scenario: 'byzantine',
     checkers: ['nobody-honest-accused', 'agreement', 'enough-culprits', 'progress', 'uncaught'],
@@ -48,7 +48,7 @@ export const pbftBugs: readonly Bug[] = [
       'Who sent a COMMIT stays in its view for it, while the others have left: honest members wait for each other in different views.',
     source: 'https://github.com/neo-project/neo-modules/issues/792',
     scenario: 'byzantine',
-    checkers: ['progress'],
+    checkers: ['patience', 'progress'],
   },
   {
     id: 'certificate-counts-entries',

@@ -37,6 +37,8 @@ export class Patience implements Observer {
   }
 
   effect(effect: Effect): string | null {
+    if (effect.type === 'suspected' && this.#pbft.status().active)
+      return 'stays in a view whose time is up';
     if (effect.type === 'executed') {
       this.#timeoutUs = 0;
       this.#expiredUs = 0;
