@@ -2,7 +2,7 @@
  * The twin's command line: the VM's original arguments plus every change made at run time. A change that no argument
  * can express is refused by name before anything moves.
  */
-import { withNodes } from './block-nodes.ts';
+import { withNodes } from './twin/block-nodes.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definition.ts';
 import { devicePaths } from './device-paths.ts';

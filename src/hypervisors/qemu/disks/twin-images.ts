@@ -1,7 +1,7 @@
 /** The launch of a twin with this host's images in the place of the source's. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { nodeSettings, withoutUnusedNodes } from '../block-nodes.ts';
+import { nodeSettings, withoutUnusedNodes } from '../twin/block-nodes.ts';
 import {
   type CommandOption,
   readCommandLine,

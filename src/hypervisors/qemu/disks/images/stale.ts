@@ -1,7 +1,7 @@
 /** An image that a VM left behind, or that never came whole, lacks writes: no VM is started or adopted with it. */
 import { resolve } from 'node:path';
 import { DwcpError } from '../../../../util/errors.ts';
-import { nodeSettings } from '../../block-nodes.ts';
+import { nodeSettings } from '../../twin/block-nodes.ts';
 import { readCommandLine } from '../../command-line.ts';
 import { driveSettings } from '../../drive-names.ts';
 import { filesOpenIn } from './files.ts';
