@@ -4,7 +4,7 @@
  */
 import { type CommandOption, Settings } from './command-line.ts';
 import { idOf, type VmDefinition } from './definition.ts';
-import { devicePaths } from './device-paths.ts';
+import { devicePaths } from './twin/device-paths.ts';
 import { readPlugged } from './plugged-devices.ts';
 import type { Qmp } from './qmp.ts';
 
