@@ -6,7 +6,7 @@ import { withNodes } from './twin/block-nodes.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definition.ts';
 import { devicePaths } from './twin/device-paths.ts';
-import { withPlaces, withUsbPorts } from './device-places.ts';
+import { withPlaces, withUsbPorts } from './twin/device-places.ts';
 import { withDrives } from './drives.ts';
 import { type Network, networkOption } from './networks.ts';
 import {

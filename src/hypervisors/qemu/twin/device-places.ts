@@ -2,11 +2,11 @@
  * Where each device sits on its bus. QEMU gives a device without an address the first free place, so in a twin the
  * neighbours of an unplugged device would move up, and the guest's state would fit none of them.
  */
-import { type CommandOption, Settings } from './command-line.ts';
-import { idOf, type VmDefinition } from './definition.ts';
-import { devicePaths } from './twin/device-paths.ts';
-import { readPlugged } from './plugged-devices.ts';
-import type { Qmp } from './qmp.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import { idOf, type VmDefinition } from '../definition.ts';
+import { devicePaths } from './device-paths.ts';
+import { readPlugged } from '../plugged-devices.ts';
+import type { Qmp } from '../qmp.ts';
 
 /** The properties by which PCI, SCSI, virtio-serial and memory slots tell a place. */
 const PLACES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);
