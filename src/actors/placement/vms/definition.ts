@@ -6,7 +6,7 @@ import {
   readCommandLine,
   Settings,
 } from '../../../hypervisors/qemu/command-line.ts';
-import { driveSettings } from '../../../hypervisors/qemu/drive-names.ts';
+import { driveSettings } from '../../../hypervisors/qemu/twin/drive-names.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
 import { qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';

@@ -9,7 +9,7 @@ import {
   writeCommandLine,
 } from '../command-line.ts';
 import { asDefinition, type DriveDefinition } from '../definition.ts';
-import { driveSettings } from '../drive-names.ts';
+import { driveSettings } from '../twin/drive-names.ts';
 import { checkWords } from '../launch-arguments.ts';
 
 export interface PlacedImage {

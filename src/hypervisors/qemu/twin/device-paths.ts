@@ -1,7 +1,7 @@
 /** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { VmDefinition } from '../definition.ts';
-import { driveSettings } from '../drive-names.ts';
+import { driveSettings } from './drive-names.ts';
 
 /** A device without an id is omitted when the VM has another type at that number, because its path is unknown. */
 export function devicePaths(

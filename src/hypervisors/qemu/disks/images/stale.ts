@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { DwcpError } from '../../../../util/errors.ts';
 import { nodeSettings } from '../../twin/block-nodes.ts';
 import { readCommandLine } from '../../command-line.ts';
-import { driveSettings } from '../../drive-names.ts';
+import { driveSettings } from '../../twin/drive-names.ts';
 import { filesOpenIn } from './files.ts';
 import { ImageRecords } from './records.ts';
 
