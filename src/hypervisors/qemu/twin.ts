@@ -7,7 +7,7 @@ import { type CommandOption, readCommandLine, Settings, writeCommandLine } from 
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definition.ts';
 import { devicePaths } from './twin/device-paths.ts';
 import { withPlaces, withUsbPorts } from './twin/device-places.ts';
-import { withDrives } from './drives.ts';
+import { withDrives } from './twin/drives.ts';
 import { type Network, networkOption } from './networks.ts';
 import {
   deviceOption,
