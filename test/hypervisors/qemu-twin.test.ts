@@ -8,7 +8,7 @@ import { differenceBetween } from '../../src/hypervisors/qemu/definition.ts';
 import { folderOf } from '../../src/hypervisors/qemu/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import { readNetworks } from '../../src/hypervisors/qemu/networks.ts';
+import { readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { twinArguments } from '../../src/hypervisors/qemu/twin.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';

@@ -32,7 +32,7 @@ import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
-import { readNetworks, tapLinks } from './networks.ts';
+import { readNetworks, tapLinks } from './twin/networks.ts';
 import { checkDisks, checkJobs, checkNames } from './preflight.ts';
 import type { Qmp, QmpEvent, QmpListener } from './qmp.ts';
 import { openRamDigests } from './ram-digests.ts';

@@ -4,7 +4,7 @@ import { readCommandLine, writeCommandLine } from './command-line.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from './definition.ts';
 import { checkPeerArguments, checkWords } from './launch-arguments.ts';
 import { asMonitors, type Monitor } from './monitors.ts';
-import { asTapLinks, type TapLink } from './networks.ts';
+import { asTapLinks, type TapLink } from './twin/networks.ts';
 import { plainTaps } from './tap-links.ts';
 
 export interface TwinTerms {

@@ -8,7 +8,7 @@ import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definit
 import { devicePaths } from './twin/device-paths.ts';
 import { withPlaces, withUsbPorts } from './twin/device-places.ts';
 import { withDrives } from './twin/drives.ts';
-import { type Network, networkOption } from './networks.ts';
+import { type Network, networkOption } from './twin/networks.ts';
 import {
   deviceOption,
   inOrder,

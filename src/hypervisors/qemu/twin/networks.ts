@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
-import { DwcpError } from '../../util/errors.ts';
-import { type CommandOption, Settings } from './command-line.ts';
-import type { Qmp } from './qmp.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import type { Qmp } from '../qmp.ts';
 
 export interface Network {
   /** As given, or `#0` and so on in the order of the command line. */
