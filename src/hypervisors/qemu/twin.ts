@@ -17,7 +17,7 @@ import {
   type PluggedDevice,
   readPlugged,
   refuseModule,
-} from './plugged-devices.ts';
+} from './twin/plugged-devices.ts';
 import type { Qmp } from './qmp.ts';
 
 export interface TwinParts {

@@ -1,9 +1,9 @@
 /** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
-import { DwcpError } from '../../util/errors.ts';
-import type { CommandOption } from './command-line.ts';
-import { type DeviceDefinition, idOf } from './definition.ts';
-import { backendOption } from './plugged-memory.ts';
-import type { Qmp } from './qmp.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { CommandOption } from '../command-line.ts';
+import { type DeviceDefinition, idOf } from '../definition.ts';
+import { backendOption } from '../plugged-memory.ts';
+import type { Qmp } from '../qmp.ts';
 
 interface DeviceProperty {
   readonly name: string;
