@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../command-line.ts';
 import { type DeviceDefinition, idOf } from '../definition.ts';
-import { backendOption } from '../plugged-memory.ts';
+import { backendOption } from './plugged-memory.ts';
 import type { Qmp } from '../qmp.ts';
 
 interface DeviceProperty {

@@ -1,6 +1,6 @@
 /** Memory that was added to a VM while it ran, as words of a command line. */
-import { type CommandOption, Settings } from './command-line.ts';
-import type { Qmp } from './qmp.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import type { Qmp } from '../qmp.ts';
 
 /** `host-nodes` and `policy` are omitted, because NUMA placement is specific to a host. */
 const SETTINGS = [
