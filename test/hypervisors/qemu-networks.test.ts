@@ -4,7 +4,7 @@ import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/co
 import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { asTapLinks, networkOption, readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { plainTaps } from '../../src/hypervisors/qemu/tap-links.ts';
+import { plainTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
 import { readTwinTerms } from '../../src/hypervisors/qemu/twin-terms.ts';
 
 /** As QEMU 10 says it. */

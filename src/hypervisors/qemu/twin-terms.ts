@@ -5,7 +5,7 @@ import { asDefinition, differenceBetween, type VmDefinition } from './definition
 import { checkPeerArguments, checkWords } from './launch-arguments.ts';
 import { asMonitors, type Monitor } from './monitors.ts';
 import { asTapLinks, type TapLink } from './twin/networks.ts';
-import { plainTaps } from './tap-links.ts';
+import { plainTaps } from './twin/tap-links.ts';
 
 export interface TwinTerms {
   readonly args: readonly string[];

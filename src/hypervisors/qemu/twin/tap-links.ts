@@ -5,10 +5,10 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
-import { DwcpError } from '../../util/errors.ts';
-import { type CommandOption, Settings } from './command-line.ts';
-import { interfaceOf, readNetworks, type TapLink } from './twin/networks.ts';
-import type { Qmp } from './qmp.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import { interfaceOf, readNetworks, type TapLink } from './networks.ts';
+import type { Qmp } from '../qmp.ts';
 
 const run = promisify(execFile);
 
