@@ -49,7 +49,7 @@ import {
 } from './qemu/run-directory.ts';
 import { noteStanding } from './qemu/standing.ts';
 import { connectTaps } from './qemu/twin/tap-links.ts';
-import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin-terms.ts';
+import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
 import { longPath } from './short-path.ts';
 

@@ -5,7 +5,7 @@ import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qe
 import { asTapLinks, networkOption, readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
-import { readTwinTerms } from '../../src/hypervisors/qemu/twin-terms.ts';
+import { readTwinTerms } from '../../src/hypervisors/qemu/twin/twin-terms.ts';
 
 /** As QEMU 10 says it. */
 const INFO = `hub 0

@@ -1,11 +1,11 @@
 /** The launch settings of a twin, validated because they come from a peer. */
-import { DwcpError } from '../../util/errors.ts';
-import { readCommandLine, writeCommandLine } from './command-line.ts';
-import { asDefinition, differenceBetween, type VmDefinition } from './definition.ts';
-import { checkPeerArguments, checkWords } from './launch-arguments.ts';
-import { asMonitors, type Monitor } from './monitors.ts';
-import { asTapLinks, type TapLink } from './twin/networks.ts';
-import { plainTaps } from './twin/tap-links.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { readCommandLine, writeCommandLine } from '../command-line.ts';
+import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
+import { checkPeerArguments, checkWords } from '../launch-arguments.ts';
+import { asMonitors, type Monitor } from '../monitors.ts';
+import { asTapLinks, type TapLink } from './networks.ts';
+import { plainTaps } from './tap-links.ts';
 
 export interface TwinTerms {
   readonly args: readonly string[];
