@@ -10,7 +10,7 @@ import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { twinArguments } from '../../src/hypervisors/qemu/twin.ts';
+import { twinArguments } from '../../src/hypervisors/qemu/twin/twin.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { kill } from './waiting.ts';
 

@@ -44,7 +44,7 @@ import {
   removeRunDirectory,
 } from './run-directory.ts';
 import { giveBack, noteStanding } from './standing.ts';
-import { twinArguments } from './twin.ts';
+import { twinArguments } from './twin/twin.ts';
 
 /** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
 const END_WITHIN_MS = 30_000;

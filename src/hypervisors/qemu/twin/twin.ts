@@ -2,13 +2,13 @@
  * The twin's command line: the VM's original arguments plus every change made at run time. A change that no argument
  * can express is refused by name before anything moves.
  */
-import { withNodes } from './twin/block-nodes.ts';
-import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
-import type { DeviceDefinition, MediumDefinition, VmDefinition } from './definition.ts';
-import { devicePaths } from './twin/device-paths.ts';
-import { withPlaces, withUsbPorts } from './twin/device-places.ts';
-import { withDrives } from './twin/drives.ts';
-import { type Network, networkOption } from './twin/networks.ts';
+import { withNodes } from './block-nodes.ts';
+import { type CommandOption, readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
+import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
+import { devicePaths } from './device-paths.ts';
+import { withPlaces, withUsbPorts } from './device-places.ts';
+import { withDrives } from './drives.ts';
+import { type Network, networkOption } from './networks.ts';
 import {
   deviceOption,
   inOrder,
@@ -17,8 +17,8 @@ import {
   type PluggedDevice,
   readPlugged,
   refuseModule,
-} from './twin/plugged-devices.ts';
-import type { Qmp } from './qmp.ts';
+} from './plugged-devices.ts';
+import type { Qmp } from '../qmp.ts';
 
 export interface TwinParts {
   readonly qmp: Qmp;
