@@ -4,7 +4,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { QemuFeeder } from '../../src/hypervisors/qemu/feeder.ts';
+import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 

@@ -20,7 +20,7 @@ import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import type { RamFile } from './direct/ram-files.ts';
 import { KeptDisks } from './disks/kept-disks.ts';
-import { QemuFeeder } from './feeder.ts';
+import { QemuFeeder } from './stream/feeder.ts';
 import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';

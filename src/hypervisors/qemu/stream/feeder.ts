@@ -12,17 +12,17 @@ import {
   type NativeRegion,
   openQemuTarget,
   type QemuTargetEvent,
-} from '../../native.ts';
-import type { IncomingOptions } from '../../ports/hypervisor.ts';
-import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../ports/transport.ts';
-import { Feeding, type PagesToFeed, weightOfZeros } from '../../protocols/qemu/feeding.ts';
-import { encodeReport, encodeReturn } from '../../protocols/qemu/return-frames.ts';
-import { pagesTransferId, stagingBytes } from '../../protocols/qemu/staging.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { holdRoom } from '../room.ts';
-import { WINDOW_BYTES } from './carrier.ts';
-import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from './landed-digests.ts';
-import { PAGE_BYTES } from './memory.ts';
+} from '../../../native.ts';
+import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
+import { Feeding, type PagesToFeed, weightOfZeros } from '../../../protocols/qemu/feeding.ts';
+import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
+import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { holdRoom } from '../../room.ts';
+import { WINDOW_BYTES } from '../carrier.ts';
+import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
+import { PAGE_BYTES } from '../memory.ts';
 
 /** The interval between feeds during the first round, which may take minutes. */
 const LOOK_EVERY_MS = 250;
