@@ -2,7 +2,7 @@
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import { promised } from '../../../util/promised.ts';
 import type { QemuGuest } from '../guest.ts';
-import { openQemuOutgoing } from '../outgoing.ts';
+import { openQemuOutgoing } from '../stream/outgoing.ts';
 import { DiskSender } from './disk-sender.ts';
 import { startDiskServer, stopDiskServer } from './disk-server.ts';
 import { type CopiedDisk, readDiskTerms, readOffers } from './disk-terms.ts';

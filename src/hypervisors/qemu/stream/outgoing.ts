@@ -10,18 +10,18 @@ import type {
   OutgoingOptions,
   RoundReport,
   TransferProgress,
-} from '../../ports/hypervisor.ts';
-import { goesByPages } from '../../protocols/qemu/staging.ts';
-import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { complete, promised } from '../../util/promised.ts';
-import * as fence from '../process-fence.ts';
-import { holdRoom, roomBytes } from '../room.ts';
-import { type Carrier, POSTCOPY_WINDOW_BYTES, passThrough } from './carrier.ts';
-import { openDirectOutgoing } from './direct/outgoing.ts';
-import { commandLine } from './find-process.ts';
-import type { QemuGuest } from './guest.ts';
-import { PAGE_BYTES } from './memory.ts';
+} from '../../../ports/hypervisor.ts';
+import { goesByPages } from '../../../protocols/qemu/staging.ts';
+import { assert } from '../../../util/assert.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { complete, promised } from '../../../util/promised.ts';
+import * as fence from '../../process-fence.ts';
+import { holdRoom, roomBytes } from '../../room.ts';
+import { type Carrier, POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
+import { openDirectOutgoing } from '../direct/outgoing.ts';
+import { commandLine } from '../find-process.ts';
+import type { QemuGuest } from '../guest.ts';
+import { PAGE_BYTES } from '../memory.ts';
 import {
   awaitsSwitchover,
   isOver,
@@ -30,11 +30,11 @@ import {
   prepareMigration,
   queryMigration,
   throttleMigration,
-} from './migrate.ts';
-import { PageCarrier } from './page-carrier.ts';
-import type { Qmp, QmpEvent } from './qmp.ts';
-import { openRamDigests, type RamDigests } from './ram-digests.ts';
-import { Halt, noteStanding } from './standing.ts';
+} from '../migrate.ts';
+import { PageCarrier } from '../page-carrier.ts';
+import type { Qmp, QmpEvent } from '../qmp.ts';
+import { openRamDigests, type RamDigests } from '../ram-digests.ts';
+import { Halt, noteStanding } from '../standing.ts';
 
 const SAMPLE_INTERVAL_MS = 100;
 /**
