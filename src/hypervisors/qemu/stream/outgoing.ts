@@ -31,7 +31,7 @@ import {
   queryMigration,
   throttleMigration,
 } from '../migrate.ts';
-import { PageCarrier } from '../page-carrier.ts';
+import { PageCarrier } from './page-carrier.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
 import { openRamDigests, type RamDigests } from '../ram-digests.ts';
 import { Halt, noteStanding } from '../standing.ts';
