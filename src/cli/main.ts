@@ -9,7 +9,7 @@ import { addCancelCommand } from './commands/cancel.ts';
 import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
-import { addExplainCommand } from './commands/explain.ts';
+import { addExplainCommand } from './commands/placement/explain.ts';
 import { addForecastCommand } from './commands/forecast.ts';
 import { addGoalCommands } from './commands/goals.ts';
 import { addGroupCommands } from './commands/group.ts';

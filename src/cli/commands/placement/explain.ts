@@ -1,10 +1,10 @@
 /** `dwcp explain`: which hosts could have a VM, and why the others could not. */
 import type { Command } from 'commander';
-import type { HostVerdict, VmRules } from '../../ports/placement.ts';
-import { conflict } from '../../protocols/placement/conflict.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { addCommand, formatTable, printResult } from '../output.ts';
-import { describeRules } from '../vm-rules.ts';
+import type { HostVerdict, VmRules } from '../../../ports/placement.ts';
+import { conflict } from '../../../protocols/placement/conflict.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
+import { addCommand, formatTable, printResult } from '../../output.ts';
+import { describeRules } from '../../vm-rules.ts';
 
 export function addExplainCommand(program: Command): void {
   const about = 'which hosts could have a VM, and which rule forbids the others';
