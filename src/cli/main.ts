@@ -10,7 +10,7 @@ import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
 import { addExplainCommand } from './commands/placement/explain.ts';
-import { addForecastCommand } from './commands/forecast.ts';
+import { addForecastCommand } from './commands/placement/forecast.ts';
 import { addGoalCommands } from './commands/goals.ts';
 import { addGroupCommands } from './commands/group.ts';
 import { addHostCommands } from './commands/host.ts';

@@ -1,10 +1,10 @@
 /** `dwcp forecast`: what the links of an agent will carry. */
 import type { Command } from 'commander';
-import type { PeerForecast } from '../../ports/placement.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { formatRate } from '../../util/units.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { addCommand, formatTable, printResult } from '../output.ts';
+import type { PeerForecast } from '../../../ports/placement.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatRate } from '../../../util/units.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
+import { addCommand, formatTable, printResult } from '../../output.ts';
 
 export function addForecastCommand(program: Command): void {
   const about = 'what links will carry on average over the next 30 s';
