@@ -11,7 +11,7 @@ import { addDoctorCommand } from './commands/doctor.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
 import { addExplainCommand } from './commands/placement/explain.ts';
 import { addForecastCommand } from './commands/placement/forecast.ts';
-import { addGoalCommands } from './commands/goals.ts';
+import { addGoalCommands } from './commands/placement/goals.ts';
 import { addGroupCommands } from './commands/group.ts';
 import { addHostCommands } from './commands/host.ts';
 import { addKeysCommands } from './commands/keys.ts';

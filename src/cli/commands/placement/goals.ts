@@ -1,13 +1,13 @@
 /** `dwcp evacuate`, `dwcp place` and `dwcp rebalance`: each shows its plan, and then runs it. */
 import type { Command } from 'commander';
-import type { Plan, PlanGoal } from '../../ports/placement.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { parseBytes } from '../../util/units.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { msUntil } from '../deadline.ts';
-import { runAndFollow } from '../follow-plan.ts';
-import { addCommand, printResult } from '../output.ts';
-import { describePlan, lateMoves } from '../plan-display.ts';
+import type { Plan, PlanGoal } from '../../../ports/placement.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { parseBytes } from '../../../util/units.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
+import { msUntil } from '../../deadline.ts';
+import { runAndFollow } from '../../follow-plan.ts';
+import { addCommand, printResult } from '../../output.ts';
+import { describePlan, lateMoves } from '../../plan-display.ts';
 
 interface GoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
