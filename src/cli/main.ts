@@ -19,7 +19,7 @@ import { addLimitCommand } from './commands/limit.ts';
 import { addMigrateCommand } from './commands/migrate.ts';
 import { addMigrationsCommand } from './commands/migrations.ts';
 import { addModeCommand } from './commands/mode.ts';
-import { addPlanCommands } from './commands/plan.ts';
+import { addPlanCommands } from './commands/placement/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';

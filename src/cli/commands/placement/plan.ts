@@ -1,11 +1,11 @@
 /** `dwcp plan`, the plans of an agent, and `dwcp moves`, the moves of the whole group. */
 import type { Command } from 'commander';
-import type { GroupMove, Plan } from '../../ports/placement.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { formatSpan } from '../deadline.ts';
-import { runAndFollow } from '../follow-plan.ts';
-import { addCommand, formatTable, printResult } from '../output.ts';
-import { describeGoal } from '../plan-display.ts';
+import type { GroupMove, Plan } from '../../../ports/placement.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
+import { formatSpan } from '../../deadline.ts';
+import { runAndFollow } from '../../follow-plan.ts';
+import { addCommand, formatTable, printResult } from '../../output.ts';
+import { describeGoal } from '../../plan-display.ts';
 
 export function addPlanCommands(program: Command): void {
   const plan = program.command('plan').description('plans of moves');
