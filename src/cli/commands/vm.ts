@@ -9,7 +9,7 @@ import { describeSlowRoads } from '../memory-roads.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addLifeCommands, listDefined } from '../vm-life.ts';
-import { addSetCommand } from './vm-set.ts';
+import { addSetCommand } from './placement/vm-set.ts';
 
 interface ListOptions extends ConnectionOptions {
   readonly defined?: true;

@@ -1,9 +1,9 @@
 /** `dwcp vm set`: a VM's placement rules, which every plan obeys. */
 import type { Command } from 'commander';
-import { NO_RULES } from '../../ports/placement.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { addCommand, printResult } from '../output.ts';
-import { changedRules, describeRules, type RuleOptions } from '../vm-rules.ts';
+import { NO_RULES } from '../../../ports/placement.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
+import { addCommand, printResult } from '../../output.ts';
+import { changedRules, describeRules, type RuleOptions } from '../../vm-rules.ts';
 
 export function addSetCommand(vm: Command): void {
   const command = addCommand(
