@@ -23,7 +23,7 @@ import { addPlanCommands } from './commands/placement/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
-import { addSimCommands } from './commands/sim.ts';
+import { addSimCommands } from './commands/sim/sim.ts';
 import { addStatusCommand } from './commands/status.ts';
 import { addUiCommand } from './commands/ui.ts';
 import { addVmCommands } from './commands/vm.ts';

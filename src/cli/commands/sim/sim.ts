@@ -5,20 +5,20 @@ import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
-import type { SeedReport } from '../../../sim/campaign/seed-run.ts';
-import type { Replay } from '../../../sim/replay.ts';
-import type { ReplayFit } from '../../../sim/world/decisions.ts';
-import type { SimulateOptions } from '../../../sim/world/simulate.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { currentCommit } from '../commit.ts';
-import { readText, writeText } from '../files.ts';
-import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
-import { openReplay } from '../sim/replay-file.ts';
-import { parseCount, parseSeeds, parseShard } from '../sim/seeds.ts';
-import { loadTools } from '../sim/tools.ts';
-import { addViewCommand } from '../sim/view.ts';
-import { addMuseumCommand } from './sim-museum.ts';
-import { addTwinsCommand } from './sim-twins.ts';
+import type { SeedReport } from '../../../../sim/campaign/seed-run.ts';
+import type { Replay } from '../../../../sim/replay.ts';
+import type { ReplayFit } from '../../../../sim/world/decisions.ts';
+import type { SimulateOptions } from '../../../../sim/world/simulate.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { currentCommit } from '../../commit.ts';
+import { readText, writeText } from '../../files.ts';
+import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
+import { openReplay } from '../../sim/replay-file.ts';
+import { parseCount, parseSeeds, parseShard } from '../../sim/seeds.ts';
+import { loadTools } from '../../sim/tools.ts';
+import { addViewCommand } from '../../sim/view.ts';
+import { addMuseumCommand } from '../sim-museum.ts';
+import { addTwinsCommand } from '../sim-twins.ts';
 
 export function addSimCommands(program: Command): void {
   const sim = program
