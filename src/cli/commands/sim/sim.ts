@@ -17,7 +17,7 @@ import { openReplay } from '../../sim/replay-file.ts';
 import { parseCount, parseSeeds, parseShard } from '../../sim/seeds.ts';
 import { loadTools } from '../../sim/tools.ts';
 import { addViewCommand } from '../../sim/view.ts';
-import { addMuseumCommand } from '../sim-museum.ts';
+import { addMuseumCommand } from './sim-museum.ts';
 import { addTwinsCommand } from '../sim-twins.ts';
 
 export function addSimCommands(program: Command): void {

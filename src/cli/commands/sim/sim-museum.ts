@@ -4,14 +4,14 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
-import type { Bug } from '../../../sim/museum/bug.ts';
-import type { BugReport } from '../../../sim/museum/museum.ts';
-import type { Replay } from '../../../sim/replay.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { currentCommit } from '../commit.ts';
-import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { parseCount } from '../sim/seeds.ts';
-import { loadTools } from '../sim/tools.ts';
+import type { Bug } from '../../../../sim/museum/bug.ts';
+import type { BugReport } from '../../../../sim/museum/museum.ts';
+import type { Replay } from '../../../../sim/replay.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { currentCommit } from '../../commit.ts';
+import { addCommand, type JsonOption, printResult } from '../../output.ts';
+import { parseCount } from '../../sim/seeds.ts';
+import { loadTools } from '../../sim/tools.ts';
 
 interface MuseumOptions extends JsonOption {
   readonly only?: string;
