@@ -18,7 +18,7 @@ import { parseCount, parseSeeds, parseShard } from '../../sim/seeds.ts';
 import { loadTools } from '../../sim/tools.ts';
 import { addViewCommand } from '../../sim/view.ts';
 import { addMuseumCommand } from './sim-museum.ts';
-import { addTwinsCommand } from '../sim-twins.ts';
+import { addTwinsCommand } from './sim-twins.ts';
 
 export function addSimCommands(program: Command): void {
   const sim = program

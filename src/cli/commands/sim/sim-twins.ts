@@ -2,9 +2,9 @@
 import { availableParallelism } from 'node:os';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
-import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { parseCount, parseShard } from '../sim/seeds.ts';
-import { loadTools } from '../sim/tools.ts';
+import { addCommand, type JsonOption, printResult } from '../../output.ts';
+import { parseCount, parseShard } from '../../sim/seeds.ts';
+import { loadTools } from '../../sim/tools.ts';
 
 interface TwinsCommandOptions extends JsonOption {
   readonly workers?: string;
