@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { LINK_MODES, type LinkMode } from '../../src/ports/link-mode.ts';
+import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
 import {
   type ModeDecision,
   ModeGovernor,
   type ModePolicy,
   type ModeView,
-} from '../../src/protocols/link/mode-governor.ts';
+} from '../../../src/protocols/link/mode-governor.ts';
 
 const SECOND_US = 1_000_000;
 const MINUTE_US = 60 * SECOND_US;
