@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { LINK_MODES, type LinkMode } from '../../src/ports/link-mode.ts';
-import { classify, MODE_THRESHOLDS, ModeJudge } from '../../src/protocols/link/mode-judge.ts';
-import type { Bounds, PathSample } from '../../src/protocols/link/mode-path.ts';
+import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
+import { classify, MODE_THRESHOLDS, ModeJudge } from '../../../src/protocols/link/mode-judge.ts';
+import type { Bounds, PathSample } from '../../../src/protocols/link/mode-path.ts';
 
 const GBIT = 125e6;
 const exactly = (value: number): Bounds => ({ least: value, most: value });
