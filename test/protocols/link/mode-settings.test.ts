@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LINK_MODES } from '../../src/ports/link-mode.ts';
-import { settingsOf } from '../../src/protocols/link/mode-settings.ts';
+import { LINK_MODES } from '../../../src/ports/link-mode.ts';
+import { settingsOf } from '../../../src/protocols/link/mode-settings.ts';
 
 const AUTO = { streams: 'auto', congestionControl: 'auto', chunkBytes: 'auto' } as const;
 
