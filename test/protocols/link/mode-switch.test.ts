@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LinkMode } from '../../src/ports/link-mode.ts';
+import type { LinkMode } from '../../../src/ports/link-mode.ts';
 import {
   MODE_STEPS,
   type ModeStep,
   ModeSwitch,
   type ModeSwitchEffect,
   type ModeSwitchInput,
-} from '../../src/protocols/link/mode-switch.ts';
+} from '../../../src/protocols/link/mode-switch.ts';
 
 const PATIENCE_US = 1000;
 
