@@ -5,12 +5,12 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { commandLine, socketOwner } from '../../src/hypervisors/qemu/find-process.ts';
-import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
-import { comesTo } from './operator.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { commandLine, socketOwner } from '../../../src/hypervisors/qemu/find-process.ts';
+import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
+import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import { comesTo } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
