@@ -7,12 +7,12 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
-import type { MigrationProgress } from '../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { allPids, commandLine } from '../../src/hypervisors/qemu/find-process.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
-import { comesTo, OPERATORS_MONITOR, statusOf, tell } from './operator.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import type { MigrationProgress } from '../../../src/api.ts';
+import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
+import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import { comesTo, OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
