@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { MigrationReceipt } from '../../src/api.ts';
-import { type DemoClient, type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { type LinuxGuest, linuxMachine } from '../../src/cli/demo/linux-guest.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import { armFailPoint, type FailPoint, isArmed } from './faults/fail-point.ts';
+import type { MigrationReceipt } from '../../../src/api.ts';
+import { type DemoClient, type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { type LinuxGuest, linuxMachine } from '../../../src/cli/demo/linux-guest.ts';
+import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
+import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';
 
 const MIB = 2 ** 20;
 const HURRIED = { to: 'b', maxDowntimeMs: 20, maxBandwidth: 48_000_000, allowPostcopy: true };
@@ -33,7 +33,7 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
   let directory = '';
   const cluster = await startDemoCluster({
     settings: { qemu: busy.qemu, link: { mode: 'datacenter' } },
-    program: fileURLToPath(new URL('./faults/faulty-agent.js', import.meta.url)),
+    program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (of, node) => {
       directory = of;
       return { DWCP_FAIL_POINT: failPoint(of, node) };
