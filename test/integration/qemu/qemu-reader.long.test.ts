@@ -13,7 +13,7 @@ import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import { kill } from '../../hypervisors/waiting.ts';
-import { readerDisk } from '../reader-disk.ts';
+import { readerDisk } from './reader-disk.ts';
 
 const MEMORY_BYTES = 192 * 2 ** 20;
 const PAGES = MEMORY_BYTES / 4096;
