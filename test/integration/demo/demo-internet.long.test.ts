@@ -6,9 +6,9 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { namespacesLeft, processesWith, until } from '../lab/host-state.ts';
+import { namespacesLeft, processesWith, until } from '../../lab/host-state.ts';
 
-const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 
 interface InternetDemo {
