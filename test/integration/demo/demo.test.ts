@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const environment = { ...process.env, DWCP_NO_SETUP: '1' };
 
 interface DemoDocument {
