@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { Observable } from 'rxjs';
 import type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 import type { Cipher } from './ports/encryption.ts';
-import type { GroupChange, GroupMember, HostHealth } from './ports/group.ts';
+import type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
 import type {
   DiskWishes,
   GuestHandle,
@@ -28,7 +28,7 @@ import type { CallOptions } from './util/open-calls.ts';
 
 export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 export type { Cipher } from './ports/encryption.ts';
-export type { GroupChange, GroupMember, HostHealth } from './ports/group.ts';
+export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
 export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MoveCheck } from './ports/move-check.ts';

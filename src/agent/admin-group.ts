@@ -2,7 +2,7 @@
 import type { dwcp } from '#wire';
 import { recordFromWire, recordToWire } from '../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember } from '../api.ts';
-import type { GroupConsensus } from '../ports/group.ts';
+import type { GroupConsensus } from '../ports/group/group.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export function membersToWire(members: readonly GroupMember[]): {

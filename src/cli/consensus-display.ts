@@ -1,5 +1,5 @@
 /** How the group agrees, in lines for people. */
-import type { GroupConsensus, HostRepute } from '../ports/group.ts';
+import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
 
 /** No lines for an older agent, which does not say. */
 export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {

@@ -4,7 +4,7 @@ import type {
   VmOwnership,
 } from '../protocols/ownership/types.ts';
 import type { Completion } from '../util/errors.ts';
-import type { GroupConsensus } from './group.ts';
+import type { GroupConsensus } from './group/group.ts';
 
 /**
  * The replicated word on who may run which VM, as one host sees it. Only what this host has

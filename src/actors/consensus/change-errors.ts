@@ -1,5 +1,5 @@
 /** Why a change of the group is refused, in the words for its operator. */
-import type { GroupMember } from '../../ports/group.ts';
+import type { GroupMember } from '../../ports/group/group.ts';
 import type { OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 

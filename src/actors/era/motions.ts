@@ -1,5 +1,5 @@
 /** Motions for operators: what a change asks of the next era, what speaks against it, and how the motion is named. */
-import type { GroupChange } from '../../ports/group.ts';
+import type { GroupChange } from '../../ports/group/group.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';

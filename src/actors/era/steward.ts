@@ -4,7 +4,7 @@
  *
  *   idle -> collects keys -> proposes its consent -> (enough consents) watches the new era begin -> idle
  */
-import type { GroupChange } from '../../ports/group.ts';
+import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterCard } from '../../ports/signatures.ts';
 import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';

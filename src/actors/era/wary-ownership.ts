@@ -2,7 +2,7 @@
  * The ownership port with what distrust adds to it, so that a migration is the same under both engines: the source's fence
  * goes into the log, the destination's commit waits for that fence, and no VM is sent to a host in quarantine.
  */
-import type { HostRepute } from '../../ports/group.ts';
+import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunWords } from '../../ports/ownership.ts';
 import type {
   OwnershipAnswer,

@@ -8,7 +8,7 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
-import type { GroupMember, HostHealth } from '../../ports/group.ts';
+import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/ownership.ts';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';

@@ -1,5 +1,5 @@
 /** The reader of hosts: what each of the group says of itself, asked for when somebody plans. */
-import type { HostRepute } from '../../ports/group.ts';
+import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 
 export interface HostReader {

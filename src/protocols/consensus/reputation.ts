@@ -2,7 +2,7 @@
  * What one host thinks of the others. Suspicion comes from silence, slowness and unreadable messages: it proves nothing,
  * fades, and is told to no other host. A conviction comes from evidence, and stays.
  */
-import type { HostRepute } from '../../ports/group.ts';
+import type { HostRepute } from '../../ports/group/group.ts';
 
 const HALF_LIFE_US = 600_000_000;
 /** Suspicions within this time have one cause, and count once. */

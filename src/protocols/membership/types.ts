@@ -1,5 +1,5 @@
 /** What hosts say of each other, and what the core of membership hears and asks for. */
-import type { HostHealth } from '../../ports/group.ts';
+import type { HostHealth } from '../../ports/group/group.ts';
 import type { Rings } from './rings.ts';
 
 export type Health = HostHealth;
