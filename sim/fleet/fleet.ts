@@ -1,5 +1,5 @@
 /** A fleet: the shipped cores of membership and records on each of many hosts, which join, leave, crash and come back. */
-import type { Notary } from '../../src/ports/notary.ts';
+import type { Notary } from '../../src/ports/group/notary.ts';
 import { INCARNATIONS_PER_LIFE } from '../../src/protocols/membership/incarnation.ts';
 import { INTERVAL_US, Membership } from '../../src/protocols/membership/membership.ts';
 import { Rings } from '../../src/protocols/membership/rings.ts';

@@ -1,5 +1,5 @@
 /** The simulated twin of `Notary`: a checksum over signer and text, which a simulated liar does not compute. */
-import type { Notary } from '../../src/ports/notary.ts';
+import type { Notary } from '../../src/ports/group/notary.ts';
 import { nameHash } from '../../src/protocols/membership/name-hash.ts';
 
 const SHIFTS = [0, 8, 16, 24] as const;

@@ -1,5 +1,5 @@
 /** The shipped core of host records on each host of a fleet, beside what each host truly wrote. */
-import type { Notary } from '../../src/ports/notary.ts';
+import type { Notary } from '../../src/ports/group/notary.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
 import type { SimHost } from '../world/host.ts';

@@ -3,7 +3,7 @@
  * pure core, an actor, a `.proto` file of its own, and a line in `PROTOCOLS`.
  */
 import type { HostFigures } from '../ports/host-record.ts';
-import type { Notary } from '../ports/notary.ts';
+import type { Notary } from '../ports/group/notary.ts';
 import type { Ownership } from '../ports/ownership.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';

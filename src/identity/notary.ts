@@ -7,7 +7,7 @@
  * its death rests on that word.
  */
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
-import type { Notary } from '../ports/notary.ts';
+import type { Notary } from '../ports/group/notary.ts';
 import type { Credentials } from './credentials.ts';
 import { nodeIdOf } from './node-id.ts';
 

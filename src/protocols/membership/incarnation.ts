@@ -2,7 +2,7 @@
  * The proof of an incarnation: a host signs each one that it takes. So no other host can call a dead host alive, or
  * bury a living host under an incarnation too high to be contradicted.
  */
-import type { Notary } from '../../ports/notary.ts';
+import type { Notary } from '../../ports/group/notary.ts';
 import type { Statement } from './types.ts';
 
 /** A host raises its incarnation by one with each objection, and starts above all that it had before. */

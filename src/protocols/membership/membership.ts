@@ -8,7 +8,7 @@
  * Only a host that asked in vain itself may say that another one is dead, and only while it hears anybody at all:
  * whoever hears nobody cannot tell whether the others died or its own network did.
  */
-import type { Notary } from '../../ports/notary.ts';
+import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import { Gossip } from './gossip.ts';
 import { incarnationText, isProven } from './incarnation.ts';

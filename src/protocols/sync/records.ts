@@ -5,7 +5,7 @@
  *
  * No step remembers the one before, so a lost message costs a round and nothing else.
  */
-import type { Notary } from '../../ports/notary.ts';
+import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import { type HeldRecord, RecordTable, recordText } from './record-table.ts';
 import type { RecordEffect, RecordInput, RecordMessage, TravellingRecord } from './record-types.ts';
