@@ -4,7 +4,7 @@
  */
 import type { HostFigures } from '../ports/host-record.ts';
 import type { Notary } from '../ports/group/notary.ts';
-import type { Ownership } from '../ports/ownership.ts';
+import type { Ownership } from '../ports/group/ownership.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { AppliedLog } from './consensus/applied-log.ts';

@@ -2,7 +2,7 @@
  * What this host has applied of its group's log, whoever applies it. A host that gets a vote has two for a while: it
  * goes on with what it follows until its new replica has come as far, and nobody here sees the state go back.
  */
-import type { GroupView } from '../../ports/ownership.ts';
+import type { GroupView } from '../../ports/group/ownership.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';

@@ -5,7 +5,7 @@
  *   idle -> asked (the log has not answered) -> watching -> idle
  */
 import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/ownership/seating.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';

@@ -1,6 +1,6 @@
 /** A shelf: the documents of one kind in the group's log, as checked values by name. */
 import type { z } from 'zod';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { LoggedDocument } from '../../protocols/ownership/documents.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';

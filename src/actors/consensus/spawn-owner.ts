@@ -1,5 +1,5 @@
 /** The ownership log of one host: its machine, the replica that feeds it, and the owner before both. */
-import type { GroupView, Ownership } from '../../ports/ownership.ts';
+import type { GroupView, Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type {

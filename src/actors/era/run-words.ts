@@ -3,7 +3,7 @@
  * logs the word, so that the destination cannot deny it later. Under Raft the authenticated link is enough.
  */
 import { dwcp } from '#wire';
-import type { RunWords } from '../../ports/ownership.ts';
+import type { RunWords } from '../../ports/group/ownership.ts';
 import {
   cardFromWire,
   type HostSignature,

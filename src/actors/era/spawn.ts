@@ -1,5 +1,5 @@
 /** This host in its group: the owner before the engine of the present era, and the actors that change eras. */
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { EngineParts, EngineWiring } from '../consensus/engine.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';

@@ -3,7 +3,7 @@
  * goes into the log, the destination's commit waits for that fence, and no VM is sent to a host in quarantine.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
-import type { GroupView, Ownership, RunWords } from '../../ports/ownership.ts';
+import type { GroupView, Ownership, RunWords } from '../../ports/group/ownership.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,

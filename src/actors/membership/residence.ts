@@ -1,5 +1,5 @@
 /** Keeps the log's word of where this host listens true, and the links where the log says that the others do. */
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { isAnyAddress, type PeerBook } from './peers.ts';

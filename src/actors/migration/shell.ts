@@ -1,7 +1,7 @@
 /** What both halves of a migration do alike: storage, the log, timers and the peer, for a pure machine. */
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { CommonEffect, CommonInput } from '../../protocols/migration/types.ts';

@@ -3,7 +3,7 @@
  * A failed start is unregistered again.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellWord } from '../../util/input/name.ts';

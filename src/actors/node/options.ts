@@ -1,5 +1,5 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { CpuBudget } from './governor.ts';

@@ -9,7 +9,7 @@ import {
   type StartNodeOptions,
 } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { SnapshotDigest } from '../../ports/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';

@@ -3,7 +3,7 @@
  * and after a restart the guest and the log tell what became of it.
  */
 import type { MigrationReceipt } from '../../api.ts';
-import type { Ownership } from '../../ports/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { MoveReport } from '../../protocols/placement/plan-run.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';

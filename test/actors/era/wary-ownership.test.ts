@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { simulatedCard } from '../../../sim/pbft/parts.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { WaryOwnership } from '../../../src/actors/era/wary-ownership.ts';
-import type { Ownership } from '../../../src/ports/ownership.ts';
+import type { Ownership } from '../../../src/ports/group/ownership.ts';
 import type { EngineName } from '../../../src/protocols/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 

@@ -2,7 +2,7 @@
  * One ownership machine that several hosts share: a log without a log, for tests of what stands on
  * the {@link Ownership} port. A command is applied when `defer` lets it, in the order of proposals.
  */
-import type { GroupView, Ownership } from '../../../src/ports/ownership.ts';
+import type { GroupView, Ownership } from '../../../src/ports/group/ownership.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type {

@@ -2,9 +2,9 @@ import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../protocols/ownership/types.ts';
-import type { Completion } from '../util/errors.ts';
-import type { GroupConsensus } from './group/group.ts';
+} from '../../protocols/ownership/types.ts';
+import type { Completion } from '../../util/errors.ts';
+import type { GroupConsensus } from './group.ts';
 
 /**
  * The replicated word on who may run which VM, as one host sees it. Only what this host has
