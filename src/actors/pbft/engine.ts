@@ -1,5 +1,5 @@
 /** PBFT as the engine of an era: the same ownership, among hosts that do not trust each other. */
-import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
+import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import { OwnWord } from '../../protocols/consensus/own-word.ts';
 import { succeeded } from '../../util/errors.ts';
 import {

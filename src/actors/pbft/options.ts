@@ -1,4 +1,4 @@
-import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
+import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import type { Signatures, VoterCard } from '../../ports/signatures.ts';
 import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';

@@ -1,5 +1,5 @@
 /** A standalone member of a group whose hosts do not trust each other. */
-import type { OpenedPbftLog } from '../../ports/pbft-log.ts';
+import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { promised } from '../../util/promised.ts';

@@ -1,6 +1,6 @@
 /** The durable log of one member: `pbft/NNN.log`, of which a checkpoint begins the next. */
 import type { Disk, DiskFile } from '../../ports/disk.ts';
-import type { OpenedPbftLog, PbftLog } from '../../ports/pbft-log.ts';
+import type { OpenedPbftLog, PbftLog } from '../../ports/group/pbft-log.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { openEraDisk } from '../era-disk.ts';
