@@ -10,7 +10,7 @@ import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
-import type { RaftLog } from '../../src/ports/raft-log.ts';
+import type { RaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';

@@ -1,5 +1,5 @@
 /** What a log said is durable it has when it is opened again, or it says what it may have lost. */
-import type { RaftLog, RaftWrite } from '../../src/ports/raft-log.ts';
+import type { RaftLog, RaftWrite } from '../../src/ports/group/raft-log.ts';
 import type { LogPosition } from '../../src/protocols/raft/log.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 

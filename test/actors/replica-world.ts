@@ -9,7 +9,7 @@ import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/m
 import type { ActorRef } from '../../src/actors/host/system.ts';
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
-import type { OpenedRaftLog } from '../../src/ports/raft-log.ts';
+import type { OpenedRaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';

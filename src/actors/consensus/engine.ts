@@ -3,7 +3,7 @@
  * migrations, knows neither of them.
  */
 import type { dwcp } from '#wire';
-import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/raft-log.ts';
+import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';

@@ -3,7 +3,7 @@
  * core knows them by stay inside.
  */
 import type { dwcp } from '#wire';
-import type { RaftWrite } from '../../ports/raft-log.ts';
+import type { RaftWrite } from '../../ports/group/raft-log.ts';
 import type { Input, ReadGuarantee, Role, Snapshot, TimerId } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 

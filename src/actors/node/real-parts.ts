@@ -7,7 +7,7 @@ import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import { capacityBytes } from '../../hypervisors/room.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
-import type { RaftLog } from '../../ports/raft-log.ts';
+import type { RaftLog } from '../../ports/group/raft-log.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';
 import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';

@@ -10,7 +10,7 @@ import {
 } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { SnapshotDigest } from '../../ports/raft-log.ts';
+import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';

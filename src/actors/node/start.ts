@@ -34,7 +34,7 @@ import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HostFigures } from '../../ports/host-record.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import type { SnapshotDigest } from '../../ports/raft-log.ts';
+import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { Flags } from '../../ports/rollout.ts';

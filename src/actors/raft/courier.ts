@@ -7,7 +7,7 @@
  * After any failure the chunks pass as they are, as they do to a follower that never says `takesBulk`.
  */
 import type { dwcp } from '#wire';
-import type { RaftLog, SnapshotCarrier } from '../../ports/raft-log.ts';
+import type { RaftLog, SnapshotCarrier } from '../../ports/group/raft-log.ts';
 import { STATE_LIMITS } from '../../ports/shared-state.ts';
 import type { SnapshotChunk } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';

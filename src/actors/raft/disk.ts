@@ -2,7 +2,7 @@
  * The order between a core and its disk: writes go out in the order in which the core asked for
  * them, come back in it, and a message leaves only when the write that it rests on is durable.
  */
-import type { RaftLog, RaftWrite } from '../../ports/raft-log.ts';
+import type { RaftLog, RaftWrite } from '../../ports/group/raft-log.ts';
 import type { Message, Send } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';

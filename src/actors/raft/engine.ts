@@ -2,7 +2,7 @@
  * Raft as the engine of an era. A host that votes when the era begins has a replica. Any other host follows a voter, and
  * gets its replica when an operator gives it a seat.
  */
-import type { OpenedRaftLog } from '../../ports/raft-log.ts';
+import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
 import type { Configuration, Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';

@@ -2,7 +2,7 @@
  * What a core has for the state machine, strictly in order: entries, a snapshot to take over, a
  * snapshot to cut. Taking one over waits for the disk, and everything behind it waits too.
  */
-import type { SnapshotDigest } from '../../ports/raft-log.ts';
+import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
 import { SessionMachine } from '../../protocols/raft/sessions/machine.ts';
 import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';

@@ -1,6 +1,6 @@
 /** What a replica is given: who it is, who the others are, and the ports it lives on. */
 import type { dwcp } from '#wire';
-import type { OpenedRaftLog, SnapshotDigest } from '../../ports/raft-log.ts';
+import type { OpenedRaftLog, SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';

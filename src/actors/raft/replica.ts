@@ -7,7 +7,7 @@
  * A halted replica answers and says nothing more; whose it is decides whether the host goes on.
  */
 import type { dwcp } from '#wire';
-import type { RaftWrite } from '../../ports/raft-log.ts';
+import type { RaftWrite } from '../../ports/group/raft-log.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
 import type {
   Command,

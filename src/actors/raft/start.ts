@@ -5,7 +5,7 @@
 import { mkdir } from 'node:fs/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
-import type { OpenedRaftLog } from '../../ports/raft-log.ts';
+import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
 import { founderNumbers } from '../../protocols/ownership/hosts.ts';

@@ -8,7 +8,7 @@
  *   an installed snapshot  alone: its name first, then the batch that lets the log go
  */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../ports/raft-log.ts';
+import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../ports/group/raft-log.ts';
 import { reaches } from '../../protocols/raft/damage.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';

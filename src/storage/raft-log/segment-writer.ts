@@ -3,7 +3,7 @@
  * batches, and its new length is synced first. So a file shorter than its headers say was cut.
  */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLogIdentity } from '../../ports/raft-log.ts';
+import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, type Outcome } from '../../util/errors.ts';
 import { ByteWriter } from './byte-writer.ts';

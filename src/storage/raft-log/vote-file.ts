@@ -3,7 +3,7 @@
  * be. The file holds two copies in separate blocks. Both are written before one sync, so either
  * copy alone holds every vote that was sent.
  */
-import type { RaftLogIdentity } from '../../ports/raft-log.ts';
+import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';

@@ -3,7 +3,7 @@
  * needs entries that are not at hand any more. Followers acknowledge, so that none gets more than it takes.
  */
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../../ports/raft-log.ts';
+import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
 import type { Entry } from '../../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from '../wire.ts';

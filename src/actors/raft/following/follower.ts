@@ -8,7 +8,7 @@
  * Nothing of it is kept on disk: after a restart it hears the state anew, and starts nothing before that.
  */
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../../ports/raft-log.ts';
+import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command, Snapshot } from '../../../protocols/raft/types.ts';

@@ -1,5 +1,5 @@
 /** The real twin of `SnapshotCarrier`: bulk state in a space that the embedder does not see. */
-import type { SnapshotCarrier } from '../../../ports/raft-log.ts';
+import type { SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import type { OpenRaftLog } from '../../consensus/engine.ts';

@@ -4,8 +4,8 @@ import type {
   PersistSnapshotChunk,
   Restored,
   Snapshot,
-} from '../protocols/raft/types.ts';
-import type { Completion } from '../util/errors.ts';
+} from '../../protocols/raft/types.ts';
+import type { Completion } from '../../util/errors.ts';
 
 /** The writes of a Raft core, which must be performed strictly in order. */
 export type RaftWrite =
