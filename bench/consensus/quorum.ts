@@ -1,6 +1,6 @@
 /** What it costs to believe a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
 import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
-import type { SignatureCheck } from '../../src/ports/signatures.ts';
+import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import { certificateChecks, type Rules } from '../../src/protocols/pbft/certificate.ts';
 import { Gate } from '../../src/protocols/pbft/gate.ts';
 import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';

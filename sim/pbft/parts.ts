@@ -1,6 +1,6 @@
 /** What a whole agent needs for PBFT on a simulated host: the shipped log on its disk, and keys that cost no time. */
 import type { Keyring, OpenedKeys, PbftParts } from '../../src/actors/pbft/options.ts';
-import type { VoterCard } from '../../src/ports/signatures.ts';
+import type { VoterCard } from '../../src/ports/group/signatures.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import type { Signer } from '../../src/protocols/consensus/hand-over.ts';
 import { openPbftLogOfEra } from '../../src/storage/pbft-log/open.ts';

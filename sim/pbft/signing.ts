@@ -1,6 +1,6 @@
 /** Signatures of a simulation: as long as real ones, and bound to statement and signer. No lie signs for another member. */
 import { hash } from 'node:crypto';
-import type { SignatureCheck } from '../../src/ports/signatures.ts';
+import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import { isEqual } from '../../src/protocols/pbft/bytes.ts';
 import type { MemberId } from '../../src/protocols/pbft/types.ts';
 

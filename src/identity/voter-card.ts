@@ -3,7 +3,7 @@
  * enough to trace a vote to a node.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
-import type { VoterCard } from '../ports/signatures.ts';
+import type { VoterCard } from '../ports/group/signatures.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';

@@ -1,6 +1,6 @@
 /** Ed25519 on the threads of libuv, so that a host with much to check still answers. */
 import { createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
-import type { SignatureCheck, Signatures } from '../ports/signatures.ts';
+import type { SignatureCheck, Signatures } from '../ports/group/signatures.ts';
 import { DwcpError, failed, succeeded } from '../util/errors.ts';
 
 export interface GroupKeys {

@@ -3,7 +3,7 @@
  * change: a host that answers runs, is connected, and has a version that knows eras.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';

@@ -5,7 +5,7 @@
  *   idle -> collects keys -> proposes its consent -> (enough consents) watches the new era begin -> idle
  */
 import type { GroupChange } from '../../ports/group/group.ts';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
 import {

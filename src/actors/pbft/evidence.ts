@@ -1,7 +1,7 @@
 /** Evidence as a document: kept by the host that found it, checked by anybody with the authority's certificate. */
 import { z } from 'zod';
 import { checkCard } from '../../identity/voter-card.ts';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { judge } from '../../protocols/pbft/evidence/evidence.ts';

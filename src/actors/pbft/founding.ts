@@ -3,7 +3,7 @@
  * so that whoever shows two keys is found out before anything rests on one of them.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
 import type { Genesis } from './options.ts';
 

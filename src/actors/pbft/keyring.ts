@@ -2,7 +2,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { checkCard, issueCard } from '../../identity/voter-card.ts';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,5 +1,5 @@
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
-import type { Signatures, VoterCard } from '../../ports/signatures.ts';
+import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';
 import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { Era } from '../../protocols/ownership/types.ts';

@@ -5,7 +5,7 @@
  *   founding (not everybody's key is known) -> running -> halted (the disk failed)
  */
 
-import type { Signatures, VoterCard } from '../../ports/signatures.ts';
+import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';
 import { checkedLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';

@@ -1,6 +1,6 @@
 /** The hand-over: the voters' signed word on the state with which an era ended. A quorum of them founds the next era. */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { EngineName } from '../ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
 

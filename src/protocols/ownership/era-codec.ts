@@ -1,5 +1,5 @@
 /** Eras, motions and testimonies as bytes, in the manner of `codec.ts`. */
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
 

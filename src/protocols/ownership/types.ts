@@ -6,7 +6,7 @@
  * nothing. No command carries a clock, and none takes a VM from a host by itself: ownership leaves a
  * host by a migration that this host fenced for, or by an operator's claim.
  */
-import type { VoterCard } from '../../ports/signatures.ts';
+import type { VoterCard } from '../../ports/group/signatures.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
 export interface VmOwnership {

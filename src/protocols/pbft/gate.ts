@@ -3,7 +3,7 @@
  * the same votes come alone, in certificates, and in every VIEW-CHANGE of a NEW-VIEW.
  */
 
-import type { SignatureCheck } from '../../ports/signatures.ts';
+import type { SignatureCheck } from '../../ports/group/signatures.ts';
 import { isEqual } from './bytes.ts';
 import type { Effect, MemberId } from './types.ts';
 

@@ -1,5 +1,5 @@
 /** The vocabulary of practical Byzantine fault tolerance (Castro and Liskov 1999), with signatures. */
-import type { SignatureCheck } from '../../ports/signatures.ts';
+import type { SignatureCheck } from '../../ports/group/signatures.ts';
 
 /** A host's place among the group's hosts, by name, from 1 on. */
 export type MemberId = number;

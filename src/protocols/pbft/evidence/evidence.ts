@@ -8,7 +8,7 @@
  *   PRE-PREPARE other than what the own NEW-VIEW gives                  that primary
  */
 
-import type { SignatureCheck } from '../../../ports/signatures.ts';
+import type { SignatureCheck } from '../../../ports/group/signatures.ts';
 import { innerChecks, isSound, type Rules, viewChangesIn } from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
 import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from '../types.ts';

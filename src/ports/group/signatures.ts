@@ -1,4 +1,4 @@
-import type { Completion } from '../util/errors.ts';
+import type { Completion } from '../../util/errors.ts';
 
 /** Somebody's claim that a member signed something. */
 export interface SignatureCheck {
