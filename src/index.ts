@@ -32,7 +32,7 @@ export type {
 } from './api.ts';
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
-export type { HostRecord } from './ports/host-record.ts';
+export type { HostRecord } from './ports/group/host-record.ts';
 export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
 export type {
   PublishOptions,

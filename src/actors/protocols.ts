@@ -2,7 +2,7 @@
  * The protocols that hosts speak with each other beside links, migrations and the log of the group. A new protocol is a
  * pure core, an actor, a `.proto` file of its own, and a line in `PROTOCOLS`.
  */
-import type { HostFigures } from '../ports/host-record.ts';
+import type { HostFigures } from '../ports/group/host-record.ts';
 import type { Notary } from '../ports/group/notary.ts';
 import type { Ownership } from '../ports/group/ownership.ts';
 import type { Random } from '../ports/random.ts';

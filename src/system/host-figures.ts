@@ -1,7 +1,7 @@
 /** This host's figures, from the kernel and the installed package. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
-import type { HostFigures } from '../ports/host-record.ts';
+import type { HostFigures } from '../ports/group/host-record.ts';
 
 /** Versions are read once: an upgrade replaces the files under a running agent. */
 export function hostFigures(roomBytes: () => number): () => HostFigures {

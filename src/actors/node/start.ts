@@ -32,7 +32,7 @@ import { expiringSoon } from '../../identity/expiry.ts';
 import { CertificateNotary } from '../../identity/notary.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { HostFigures } from '../../ports/host-record.ts';
+import type { HostFigures } from '../../ports/group/host-record.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';

@@ -1,7 +1,7 @@
 /** The node's state for outside readers. Only the node's actors write the view. */
 import { Subject } from 'rxjs';
 import type { GroupView, GuestStatus, HostHealth, MigrationStatus, NodeEvent } from '../../api.ts';
-import type { HostRecord } from '../../ports/host-record.ts';
+import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkModeStatus } from '../link/reports.ts';

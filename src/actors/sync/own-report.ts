@@ -1,5 +1,5 @@
 /** What this host writes into its record, and which changes cannot wait for the next renewal. */
-import type { HostReport } from '../../ports/host-record.ts';
+import type { HostReport } from '../../ports/group/host-record.ts';
 import type { ProtocolParts } from '../protocols.ts';
 
 const ROOM_SHARE = 0.1;

@@ -1,6 +1,6 @@
 /** Host records as bytes. What a peer sends is checked here, once. */
 import { dwcp } from '#wire';
-import type { HostRecord, HostReport } from '../../ports/host-record.ts';
+import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TravellingRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';

@@ -1,5 +1,5 @@
 /** The actor of host records: writes the record of this host, and holds those of all others. */
-import type { HostRecord } from '../../ports/host-record.ts';
+import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../protocols/sync/records.ts';
 import type { ActorContext } from '../host/system.ts';

@@ -1,5 +1,5 @@
 /** The members of the group that decides which host runs which VM, and the changes that an operator may make. */
-import type { HostRecord } from '../host-record.ts';
+import type { HostRecord } from './host-record.ts';
 
 /** A `suspect` host missed a probe and may still answer. A `dead` host never answered, but still owns its VMs. */
 export type HostHealth = 'alive' | 'suspect' | 'dead';
