@@ -19,7 +19,7 @@ import type { GroupView } from './ports/group/ownership.ts';
 import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
-import type { SharedState } from './ports/shared-state.ts';
+import type { SharedState } from './ports/group/shared-state.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 import type { Fencing, Vms } from './ports/vms.ts';

@@ -41,7 +41,7 @@ export type {
   StateProgress,
   StateReceipt,
   StateSummary,
-} from './ports/shared-state.ts';
+} from './ports/group/shared-state.ts';
 export { DwcpError, type ErrorCode } from './util/errors.ts';
 
 /** Starts a node on this host's kernel; rejects with a coded error and leaves nothing running. */

@@ -8,7 +8,7 @@ import { WaryOwnership } from '../../src/actors/era/wary-ownership.ts';
 import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
 import { StateCarrier } from '../../src/actors/sync/state/carrier.ts';
 import { StateFace } from '../../src/actors/sync/state/face.ts';
-import type { StateName } from '../../src/ports/shared-state.ts';
+import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
 import { promised } from '../../src/util/promised.ts';
 import { Fleet, until } from '../integration/fleet.ts';

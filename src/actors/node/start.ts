@@ -38,7 +38,7 @@ import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { Flags } from '../../ports/rollout.ts';
-import type { SharedState } from '../../ports/shared-state.ts';
+import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';

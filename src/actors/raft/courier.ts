@@ -8,7 +8,7 @@
  */
 import type { dwcp } from '#wire';
 import type { RaftLog, SnapshotCarrier } from '../../ports/group/raft-log.ts';
-import { STATE_LIMITS } from '../../ports/shared-state.ts';
+import { STATE_LIMITS } from '../../ports/group/shared-state.ts';
 import type { SnapshotChunk } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ReplicaMessage } from '../consensus/messages.ts';

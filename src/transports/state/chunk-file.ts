@@ -4,7 +4,7 @@
  */
 import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
-import { STATE_LIMITS, type StateChunk } from '../../ports/shared-state.ts';
+import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const PAGE_BYTES = 4_096;

@@ -2,7 +2,7 @@
 import { rename, rm } from 'node:fs/promises';
 import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
 import type { Region } from '../../ports/memory.ts';
-import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/shared-state.ts';
+import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES, paddedBytes, shelfError, verified, withFile } from './chunk-file.ts';

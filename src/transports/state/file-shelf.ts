@@ -9,7 +9,7 @@ import {
   type StateManifest,
   type StateName,
   type StateShelf,
-} from '../../ports/shared-state.ts';
+} from '../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { complete } from '../../util/promised.ts';

@@ -4,7 +4,7 @@
  */
 import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { STATE_LIMITS, type StateChunk } from '../../ports/shared-state.ts';
+import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { areChunks, pack, paddedBytes, unpack, verified, withFile } from './chunk-file.ts';
 

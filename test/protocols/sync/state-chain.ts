@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { calmPlan, World } from '../../../sim/index.ts';
 import { decodeState, encodeState } from '../../../src/actors/sync/state/wire.ts';
-import type { ChunkTransfer, StateProgress } from '../../../src/ports/shared-state.ts';
+import type { ChunkTransfer, StateProgress } from '../../../src/ports/group/shared-state.ts';
 import { BulkState } from '../../../src/protocols/sync/state/bulk-state.ts';
 import type { StateEffect, StateInput } from '../../../src/protocols/sync/state/types.ts';
 import { DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';

@@ -9,7 +9,7 @@ import {
   type StateProgress,
   type StateReceipt,
   type StateSummary,
-} from '../../../ports/shared-state.ts';
+} from '../../../ports/group/shared-state.ts';
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
 import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { assert } from '../../../util/assert.ts';

@@ -6,7 +6,7 @@ import type {
   StateManifest,
   StateProgress,
   StateShelf,
-} from '../../../ports/shared-state.ts';
+} from '../../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../../ports/transport.ts';
 import { BulkState } from '../../../protocols/sync/state/bulk-state.ts';
 import type { StateEffect, StateInput } from '../../../protocols/sync/state/types.ts';

@@ -5,7 +5,7 @@
  *     '----------^---------^----------^          offers, with the hash of each chunk
  */
 import type { RandomStream } from '../../../ports/random.ts';
-import { STATE_LIMITS, type StateManifest } from '../../../ports/shared-state.ts';
+import { STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
 import { Chain, PATIENCE_US } from './chain.ts';
 import { Fetch } from './fetch.ts';
 import { Supply } from './supply.ts';

@@ -9,7 +9,7 @@ import type {
   LandingEvent,
   StateChunk,
   StateManifest,
-} from '../../../ports/shared-state.ts';
+} from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { byHash, type Offer, type Surroundings, storedBytesOf } from './types.ts';
 

@@ -1,5 +1,5 @@
 /** Chunks that peers want of this host. A want waits until its chunk is here and verified. */
-import type { ChunkTransfer, StateChunk } from '../../../ports/shared-state.ts';
+import type { ChunkTransfer, StateChunk } from '../../../ports/group/shared-state.ts';
 import type { Surroundings, Want } from './types.ts';
 
 interface Wish {

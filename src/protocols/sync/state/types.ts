@@ -6,7 +6,7 @@ import type {
   StateManifest,
   StateName,
   StateProgress,
-} from '../../../ports/shared-state.ts';
+} from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 
 /** From the origin to each receiver. So no hash passes through a third host. */

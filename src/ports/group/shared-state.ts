@@ -1,6 +1,6 @@
 /** Bulk state: named bytes that one host writes and hands to other hosts of its group. */
-import type { Completion, DwcpError } from '../util/errors.ts';
-import type { BulkLink } from './transport.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { BulkLink } from '../transport.ts';
 
 export const STATE_LIMITS = {
   /** The size of a chunk before compression. */
