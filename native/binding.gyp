@@ -77,7 +77,7 @@
         'binding/memory/region_wrap.cc',
         'binding/memory/tracker_wrap.cc',
         'memory/bus_guard.cc',
-        'memory/dirty_tracker.cc',
+        'memory/tracking/dirty_tracker.cc',
         'memory/file_holes.cc',
         'memory/huge_region.cc',
         'memory/injected_calls.cc',
