@@ -13,7 +13,7 @@
 #include <cerrno>
 #include <system_error>
 
-#include "memory/dirty_tracker.h"
+#include "memory/tracking/dirty_tracker.h"
 #include "memory/injected_calls.h"
 #include "memory/write_tracking.h"
 #include "memory/written_pages.h"

@@ -14,7 +14,7 @@
 #include <string>
 #include <system_error>
 
-#include "memory/dirty_tracker.h"
+#include "memory/tracking/dirty_tracker.h"
 #include "memory/page_table.h"
 #include "memory/process_hold.h"
 #include "memory/tracking_probe.h"

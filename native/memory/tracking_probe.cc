@@ -11,7 +11,7 @@
 #include <string>
 #include <system_error>
 
-#include "memory/dirty_tracker.h"
+#include "memory/tracking/dirty_tracker.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
 #include "memory/write_tracking.h"

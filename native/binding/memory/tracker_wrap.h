@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "memory/dirty_tracker.h"
+#include "memory/tracking/dirty_tracker.h"
 
 namespace dwcp {
 

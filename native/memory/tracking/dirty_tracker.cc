@@ -1,4 +1,4 @@
-#include "memory/dirty_tracker.h"
+#include "memory/tracking/dirty_tracker.h"
 
 #include "memory/page_table.h"
 #include "memory/written_pages.h"
