@@ -80,7 +80,7 @@
         'memory/tracking/dirty_tracker.cc',
         'memory/file_holes.cc',
         'memory/huge_region.cc',
-        'memory/injected_calls.cc',
+        'memory/tracking/injected_calls.cc',
         'memory/outside_tracker.cc',
         'memory/page_hash.cc',
         'memory/page_kernels.cc',
