@@ -14,7 +14,7 @@
 #include <system_error>
 
 #include "memory/tracking/dirty_tracker.h"
-#include "memory/injected_calls.h"
+#include "memory/tracking/injected_calls.h"
 #include "memory/write_tracking.h"
 #include "memory/written_pages.h"
 

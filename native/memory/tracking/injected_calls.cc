@@ -1,4 +1,4 @@
-#include "memory/injected_calls.h"
+#include "memory/tracking/injected_calls.h"
 
 #include <sys/ptrace.h>
 #include <sys/wait.h>
