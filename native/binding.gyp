@@ -81,7 +81,7 @@
         'memory/file_holes.cc',
         'memory/huge_region.cc',
         'memory/tracking/injected_calls.cc',
-        'memory/outside_tracker.cc',
+        'memory/tracking/outside_tracker.cc',
         'memory/page_hash.cc',
         'memory/page_kernels.cc',
         'memory/page_set.cc',
