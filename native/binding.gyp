@@ -86,7 +86,7 @@
         'memory/page_kernels.cc',
         'memory/page_set.cc',
         'memory/process_digests.cc',
-        'memory/process_hold.cc',
+        'memory/tracking/process_hold.cc',
         'memory/region.cc',
         'memory/region_pages.cc',
         'memory/sent_pages.cc',
