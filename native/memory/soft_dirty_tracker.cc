@@ -16,7 +16,7 @@
 
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/page_table.h"
-#include "memory/process_hold.h"
+#include "memory/tracking/process_hold.h"
 #include "memory/tracking_probe.h"
 
 namespace dwcp {

@@ -8,7 +8,7 @@
 #include <chrono>
 #include <system_error>
 
-#include "memory/process_hold.h"
+#include "memory/tracking/process_hold.h"
 
 namespace dwcp {
 namespace {

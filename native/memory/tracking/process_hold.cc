@@ -1,4 +1,4 @@
-#include "memory/process_hold.h"
+#include "memory/tracking/process_hold.h"
 
 #include <dirent.h>
 #include <sys/ptrace.h>
