@@ -90,7 +90,7 @@
         'memory/region.cc',
         'memory/region_pages.cc',
         'memory/sent_pages.cc',
-        'memory/soft_dirty_tracker.cc',
+        'memory/tracking/soft_dirty_tracker.cc',
         'memory/tracking_probe.cc',
         'memory/write_tracking.cc',
         'memory/written_pages.cc',
