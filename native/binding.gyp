@@ -91,7 +91,7 @@
         'memory/region_pages.cc',
         'memory/sent_pages.cc',
         'memory/tracking/soft_dirty_tracker.cc',
-        'memory/tracking_probe.cc',
+        'memory/tracking/tracking_probe.cc',
         'memory/write_tracking.cc',
         'memory/written_pages.cc',
         # qemu
