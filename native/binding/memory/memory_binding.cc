@@ -12,7 +12,7 @@
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
 #include "memory/process_digests.h"
-#include "memory/tracking_probe.h"
+#include "memory/tracking/tracking_probe.h"
 
 namespace dwcp {
 

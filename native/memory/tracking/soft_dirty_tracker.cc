@@ -17,7 +17,7 @@
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/page_table.h"
 #include "memory/tracking/process_hold.h"
-#include "memory/tracking_probe.h"
+#include "memory/tracking/tracking_probe.h"
 
 namespace dwcp {
 namespace {

@@ -1,4 +1,4 @@
-#include "memory/tracking_probe.h"
+#include "memory/tracking/tracking_probe.h"
 
 #include <fcntl.h>
 #include <signal.h>
