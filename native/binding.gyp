@@ -92,7 +92,7 @@
         'memory/sent_pages.cc',
         'memory/tracking/soft_dirty_tracker.cc',
         'memory/tracking/tracking_probe.cc',
-        'memory/write_tracking.cc',
+        'memory/tracking/write_tracking.cc',
         'memory/written_pages.cc',
         # qemu
         'binding/qemu_binding.cc',
@@ -142,7 +142,7 @@
         'guest/workload.cc',
         'memory/bus_guard.cc',
         'memory/region.cc',
-        'memory/write_tracking.cc',
+        'memory/tracking/write_tracking.cc',
       ],
       'cflags_cc!': ['-fno-exceptions'],
       'libraries': ['-pthread'],
