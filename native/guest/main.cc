@@ -14,7 +14,7 @@
 #include "guest/control.h"
 #include "guest/workload.h"
 #include "memory/region.h"
-#include "memory/write_tracking.h"
+#include "memory/tracking/write_tracking.h"
 
 namespace {
 

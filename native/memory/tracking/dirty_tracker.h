@@ -15,7 +15,7 @@
 #include "memory/page_kernels.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
-#include "memory/write_tracking.h"
+#include "memory/tracking/write_tracking.h"
 
 namespace dwcp {
 

@@ -15,7 +15,7 @@
 
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/injected_calls.h"
-#include "memory/write_tracking.h"
+#include "memory/tracking/write_tracking.h"
 #include "memory/written_pages.h"
 
 namespace dwcp {

@@ -14,7 +14,7 @@
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
-#include "memory/write_tracking.h"
+#include "memory/tracking/write_tracking.h"
 
 namespace dwcp {
 namespace {

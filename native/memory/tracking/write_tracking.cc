@@ -1,4 +1,4 @@
-#include "memory/write_tracking.h"
+#include "memory/tracking/write_tracking.h"
 
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
