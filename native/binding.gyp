@@ -93,7 +93,7 @@
         'memory/tracking/soft_dirty_tracker.cc',
         'memory/tracking/tracking_probe.cc',
         'memory/tracking/write_tracking.cc',
-        'memory/written_pages.cc',
+        'memory/tracking/written_pages.cc',
         # qemu
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
