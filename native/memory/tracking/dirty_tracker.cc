@@ -1,7 +1,7 @@
 #include "memory/tracking/dirty_tracker.h"
 
 #include "memory/page_table.h"
-#include "memory/written_pages.h"
+#include "memory/tracking/written_pages.h"
 
 namespace dwcp {
 namespace {

@@ -16,7 +16,7 @@
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/injected_calls.h"
 #include "memory/tracking/write_tracking.h"
-#include "memory/written_pages.h"
+#include "memory/tracking/written_pages.h"
 
 namespace dwcp {
 namespace {

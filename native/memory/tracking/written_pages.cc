@@ -1,4 +1,4 @@
-#include "memory/written_pages.h"
+#include "memory/tracking/written_pages.h"
 
 #include <fcntl.h>
 #include <sys/ioctl.h>
