@@ -78,7 +78,7 @@
         'binding/memory/tracker_wrap.cc',
         'memory/bus_guard.cc',
         'memory/tracking/dirty_tracker.cc',
-        'memory/file_holes.cc',
+        'memory/tracking/file_holes.cc',
         'memory/huge_region.cc',
         'memory/tracking/injected_calls.cc',
         'memory/tracking/outside_tracker.cc',
