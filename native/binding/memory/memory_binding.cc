@@ -7,7 +7,7 @@
 #include "binding/memory/region_wrap.h"
 #include "binding/memory/tracker_wrap.h"
 #include "binding/native_error.h"
-#include "memory/file_holes.h"
+#include "memory/tracking/file_holes.h"
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"

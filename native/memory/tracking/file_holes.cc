@@ -1,4 +1,4 @@
-#include "memory/file_holes.h"
+#include "memory/tracking/file_holes.h"
 
 #include <unistd.h>
 
