@@ -89,7 +89,7 @@
         'memory/tracking/process_hold.cc',
         'memory/region.cc',
         'memory/region_pages.cc',
-        'memory/sent_pages.cc',
+        'memory/tracking/sent_pages.cc',
         'memory/tracking/soft_dirty_tracker.cc',
         'memory/tracking/tracking_probe.cc',
         'memory/tracking/write_tracking.cc',
