@@ -20,7 +20,7 @@
 #include "memory/page_digests.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
-#include "memory/sent_pages.h"
+#include "memory/tracking/sent_pages.h"
 
 namespace dwcp {
 

@@ -1,4 +1,4 @@
-#include "memory/sent_pages.h"
+#include "memory/tracking/sent_pages.h"
 
 #include <unistd.h>
 
