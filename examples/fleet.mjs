@@ -12,7 +12,10 @@ import { dwcp, Playground } from './playground.mjs';
 const hosts = ['host-a', 'host-b', 'host-c'];
 const joining = ['host-d', 'host-e'];
 const playground = new Playground({
-  ...{ folder: process.argv[2] ?? 'fleet', port: Number(process.argv[3] ?? 7200), hosts, joining },
+  folder: process.argv[2] ?? 'fleet',
+  port: Number(process.argv[3] ?? 7200),
+  hosts,
+  joining,
 });
 process.on('SIGINT', stop).on('SIGTERM', stop);
 try {

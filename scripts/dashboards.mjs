@@ -275,7 +275,12 @@ function panelOf([title, unit, description, expr, legendFormat], index) {
   const { width: w, height: h, columns } = PANEL;
   const gridPos = { x: (index % columns) * w, y: Math.floor(index / columns) * h, w, h };
   return {
-    ...{ id: index + 1, type: 'timeseries', title, description, datasource: source, gridPos },
+    id: index + 1,
+    type: 'timeseries',
+    title,
+    description,
+    datasource: source,
+    gridPos,
     fieldConfig: { defaults: { unit }, overrides: [] },
     targets: [{ refId: 'A', datasource: source, expr, legendFormat }],
   };
@@ -283,7 +288,12 @@ function panelOf([title, unit, description, expr, legendFormat], index) {
 
 function boardOf(name, { title, panels }) {
   const variable = (label, query) => ({
-    ...{ name: label, label, type: 'query', datasource: source, query, refresh: 2 },
+    name: label,
+    label,
+    type: 'query',
+    datasource: source,
+    query,
+    refresh: 2,
     ...(label === 'instance' ? { multi: true, includeAll: true, allValue: '.+' } : {}),
   });
   return {

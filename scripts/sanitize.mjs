@@ -73,7 +73,9 @@ const runs = [
     ['qemu_relay_faults', 'address,undefined'],
     ['qemu_relay_races', 'thread'],
   ].map(([name, sanitize]) => ({
-    ...{ name, sanitize, files: ['native/fuzz/qemu_relay_faults.cc', ...relay] },
+    name,
+    sanitize,
+    files: ['native/fuzz/qemu_relay_faults.cc', ...relay],
     seconds: 10,
     args: (time) => [String(time)],
   })),

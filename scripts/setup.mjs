@@ -182,7 +182,8 @@ function buildAddon(rdma) {
   const env = { ...process.env, JOBS: 'max', MAKEFLAGS: `-j${availableParallelism()}` };
   const nodeGyp = (...args) =>
     run(packageBin('node-gyp'), ['-C', 'native', '--loglevel=error', ...headers(), ...args], {
-      ...{ quiet: true, env },
+      quiet: true,
+      env,
     });
   nodeGyp('configure', '--', `-Dbuilt_with=${process.version},${rdma}`);
   nodeGyp('build');

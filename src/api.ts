@@ -4,6 +4,8 @@ import type { Observable } from 'rxjs';
 import type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 import type { Cipher } from './ports/encryption.ts';
 import type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
+import type { GroupView } from './ports/group/ownership.ts';
+import type { SharedState } from './ports/group/shared-state.ts';
 import type {
   DiskWishes,
   GuestHandle,
@@ -15,11 +17,9 @@ import type {
 } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
 import type { MoveCheck } from './ports/move-check.ts';
-import type { GroupView } from './ports/group/ownership.ts';
 import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
-import type { SharedState } from './ports/group/shared-state.ts';
 import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 import type { Fencing, Vms } from './ports/vms.ts';
@@ -29,10 +29,10 @@ import type { CallOptions } from './util/open-calls.ts';
 export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 export type { Cipher } from './ports/encryption.ts';
 export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
+export type { GroupView } from './ports/group/ownership.ts';
 export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MoveCheck } from './ports/move-check.ts';
-export type { GroupView } from './ports/group/ownership.ts';
 export type * from './ports/placement.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';

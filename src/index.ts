@@ -33,7 +33,6 @@ export type {
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
 export type { HostRecord } from './ports/group/host-record.ts';
-export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
 export type {
   PublishOptions,
   SharedState,
@@ -42,6 +41,7 @@ export type {
   StateReceipt,
   StateSummary,
 } from './ports/group/shared-state.ts';
+export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
 export { DwcpError, type ErrorCode } from './util/errors.ts';
 
 /** Starts a node on this host's kernel; rejects with a coded error and leaves nothing running. */

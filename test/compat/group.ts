@@ -164,14 +164,19 @@ export class Group {
       listen: address('control'),
       bulkPort: this.port(host, 'bulk'),
       peers: HOSTS.filter((peer) => peer !== host).map((id) => ({
-        ...{ id, address: address('control', id), trustedNetwork: false },
+        id,
+        address: address('control', id),
+        trustedNetwork: false,
       })),
       // Three agents share the processors with other tests.
       group: { ...example['group'], voters: [...HOSTS], electionMs: 2000 },
       dataDir: join('data', host),
       identity: {
-        ...{ certFile: join(keys, `${host}.pem`), keyFile: join(keys, `${host}.key.pem`) },
-        ...{ caFile: join(keys, 'ca.pem'), crlFile: 'dwcp-keys/crl.pem', revokedFile: 'revoked' },
+        certFile: join(keys, `${host}.pem`),
+        keyFile: join(keys, `${host}.key.pem`),
+        caFile: join(keys, 'ca.pem'),
+        crlFile: 'dwcp-keys/crl.pem',
+        revokedFile: 'revoked',
       },
       admin: { ...example['admin'], listen: address('admin') },
       metrics: { ...example['metrics'], listen: address('metrics') },

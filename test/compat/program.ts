@@ -38,8 +38,15 @@ const everyOption: StartNodeOptions = {
   group: { voters: ['host-a', 'host-b'], electionMs: 150 },
   linkMode: 'hybrid',
   linkModeRules: {
-    ...{ nearMs: 10, farMs: 50, wideBytesPerSec: 125e6, hysteresis: 0.2, confidence: 0.7 },
-    ...{ samples: 10, minStayMs: 60_000, coolDownMs: 30_000, maxPerMinute: 2 },
+    nearMs: 10,
+    farMs: 50,
+    wideBytesPerSec: 125e6,
+    hysteresis: 0.2,
+    confidence: 0.7,
+    samples: 10,
+    minStayMs: 60_000,
+    coolDownMs: 30_000,
+    maxPerMinute: 2,
   },
   streams: 4,
   congestionControl: 'bbr',
@@ -99,8 +106,16 @@ export async function moveGuests(): Promise<void> {
 
 function describeProgress(progress: MigrationProgress): string {
   const phases: Readonly<Record<MigrationProgress['phase'], number>> = {
-    ...{ preflight: 0, precopy: 1, stopAndCopy: 2, committing: 3, postcopy: 4, verifying: 5 },
-    ...{ completed: 6, failed: 7, cancelled: 8, outcomeUnknown: 9 },
+    preflight: 0,
+    precopy: 1,
+    stopAndCopy: 2,
+    committing: 3,
+    postcopy: 4,
+    verifying: 5,
+    completed: 6,
+    failed: 7,
+    cancelled: 8,
+    outcomeUnknown: 9,
   };
   const { round, totalBytes, goodputBytesPerSec, maxBandwidth, etaMs } = progress;
   const { ackedBytes, wireBytes, rawBytes, remainingBytes, dirtyBytesPerSec } = progress;

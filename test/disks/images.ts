@@ -21,9 +21,19 @@ export function testQemu(): QemuBinary {
 
 export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
   return {
-    ...{ name: 'vda', format: 'raw', file: '/images/a.raw', nodeName: 'disk0' },
-    ...{ sizeBytes: 3 * MIB, usedBytes: MIB, topBytes: MIB, clusterBytes: null },
-    ...{ likeness: null, bases: [], recordedEpoch: null, target: null, mayOverwrite: false },
+    name: 'vda',
+    format: 'raw',
+    file: '/images/a.raw',
+    nodeName: 'disk0',
+    sizeBytes: 3 * MIB,
+    usedBytes: MIB,
+    topBytes: MIB,
+    clusterBytes: null,
+    likeness: null,
+    bases: [],
+    recordedEpoch: null,
+    target: null,
+    mayOverwrite: false,
     ...over,
   };
 }

@@ -2,8 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
-import { asTapLinks, networkOption, readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import {
+  asTapLinks,
+  networkOption,
+  readNetworks,
+} from '../../src/hypervisors/qemu/twin/networks.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
 import { readTwinTerms } from '../../src/hypervisors/qemu/twin/twin-terms.ts';
 

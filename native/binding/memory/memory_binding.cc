@@ -7,11 +7,11 @@
 #include "binding/memory/region_wrap.h"
 #include "binding/memory/tracker_wrap.h"
 #include "binding/native_error.h"
-#include "memory/tracking/file_holes.h"
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
 #include "memory/process_digests.h"
+#include "memory/tracking/file_holes.h"
 #include "memory/tracking/tracking_probe.h"
 
 namespace dwcp {

@@ -14,8 +14,8 @@
 #include <string>
 #include <system_error>
 
-#include "memory/tracking/dirty_tracker.h"
 #include "memory/page_table.h"
+#include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/process_hold.h"
 #include "memory/tracking/tracking_probe.h"
 

@@ -11,9 +11,9 @@
 #include <string>
 #include <system_error>
 
-#include "memory/tracking/dirty_tracker.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
+#include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/write_tracking.h"
 
 namespace dwcp {

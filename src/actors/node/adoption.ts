@@ -2,8 +2,9 @@
  * The adoption of a guest. The log registers the guest before its process starts, so nothing starts without a majority.
  * A failed start is unregistered again.
  */
-import type { Guest } from '../../ports/hypervisor.ts';
+
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellWord } from '../../util/input/name.ts';

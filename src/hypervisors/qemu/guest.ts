@@ -32,7 +32,6 @@ import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
-import { readNetworks, tapLinks } from './twin/networks.ts';
 import { checkDisks, checkJobs, checkNames } from './preflight.ts';
 import type { Qmp, QmpEvent, QmpListener } from './qmp.ts';
 import { openRamDigests } from './ram-digests.ts';
@@ -44,6 +43,7 @@ import {
   removeRunDirectory,
 } from './run-directory.ts';
 import { giveBack, noteStanding } from './standing.ts';
+import { readNetworks, tapLinks } from './twin/networks.ts';
 import { twinArguments } from './twin/twin.ts';
 
 /** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */

@@ -20,7 +20,6 @@ import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import type { RamFile } from './direct/ram-files.ts';
 import { KeptDisks } from './disks/kept-disks.ts';
-import { QemuFeeder } from './stream/feeder.ts';
 import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';
@@ -28,6 +27,7 @@ import { PAGE_BYTES } from './memory.ts';
 import { queryMigration } from './migrate.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
 import { openRamDigests, type RamDigests } from './ram-digests.ts';
+import { QemuFeeder } from './stream/feeder.ts';
 
 /** Gratuitous ARP and the like: milliseconds between the five announcements, growing. */
 const ANNOUNCE = { initial: 50, max: 550, rounds: 5, step: 100 };

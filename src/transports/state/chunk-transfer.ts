@@ -1,8 +1,8 @@
 /** One chunk from a file of one host into a file of another, as a transfer of pages by the native engine. */
 import { rename, rm } from 'node:fs/promises';
 import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
-import type { Region } from '../../ports/memory.ts';
 import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/group/shared-state.ts';
+import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES, paddedBytes, shelfError, verified, withFile } from './chunk-file.ts';

@@ -5,7 +5,11 @@ import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { type DemoClient, type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import {
+  type DemoClient,
+  type DemoCluster,
+  startDemoCluster,
+} from '../../../src/cli/demo/cluster.ts';
 import { type LinuxGuest, linuxMachine } from '../../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { BulkPathFacts } from '../../../src/ports/transport.ts';
-import { type PathInput, PathMeter, type PathSample } from '../../../src/protocols/link/mode-path.ts';
+import {
+  type PathInput,
+  PathMeter,
+  type PathSample,
+} from '../../../src/protocols/link/mode-path.ts';
 
 const SECOND_US = 1_000_000;
 const NOTHING: BulkPathFacts = {

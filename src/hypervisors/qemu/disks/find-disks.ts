@@ -97,7 +97,12 @@ async function describeDisk(
     );
   };
   return {
-    ...{ name, format, sizeBytes, file, nodeName, bases },
+    name,
+    format,
+    sizeBytes,
+    file,
+    nodeName,
+    bases,
     usedBytes: usedOf(chain),
     topBytes: usedOf([node.image]),
     clusterBytes: format === 'qcow2' ? (node.image['cluster-size'] ?? null) : null,

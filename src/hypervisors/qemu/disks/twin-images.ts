@@ -1,7 +1,6 @@
 /** The launch of a twin with this host's images in the place of the source's. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { nodeSettings, withoutUnusedNodes } from '../twin/block-nodes.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -9,8 +8,9 @@ import {
   writeCommandLine,
 } from '../command-line.ts';
 import { asDefinition, type DriveDefinition } from '../definition.ts';
-import { driveSettings } from '../twin/drive-names.ts';
 import { checkWords } from '../launch-arguments.ts';
+import { nodeSettings, withoutUnusedNodes } from '../twin/block-nodes.ts';
+import { driveSettings } from '../twin/drive-names.ts';
 
 export interface PlacedImage {
   readonly sourceFile: string;

@@ -13,7 +13,13 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import { goesByPages } from '../../../protocols/qemu/staging.ts';
 import { assert } from '../../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import * as fence from '../../process-fence.ts';
 import { holdRoom, roomBytes } from '../../room.ts';
@@ -31,10 +37,10 @@ import {
   queryMigration,
   throttleMigration,
 } from '../migrate.ts';
-import { PageCarrier } from './page-carrier.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
 import { openRamDigests, type RamDigests } from '../ram-digests.ts';
 import { Halt, noteStanding } from '../standing.ts';
+import { PageCarrier } from './page-carrier.ts';
 
 const SAMPLE_INTERVAL_MS = 100;
 /**

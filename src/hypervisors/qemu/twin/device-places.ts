@@ -4,9 +4,9 @@
  */
 import { type CommandOption, Settings } from '../command-line.ts';
 import { idOf, type VmDefinition } from '../definition.ts';
+import type { Qmp } from '../qmp.ts';
 import { devicePaths } from './device-paths.ts';
 import { readPlugged } from './plugged-devices.ts';
-import type { Qmp } from '../qmp.ts';
 
 /** The properties by which PCI, SCSI, virtio-serial and memory slots tell a place. */
 const PLACES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);

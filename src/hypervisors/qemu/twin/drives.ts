@@ -1,8 +1,8 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
-import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 import { placed } from '../inventory.ts';
+import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
 const OF_MEDIUM =

@@ -2,8 +2,8 @@
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../command-line.ts';
 import { type DeviceDefinition, idOf } from '../definition.ts';
-import { backendOption } from './plugged-memory.ts';
 import type { Qmp } from '../qmp.ts';
+import { backendOption } from './plugged-memory.ts';
 
 interface DeviceProperty {
   readonly name: string;

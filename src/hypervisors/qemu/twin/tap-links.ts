@@ -7,8 +7,8 @@ import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
-import { interfaceOf, readNetworks, type TapLink } from './networks.ts';
 import type { Qmp } from '../qmp.ts';
+import { interfaceOf, readNetworks, type TapLink } from './networks.ts';
 
 const run = promisify(execFile);
 

@@ -2,9 +2,16 @@
  * The twin's command line: the VM's original arguments plus every change made at run time. A change that no argument
  * can express is refused by name before anything moves.
  */
-import { withNodes } from './block-nodes.ts';
-import { type CommandOption, readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
+
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
+import type { Qmp } from '../qmp.ts';
+import { withNodes } from './block-nodes.ts';
 import { devicePaths } from './device-paths.ts';
 import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
@@ -18,7 +25,6 @@ import {
   readPlugged,
   refuseModule,
 } from './plugged-devices.ts';
-import type { Qmp } from '../qmp.ts';
 
 export interface TwinParts {
   readonly qmp: Qmp;

@@ -4,8 +4,9 @@
  *   origin ==> first ==> second ==> third        chunks, each verified before it is passed on
  *     '----------^---------^----------^          offers, with the hash of each chunk
  */
-import type { RandomStream } from '../../../ports/random.ts';
+
 import { STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
+import type { RandomStream } from '../../../ports/random.ts';
 import { Chain, PATIENCE_US } from './chain.ts';
 import { Fetch } from './fetch.ts';
 import { Supply } from './supply.ts';

@@ -1,5 +1,9 @@
 /** The origin's side of a publication: tells each receiver whom to fetch from, and leaves out the hosts that fail. */
-import type { StateChunk, StateManifest, StateProgress } from '../../../ports/group/shared-state.ts';
+import type {
+  StateChunk,
+  StateManifest,
+  StateProgress,
+} from '../../../ports/group/shared-state.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { byHash, type Report, type Surroundings, storedBytesOf } from './types.ts';
 

@@ -1,8 +1,8 @@
 /** An image that a VM left behind, or that never came whole, lacks writes: no VM is started or adopted with it. */
 import { resolve } from 'node:path';
 import { DwcpError } from '../../../../util/errors.ts';
-import { nodeSettings } from '../../twin/block-nodes.ts';
 import { readCommandLine } from '../../command-line.ts';
+import { nodeSettings } from '../../twin/block-nodes.ts';
 import { driveSettings } from '../../twin/drive-names.ts';
 import { filesOpenIn } from './files.ts';
 import { ImageRecords } from './records.ts';
