@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { simNotary } from '../../../sim/fleet/notary.ts';
-import { simulate } from '../../../sim/index.ts';
+import { calmPlan, simulate } from '../../../sim/index.ts';
 import { fleetScenario } from '../../../sim/scenarios/fleet.ts';
 import { CausalContext } from '../../../src/protocols/crdt/causal-context.ts';
 import { Membership } from '../../../src/protocols/membership/membership.ts';
@@ -82,7 +82,15 @@ describe('the scenario of a fleet', () => {
 
   it('finds a host that does not object when it is taken for dead', () => {
     const Core = forgetful(({ member }, self) => member !== self);
-    assertFound({ checker: 'false-deaths', seeds: 30, run: (seed) => run(seed, Core) });
+    const scenario = fleetScenario({ make: (options) => new Core(options) });
+    // Long enough for a suspicion, too short for a death.
+    const pause = { kind: 'pause', host: 0, atUs: 0, forUs: 3_500_000 } as const;
+    const options = { hosts: HOSTS, plan: { ...calmPlan, faults: [pause] } };
+    assertFound({
+      checker: 'false-deaths',
+      seeds: 5,
+      run: (seed) => simulate(scenario, { ...options, seed }),
+    });
   });
 
   it('finds hosts that do not hear of a death', () => {
