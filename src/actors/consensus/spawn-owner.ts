@@ -8,8 +8,7 @@ import type {
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
-import type { ActorRef } from '../host/system.ts';
-import type { Spawner } from '../link/telemetry.ts';
+import type { ActorRef, Spawner } from '../host/system.ts';
 import {
   AppliedLog,
   type Beginning,

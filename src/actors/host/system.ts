@@ -78,3 +78,8 @@ export interface ActorHostCounters {
   readonly deadLetters: number;
   readonly queued: number;
 }
+
+/** Whatever can spawn: a host, at its root, or an actor's context. */
+export interface Spawner {
+  spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M>;
+}

@@ -420,15 +420,6 @@ class Link {
       return this.#fail(lost(this.#peer, `nothing was heard for ${silenceMs / 1e3} s`), context);
     }
     if (session.established === null) return;
-    const counters = session.established.bulk.counters();
-    const { rttUs } = session;
-    this.#options.links.telemetry?.tell({
-      type: 'link',
-      peer: this.#peer,
-      atUs: nowUs,
-      rttUs,
-      counters,
-    });
     if (!session.ping(nowUs)) this.#fail(deaf(this.#peer), context);
   }
 

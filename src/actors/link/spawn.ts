@@ -9,10 +9,9 @@ import type { ModeLimits, ModePolicy } from '../../protocols/link/mode-governor.
 import type { ModeThresholds } from '../../protocols/link/mode-judge.ts';
 import type { SealingWish } from '../../protocols/link/sealing.ts';
 import type { Outcome } from '../../util/errors.ts';
-import type { ActorRef } from '../host/system.ts';
+import type { ActorRef, Spawner } from '../host/system.ts';
 import type { RdmaPlan } from './rdma.ts';
 import type { LinkReport } from './reports.ts';
-import type { Spawner, TelemetrySample } from './telemetry.ts';
 import { type TransportMessage, transportActor } from './transport.ts';
 
 /** What the node gives to the part of itself that keeps it connected. */
@@ -35,8 +34,6 @@ export interface LinksOptions {
   readonly rdma?: RdmaPlan | null;
   readonly report: ActorRef<LinkReport>;
   readonly random: Random;
-  /** Gets a sample per link and per stream every second. */
-  readonly telemetry?: ActorRef<TelemetrySample>;
   /** Decisions of the links that nobody asked for. */
   readonly log?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /** A host of our authority that is no peer says where it listens; absent: such hosts are not heard. */

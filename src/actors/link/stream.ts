@@ -19,13 +19,11 @@ import { DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
 import type { BulkInbox } from './bulk-inbox.ts';
-import type { TelemetrySample } from './telemetry.ts';
 
 export interface StreamOptions {
   readonly name: string;
   readonly peer: string;
   readonly link: BulkLink;
-  readonly telemetry: ActorRef<TelemetrySample> | null;
   /** The stream carries chunks from now on; told again, with another id, when it came back. */
   readonly onJoined: (stream: number) => void;
   /** It could not be made to stand; it is tried again. */
@@ -190,7 +188,7 @@ export function acceptedStream(
     behavior: (stream, message, context) => {
       const isLost = message.type === 'event' && message.event.type === 'closed';
       if (message.type === 'event') lost(message.event, true, options, context);
-      const alive = message.type !== 'sample' || sample(stream, options, context);
+      const alive = message.type !== 'sample' || sample(stream, context);
       if (isLost || !alive) context.stop(context.self);
       return stream;
     },
@@ -212,16 +210,10 @@ function lost(
 }
 
 /** False when the kernel says that the connection is gone. */
-function sample(
-  stream: BulkStream | null,
-  options: StreamOptions,
-  context: ActorContext<StreamMessage>,
-): boolean {
+function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>): boolean {
   const info = stream?.info() ?? null;
   if (info === null) return false;
   const atUs = context.nowUs();
-  const { peer, name } = options;
-  options.telemetry?.tell({ type: 'stream', peer, atUs, stream: name, info });
   context.setTimer('sample', atUs + SAMPLE_US, { type: 'sample' });
   return true;
 }

@@ -214,7 +214,6 @@ export class LinkStreams {
       name,
       peer: peer.id,
       link: bulk,
-      telemetry: links.telemetry ?? null,
       onJoined: (stream): void => {
         context.self.tell({ type: 'joined', session, lane, stream });
       },

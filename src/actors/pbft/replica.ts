@@ -12,8 +12,7 @@ import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/p
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
-import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import type { Spawner } from '../link/telemetry.ts';
+import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
 import { decodeCards, encodeCards, Founding, genesisDigest } from './founding.ts';
 import type { PbftReplicaMessage } from './messages.ts';

@@ -20,8 +20,7 @@ import type {
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
-import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import type { Spawner } from '../link/telemetry.ts';
+import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { forwarded, ReplicaBatch } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
