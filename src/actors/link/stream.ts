@@ -16,7 +16,7 @@ import {
   NONCE_BYTES,
 } from '../../protocols/link/stream-join.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
 import type { BulkInbox } from './bulk-inbox.ts';
 
@@ -99,7 +99,7 @@ class DialledStream {
         return;
       }
       case 'sample':
-        if (!sample(this.#stream, this.#options, context)) this.#retry(context);
+        if (!sample(this.#stream, context)) this.#retry(context);
         return;
     }
   }
