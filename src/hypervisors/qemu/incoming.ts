@@ -276,7 +276,9 @@ export class QemuIncoming implements IncomingGuest {
     const isEnd = event.type === 'closed' || (event.type === 'failed' && !isLink);
     // A dying twin's stream ends before its exit is noticed.
     if (isEnd && this.#arriving !== null && this.#isRepeatable) return this.#died();
-    if (event.type === 'failed') return this.#failed(event.error);
+    if (event.type === 'failed') {
+      return this.#failed(isLink ? event.error : this.#refused(`failed (${event.error.message})`));
+    }
     if (event.type === 'closed' && !this.#saidLoaded) {
       return this.#failed(this.#refused('closed the stream before the guest was loaded'));
     }
