@@ -132,7 +132,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     { tryFreezer: () => 'EROFS' },
     'cgroup v2 freezer',
     'warn',
-    /EROFS.*SIGSTOP/,
+    /EROFS.*guests stay/,
     /Delegate=yes/,
   ],
   [

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { differenceBetween } from '../../src/hypervisors/qemu/definition.ts';
 import { folderOf } from '../../src/hypervisors/qemu/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
@@ -176,6 +177,9 @@ test('devices keep their places when a neighbour was unplugged', async () => {
   const vm = await start('gaps', words);
   const [, qmp] = vm;
   for (const id of ['t0', 'c0']) await qmp.ask('device_del', { id });
+  // QEMU frees a device's drive a little later.
+  const hasDrive = async () => JSON.stringify(await qmp.ask('query-block')).includes('"c0"');
+  while (await hasDrive()) await delay(10);
   const { difference, text } = await twinOf('same-gaps', vm, words).finally(() => qmp.close());
   assert.equal(difference, null);
   assert.match(text, /id=t1\S*,port=2/);
