@@ -77,3 +77,10 @@ export function unfinished(): DwcpError {
     },
   );
 }
+
+export function outdated(hosts: readonly string[]): DwcpError {
+  const what = `the hosts of the group cannot change until this release has run on ${hosts.join(', ')}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Upgrade those agents. The last of them may be removed instead.',
+  });
+}

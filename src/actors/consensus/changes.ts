@@ -18,6 +18,7 @@ import {
   leaderless,
   notConnected,
   notTaken,
+  outdated,
   stillNeeded,
   unknownHost,
 } from './change-errors.ts';
@@ -205,6 +206,8 @@ class Changes {
   /** Nothing stays behind of a host that did not come to hold the log. */
   #giveUp(change: SeatChange | Joining, context: ChangesContext): void {
     if (change.type === 'join') {
+      const behind = this.#options.log.machine.outdatedBy(null);
+      if (behind.length > 0) return this.#end(failed(outdated(behind)), context);
       const what = `the group did not take "${change.host}" in within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
       const hint = 'It goes on trying. See how it stands with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
@@ -233,6 +236,8 @@ class Changes {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();
     if (leader === null) return leaderless(problem);
+    const behind = this.#options.log.machine.outdatedBy(commandOf(change));
+    if (behind.length > 0) return outdated(behind);
     if (change.type !== 'add') {
       const old = members.find(({ host }) => host === change.host);
       if (old === undefined || (change.type === 'replace' && old.vote !== 'yes')) {

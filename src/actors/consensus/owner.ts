@@ -164,7 +164,10 @@ class Owner {
     if (refusal === 'eraOver')
       return this.#retry(proposal, NEXT_ERA_US, failed(betweenEras()), context);
     // A founder that is just starting has not yet told the log of its version.
-    if (refusal === 'unknownVm' && proposal.command.type === 'barrier') {
+    if (
+      refusal === 'unknownVm' &&
+      (proposal.command.type === 'barrier' || proposal === this.#join)
+    ) {
       return this.#retry(proposal, UPGRADE_US, answer, context);
     }
     if (proposal === this.#join) return this.#joined(answer, context);

@@ -96,6 +96,12 @@ export class OwnershipMachine implements Application {
     return founders.filter((host) => !this.lifeOf(host)?.nonce.startsWith(UPGRADED_MARK));
   }
 
+  /** The hosts that are known to run the first version, and whose state `command` would leave behind. */
+  outdatedBy(command: HostCommand | null): readonly string[] {
+    const leaving = command?.type === 'dismiss' ? command.host : null;
+    return this.notUpgraded().filter((host) => this.#lives.has(host) && host !== leaving);
+  }
+
   /** Bytes that are no command of ours change nothing, and are answered like a VM nobody knows. */
   execute(bytes: Uint8Array): Uint8Array {
     const command = decodeCommand(bytes);
@@ -147,6 +153,8 @@ export class OwnershipMachine implements Application {
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
+    // The first version has no table of hosts, and answers so.
+    if (this.outdatedBy(command).length > 0) return refused('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.inUse(host).length > 0);
     const after = this.hosts.list();
