@@ -136,7 +136,8 @@ class Follower {
     if (this.#group !== null && header.group !== this.#group) {
       return this.#refuse(peer, `it is in the group ${header.group}`, context);
     }
-    this.#heardUs = context.nowUs();
+    // A feeder that is cut off from the leader still answers, and must be left all the same.
+    if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;
     if (this.#take(followed)) this.#ask(context);

@@ -26,8 +26,7 @@ export class Member implements ActorRef<ReplicaMessage> {
       return this.#speaker.tell(message);
     }
     const isForFollower =
-      message.type !== 'envelope' ||
-      Boolean(message.envelope.raftFollowed ?? message.envelope.raftRejections);
+      message.type !== 'envelope' || !(message.envelope.raftMessage ?? message.envelope.raftHosts);
     return (isForFollower ? this.#speaker : (this.#learner ?? this.#speaker)).tell(message);
   }
 
