@@ -9,12 +9,13 @@ import { runFencingCommand } from '../../src/system/fencing-command.ts';
 function scene(command = ['off', '@HOST@']) {
   const machine = new OwnershipMachine();
   for (const vm of ['v', 'w']) machine.apply({ type: 'register', vm, host: 'b' });
-  const world = { nowMs: 0, dead: ['b'], runs: 0, problem: null as string | null };
+  const world = { nowMs: 0, dead: ['b'], hasLeader: true, runs: 0, problem: null as string | null };
   const fence = new Fence({
     self: 'a',
     applied: { machine },
     fencing: { command, afterMs: 10, timeoutMs: 1 },
     deadHosts: () => world.dead,
+    hasLeader: () => world.hasLeader,
     nowMs: () => world.nowMs,
     run: () => {
       world.runs += 1;
@@ -52,6 +53,22 @@ test('a host that answers or starts while the command runs is not fenced', async
     else world.dead = [];
     await assert.rejects(secured, /came back/);
   }
+});
+
+test('time without a leader does not count', async () => {
+  const { world, fence } = scene();
+  Object.assign(world, { nowMs: 100, hasLeader: false });
+  fence.look();
+  world.hasLeader = true;
+  await assert.rejects(fence.secure('v'), /has not passed/);
+});
+
+test('an owner that starts again before the claim is answered keeps the heir from starting', () => {
+  const { machine, fence } = scene();
+  const requireStillOff = fence.watchOwner('v');
+  requireStillOff();
+  machine.apply({ type: 'begin', host: 'b', life: 2, nonce: '' });
+  assert.throws(requireStillOff, /came back/);
 });
 
 test('nothing is fenced without a command that names the host', async () => {

@@ -11,6 +11,7 @@ export interface FenceParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly fencing: Fencing;
   /** The hosts that membership calls dead, and to which no link stands. */
   readonly deadHosts: () => readonly string[];
+  readonly hasLeader: () => boolean;
   readonly nowMs: () => number;
   /** Resolves with null on success, and else with what went wrong. */
   readonly run: (host: string) => Promise<string | null>;
@@ -44,9 +45,24 @@ export class Fence {
       if (known !== undefined && known.life === life) return known;
       return { life, dueMs: nowMs() + fencing.afterMs, attempt: null };
     };
-    const dead = fencing.command.length === 0 ? [] : deadHosts();
+    // Without a leader this host may be the host that is cut off, so that time does not count.
+    const isBlind = fencing.command.length === 0 || !this.#parts.hasLeader();
+    const dead = isBlind ? [] : deadHosts();
     this.#deaths = new Map(dead.map((host) => [host, deathOf(host)]));
     return [...this.#deaths].flatMap(([host, { dueMs }]) => (dueMs <= nowMs() ? host : []));
+  }
+
+  /** The returned check throws `ERR_DWCP_NOT_OWNER` once today's owner of `vm` has started again. */
+  watchOwner(vm: string): () => void {
+    const { applied } = this.#parts;
+    const owner = applied.machine.get(vm)?.owner ?? '';
+    const life = applied.machine.lifeOf(owner)?.life;
+    return () => {
+      if (applied.machine.lifeOf(owner)?.life === life) return;
+      throw new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" came back while "${vm}" was claimed`, {
+        hint: 'See that the VM does not run there, then start the VM with dwcp vm start.',
+      });
+    };
   }
 
   /** Resolves with the epoch under which `vm` certainly runs no more. Rejects with `ERR_DWCP_NOT_OWNER`. */

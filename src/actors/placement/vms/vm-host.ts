@@ -112,8 +112,10 @@ export class VmHost {
     const guest = await this.#guest(vm);
     guest.check?.();
     const epoch = await this.fence.secure(vm);
+    const requireStillOff = this.fence.watchOwner(vm);
     // The claim waits for ever: applied after a time-out, it would leave a VM that nobody starts.
     await this.#propose({ type: 'claim', vm, epoch, host: options.id, operator: 'fencing' }, null);
+    requireStillOff();
     await adopt(guest);
     options.logger?.warn({ audit: 'fencing', vm }, 'a VM of a fenced host was restarted here');
   }
@@ -141,7 +143,7 @@ export class VmHost {
   }
 }
 
-function fenceOf({ options, node: { view, placement } }: VmHostParts): Fence {
+function fenceOf({ options, node: { view, placement, ownership } }: VmHostParts): Fence {
   const {
     command = [],
     afterMs = NO_FENCING.afterMs,
@@ -156,6 +158,7 @@ function fenceOf({ options, node: { view, placement } }: VmHostParts): Fence {
     ...placement.parts,
     fencing,
     deadHosts: () => [...view.unwell.keys()].filter(isDead),
+    hasLeader: () => ownership.group().leader !== null,
     nowMs: () => performance.now(),
     run: (host) => {
       options.logger?.warn({ audit: 'fencing', host }, 'the fencing command runs');
