@@ -43,6 +43,13 @@ test('until every founder is upgraded, a document is to the log what unknown byt
   assert.deepEqual(machine.encode(), before);
 });
 
+test('beside a host of the first version no other host leaves, but that host may', () => {
+  const machine = founded('raft', ['a', 'b', 'c']);
+  machine.apply({ type: 'begin', host: 'd', life: 1, nonce: 'c0ffee' });
+  const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;
+  assert.equal(answers(machine, dismiss('c'), dismiss('d'), dismiss('c')), 'unknownVm ok ok');
+});
+
 test('of two changes to one revision the first wins, and notes belong to their revision', () => {
   const machine = founded('raft');
   const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
