@@ -1,0 +1,132 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { MigrationProgress } from '../../../src/api.ts';
+import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import {
+  AGENT_BACK_WITHIN_MS,
+  comesTo,
+  countsOn,
+  type Hosts,
+  LOUD,
+  linked,
+  NOISY,
+  PAGES,
+  processesOf,
+  qemuFolders,
+  type Road,
+  start,
+  states,
+  WAYS,
+  withHosts,
+} from './hosts.ts';
+
+/**
+ * Starts a move so slow that its stream is under way for seconds; resolves in the midst of it. QEMU, which
+ * sees our window and not the link, may have stopped the guest by then.
+ */
+async function moveUnderWay(
+  hosts: Hosts,
+  road: Road,
+): Promise<{ readonly rejected: Promise<void> }> {
+  const { a, watch } = hosts;
+  await start(hosts, NOISY, road);
+  let hasStarted = (): void => {};
+  const started = new Promise<void>((resolve) => {
+    hasStarted = resolve;
+  });
+  const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
+    const isUnderWay = phase === 'precopy' || phase === 'stopAndCopy';
+    if (isUnderWay && wireBytes > 100_000) hasStarted();
+  };
+  const move = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
+  const rejected = assert.rejects(move, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
+  // It is awaited later; failing before that must not end the process before it cleaned up.
+  rejected.catch(() => {});
+  await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
+  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'its twin waits');
+  watch.reset();
+  return { rejected };
+}
+
+async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
+  assert.ok(watch.report().longestGapMs < 1000, `${watch.report().longestGapMs} ms`);
+  await linked(a);
+  const receipt = await a.migrate('vm', { to: 'b' }, () => {});
+  assert.equal(receipt.verified, true);
+  await countsOn(watch, 10);
+  assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
+  assert.deepEqual(qemuFolders(cluster, 0), [], 'the source left nothing behind');
+}
+
+async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
+  const { rejected } = await moveUnderWay(hosts, road);
+  await hosts.cluster.crash('b');
+  await rejected;
+  await countsOn(hosts.watch, 10);
+  await hosts.cluster.restart('b');
+  await comesTo(
+    () => qemuFolders(hosts.cluster, 1).length === 0,
+    'the twin and its folder are gone',
+  );
+  await moveSucceeds(hosts);
+}
+
+async function sourceDies(hosts: Hosts, road: Road): Promise<void> {
+  const { rejected } = await moveUnderWay(hosts, road);
+  await hosts.cluster.crash('a');
+  await rejected;
+  const [twin] = processesOf(hosts.cluster, 1);
+  // A guest that QEMU had stopped by then stands until its agent is back and the group says that it is ours.
+  await hosts.cluster.restart('a');
+  await comesTo(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
+  await countsOn(hosts.watch, 10);
+  const [guest] = await hosts.b.guests();
+  assert.notEqual(guest?.pid, twin, 'the first twin ended with its stream');
+  await comesTo(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
+  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first twin');
+}
+
+function ramOf(pid = 0): readonly number[] {
+  return sharedFiles(pid).map(({ inode }) => inode);
+}
+
+async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
+  const { cluster, a, b, watch } = hosts;
+  await start(hosts, LOUD, road);
+  await a.setMaxBandwidth('b', 500_000);
+  let crashing: Promise<void> | null = null;
+  // A busy machine may load too slowly for less.
+  const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
+  const moving = a.migrate('vm', terms, ({ phase, ackedBytes }) => {
+    if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
+  });
+  await comesTo(() => crashing !== null, 'pages come');
+  await crashing;
+  const ram = road === 'direct' ? ramOf(processesOf(cluster, 1)[0]) : null;
+  await countsOn(watch, 10);
+  await a.setMaxBandwidth('b', 0);
+  await cluster.restart('b');
+  const { restarts, verified, comparedPages } = await moving;
+  assert.deepEqual(
+    { restarts, verified, comparedPages },
+    { restarts: 1, verified: true, comparedPages: PAGES },
+  );
+  const [arrived] = await b.guests();
+  if (road === 'direct') {
+    assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
+    assert.ok(filledBytes(arrived?.pid ?? 0) < 48 * 2 ** 20, 'its holes are holes still');
+  }
+  await countsOn(watch, 10);
+  assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
+  assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
+}
+
+for (const { road, mode } of WAYS) {
+  const way = `${road}, ${mode}`;
+  test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, its twin is removed, the next move succeeds`, () =>
+    withHosts((hosts) => destinationDies(hosts, road), mode));
+  test(`kill -9 of a destination that comes back (${way}): the same move sends the guest to a fresh twin`, () =>
+    withHosts((hosts) => destinationComesBack(hosts, road), mode, AGENT_BACK_WITHIN_MS));
+  test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh twin`, () =>
+    withHosts((hosts) => sourceDies(hosts, road), mode, AGENT_BACK_WITHIN_MS));
+}

@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict';
+import { rmSync, truncateSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import type { MigrationProgress } from '../../../src/api.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
+import {
+  comesTo,
+  countsOn,
+  type Hosts,
+  LOUD,
+  NOISY,
+  PAGES,
+  processesOf,
+  qemuFolders,
+  type Road,
+  start,
+  states,
+  withHosts,
+} from './hosts.ts';
+
+async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
+  const { cluster, a, b, watch } = hosts;
+  await start(hosts, NOISY, road);
+  const killed: number[] = [];
+  const killTwin = (): void => {
+    const [pid] = processesOf(cluster, 1);
+    if (pid === undefined || killed.includes(pid) || killed.length === 2) return;
+    killed.push(pid);
+    process.kill(pid, 'SIGKILL');
+  };
+  const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
+    if (phase === 'precopy' && wireBytes > 300_000 * (killed.length + 1)) killTwin();
+  };
+  const slowly = { to: 'b', maxBandwidth: 300_000, verify: 'strict' } as const;
+  const receipt = await a.migrate('vm', slowly, onProgress);
+  assert.equal(killed.length, 2, 'both were killed in its midst');
+  assert.equal(receipt.verified, true);
+  assert.deepEqual([receipt.comparedPages, receipt.differentPages], [PAGES, 0]);
+  await countsOn(watch, 10);
+  assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
+  const [guest] = await b.guests();
+  assert.ok(guest !== undefined && !killed.includes(guest.pid ?? 0));
+}
+
+for (const road of ['direct', 'stream'] as const) {
+  test(`a twin that is killed while pages come (${road}) is started anew, and its source never notices`, () =>
+    withHosts((hosts) => twinIsKilled(hosts, road), 'internet'));
+}
+
+/** Starts a move that lasts until the link's limit is lifted, and resolves once pages go. */
+async function endlessMove(a: AdminClient) {
+  await a.setMaxBandwidth('b', 100_000);
+  let isUnderWay = false;
+  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
+    isUnderWay ||= wireBytes > 0;
+  });
+  moving.catch(() => {});
+  await comesTo(() => isUnderWay, 'pages go');
+  return { moving };
+}
+
+async function killTwins(cluster: DemoCluster, count: number): Promise<void> {
+  const killed: number[] = [];
+  await comesTo(() => {
+    const pid = processesOf(cluster, 1).find((each) => !killed.includes(each));
+    if (pid !== undefined && process.kill(pid, 'SIGKILL')) killed.push(pid);
+    return killed.length === count;
+  }, `${count} twins are started`);
+}
+
+test('a twin may die ten times; a twin that dies every time fails the move, and the guest goes on', () =>
+  withHosts(async (hosts) => {
+    const { cluster, a, b, watch } = hosts;
+    await start(hosts, LOUD);
+    const failing = await endlessMove(a);
+    await killTwins(cluster, 17);
+    await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
+    await countsOn(watch, 10);
+    assert.deepEqual([await states(a), await states(b)], [['running'], []]);
+    await comesTo(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
+    const { moving } = await endlessMove(a);
+    await killTwins(cluster, 10);
+    await a.setMaxBandwidth('b', 0);
+    assert.equal((await moving).verified, true);
+    await countsOn(watch, 10);
+  }));
+
+test('a device that is unplugged during the rounds fails the move by name, and never comes back', () =>
+  withHosts(async (hosts) => {
+    const path = join(hosts.cluster.directory, 'monitor');
+    const usb = ['-device', 'qemu-xhci', '-device', 'usb-tablet,id=tablet'];
+    await start(hosts, [...LOUD, ...usb, '-qmp', `unix:${path},server=on,wait=off`]);
+    const monitor = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
+    const { moving } = await endlessMove(hosts.a);
+    await monitor.ask('device_del', { id: 'tablet' }).finally(() => monitor.close());
+    await hosts.a.setMaxBandwidth('b', 0);
+    await assert.rejects(moving, /"vm" changed while it moved: device tablet/);
+    await countsOn(hosts.watch, 10);
+  }));
+
+test('a RAM file that is truncated during its move fails the move by name, and the agent lives', (t) =>
+  withHosts(async (hosts) => {
+    const file = `/dev/shm/dwcp-test-ram-${process.pid}`;
+    t.after(() => rmSync(file, { force: true }));
+    const backend = `memory-backend-file,mem-path=${file}`;
+    await start(
+      hosts,
+      LOUD.map((word) => word.replace('memory-backend-memfd', backend)),
+    );
+    const { moving } = await endlessMove(hosts.a);
+    // The guest never touches the noise in its upper memory.
+    truncateSync(file, 24 * 2 ** 20);
+    await hosts.a.setMaxBandwidth('b', 0);
+    await assert.rejects(moving, /a RAM file of "vm" was truncated/);
+    await countsOn(hosts.watch, 10);
+    assert.deepEqual(await states(hosts.a), ['running']);
+  }));

@@ -1,0 +1,178 @@
+/** Three agents, and a small QEMU guest that counts. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
+import { processesWith } from '../../../src/hypervisors/qemu/find-process.ts';
+import { launchQemu, qmpArgument } from '../../../src/hypervisors/qemu/launch.ts';
+import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+
+const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
+const { binary, args, env } = JSON.parse(found) as QemuBinary;
+export const qemu: QemuBinary = { binary, args, env };
+export const folder: string = mkdtempSync(join(tmpdir(), 'dwcp-qemu-move-'));
+const firmware = join(folder, 'counter.bin');
+execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+export const PAGES = 16384;
+export const MACHINE: readonly string[] = [
+  '-machine',
+  'q35,accel=tcg,memory-backend=mem0',
+  '-m',
+  '64M',
+  '-nodefaults',
+];
+export const COUNTER: readonly string[] = [
+  '-display',
+  'none',
+  '-bios',
+  firmware,
+  '-serial',
+  'file:@RUN@/serial',
+];
+const SHARED = ['-object', 'memory-backend-memfd,id=mem0,size=64M,share=on'];
+export const GUEST: readonly string[] = [...MACHINE, ...SHARED, ...COUNTER];
+/** The counter's own memory shrinks to a few kilobytes; what is slow has to be large as no codec can help. */
+export const NOISY: readonly string[] = withNoise(2 ** 20);
+/** More than is on its way at a time: QEMU cannot have sent all of it when the link is gone. */
+export const LOUD: readonly string[] = withNoise(16 * 2 ** 20);
+
+export interface Hosts {
+  readonly cluster: DemoCluster;
+  readonly a: AdminClient;
+  readonly b: AdminClient;
+  readonly watch: TickWatch;
+}
+
+/**
+ * By the direct road memory goes past QEMU. Within QEMU's stream pages go apart from the rest in `internet`, and the
+ * stream goes as it is in `datacenter`.
+ */
+export type Mode = 'internet' | 'datacenter';
+export type Road = 'direct' | 'stream';
+export const WAYS: readonly { readonly road: Road; readonly mode: Mode }[] = [
+  { road: 'direct', mode: 'internet' },
+  { road: 'direct', mode: 'datacenter' },
+  { road: 'stream', mode: 'internet' },
+  { road: 'stream', mode: 'datacenter' },
+];
+/** On however busy a machine. */
+export const AGENT_BACK_WITHIN_MS = 300_000;
+
+/** A memfd is sent within the stream by recent QEMUs, unless dwcp starts the guest and gives the file a name. */
+export async function start(
+  { cluster, a, watch }: Hosts,
+  args: readonly string[],
+  road: Road = 'direct',
+): Promise<void> {
+  if (road === 'direct') await a.startGuest('qemu', 'vm', { args });
+  else {
+    // Its twins have the same file, by the name that it has here.
+    const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
+    const words = args.map((word) => word.replace('file:@RUN@/serial', 'chardev:serial'));
+    const { qmpPath } = await launchQemu(qemu, [...serial, ...words], operatorsGuest(cluster));
+    await a.startGuest('qemu', 'vm', { qmpPath });
+  }
+  await watch.ready();
+}
+
+export async function withHosts(
+  work: (hosts: Hosts) => Promise<void>,
+  mode: Mode = 'datacenter',
+  resumeGraceMs: number = 2000,
+): Promise<void> {
+  // Small chunks tell progress in the midst of a small guest. Spinning guests keep a leader from its heartbeats.
+  const cluster = await startDemoCluster({
+    settings: {
+      qemu,
+      migrations: { resumeGraceMs },
+      link: { mode, chunkBytes: 2 ** 16 },
+      group: { electionMs: 600 },
+    },
+  });
+  const watch = new TickWatch([...cluster.dataDirs, operatorsDir(cluster)]);
+  try {
+    const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
+    assert.ok(a !== undefined && b !== undefined);
+    await linked(a);
+    await work({ cluster, a, b, watch });
+  } finally {
+    watch.close();
+    await cluster.stop();
+    for (const pid of processesWith(qmpArgument(operatorsGuest(cluster)))) {
+      process.kill(pid, 'SIGKILL');
+    }
+  }
+}
+
+export async function linked(client: AdminClient): Promise<void> {
+  for (let tries = 0; tries < 400; tries += 1) {
+    const { peers } = await client.status();
+    if (peers.some((peer) => peer.id !== 'c' && peer.connected)) return;
+    await delay(50);
+  }
+  assert.fail('a and b did not link');
+}
+
+/** Resolves when the guest counted on by so much; its counts so far had no gap. */
+export async function countsOn(watch: TickWatch, by: number): Promise<void> {
+  const from = watch.report().operations;
+  for (let tries = 0; tries < 200; tries += 1) {
+    if (watch.report().operations >= from + by) return assert.equal(watch.fault, null);
+    await delay(25);
+  }
+  assert.fail(`the guest stands at ${watch.report().operations}, was at ${from}`);
+}
+
+export async function states(client: AdminClient): Promise<readonly string[]> {
+  return (await client.guests()).map(({ state }) => state);
+}
+
+function withNoise(sizeBytes: number): readonly string[] {
+  const noise = join(folder, `noise-${sizeBytes}.bin`);
+  writeFileSync(noise, randomBytes(sizeBytes));
+  return [...GUEST, '-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
+}
+
+export async function comesTo(
+  holds: () => boolean | Promise<boolean>,
+  what: string,
+): Promise<void> {
+  for (let tries = 0; tries < 2400; tries += 1) {
+    if (await holds()) return;
+    await delay(25);
+  }
+  assert.fail(`not in time: ${what}`);
+}
+
+/** Where no agent looks for guests of its own. */
+function operatorsDir(cluster: DemoCluster): string {
+  return join(cluster.directory, 'operator');
+}
+
+export function operatorsGuest(cluster: DemoCluster): string {
+  return join(operatorsDir(cluster), 'qemu-guests', 'vm');
+}
+
+/** QEMUs of a host that live. */
+export function processesOf(cluster: DemoCluster, host: number): readonly number[] {
+  const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
+  return qemuFolders(cluster, host).flatMap((name) =>
+    processesWith(qmpArgument(join(guests, name))),
+  );
+}
+
+/** Folders of guests on a host, with a QEMU or without. */
+export function qemuFolders(cluster: DemoCluster, host: number): readonly string[] {
+  const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
+  if (!existsSync(guests)) return [];
+  return readdirSync(guests);
+}
