@@ -337,7 +337,7 @@ export class QemuIncoming implements IncomingGuest {
   /** True while a fresh twin could take over. Device state is sent only once, so none may have been consumed. */
   get #isRepeatable(): boolean {
     if (this.#feeder !== null) return this.#feeder.isRepeatable;
-    const hasBegun = (this.#receiver?.counters().localBytes ?? 0) > 0;
+    const hasBegun = (this.#receiver?.counters().wireBytes ?? 0) > 0 || this.#waiting !== null;
     return this.keepsPages && !hasBegun;
   }
 
@@ -355,6 +355,8 @@ export class QemuIncoming implements IncomingGuest {
         this.#guest = guest;
         this.#qmp = qmp;
         if (this.#isOver) return;
+        // Devices that left the source during the start went to the dead twin.
+        if (this.#arriving !== null && !this.#isRepeatable) return this.#failed(death);
         this.#returnPath.replaced();
         this.#feeder?.replace(qemuPath);
         if (this.#feeder === null) {

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { descriptorLinks, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import {
   comesTo,
@@ -62,13 +63,20 @@ async function endlessMove(a: AdminClient) {
   return { moving };
 }
 
-async function killTwins(cluster: DemoCluster, count: number): Promise<void> {
+async function killTwins(cluster: DemoCluster, count: number): Promise<readonly number[]> {
   const killed: number[] = [];
   await comesTo(() => {
     const pid = processesOf(cluster, 1).find((each) => !killed.includes(each));
     if (pid !== undefined && process.kill(pid, 'SIGKILL')) killed.push(pid);
     return killed.length === count;
   }, `${count} twins are started`);
+  return killed;
+}
+
+/** The agent has connected to the socket on which the twin awaits its devices. */
+function isConnected(pid: number): boolean {
+  const connections = [...textOf('/proc/net/unix').matchAll(/ 03 +(\d+) \S+\/in$/gm)];
+  return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }
 
 test('a twin may die ten times; a twin that dies every time fails the move, and the guest goes on', () =>
@@ -82,7 +90,9 @@ test('a twin may die ten times; a twin that dies every time fails the move, and 
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
     await comesTo(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
     const { moving } = await endlessMove(a);
-    await killTwins(cluster, 10);
+    const killed = await killTwins(cluster, 10);
+    const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
+    await comesTo(() => processesOf(cluster, 1).some(isNext), 'the next twin waits');
     await a.setMaxBandwidth('b', 0);
     assert.equal((await moving).verified, true);
     await countsOn(watch, 10);
