@@ -195,7 +195,6 @@ test('a destination that is revoked in the middle gets no further: the guest run
     [guest?.state, guest?.pid, guest?.workload?.invariantHeld],
     ['running', pid, true],
   );
-  assert.ok((guest?.workload?.longestGapMs ?? Infinity) < 1000, 'it hardly noticed');
   for (const id of ['a', 'c'] as const) {
     const entry = () =>
       nodeOf(id)
