@@ -22,6 +22,7 @@ import {
   type GuestFile,
   guestDirectory,
   listGuestFiles,
+  listUnfiledGuests,
   readGuestFile,
   removeGuestFiles,
   writeGuestFile,
@@ -135,9 +136,8 @@ class MemoryHypervisor implements Hypervisor {
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     // An earlier agent may have reached the folder by another path.
     const kept = new Set([...keep].map((path) => basename(path)));
-    const orphans = listGuestFiles(this.#dataDir).filter(
-      ({ socketPath }) => !kept.has(basename(socketPath)),
-    );
+    const all = [...listGuestFiles(this.#dataDir), ...listUnfiledGuests(this.#dataDir)];
+    const orphans = all.filter(({ socketPath }) => !kept.has(basename(socketPath)));
     let left = orphans.length;
     const removed: string[] = [];
     const finish = (): void => done(succeeded(removed));

@@ -104,6 +104,13 @@ test('a guest outlives its agent and is adopted again, but only as the same proc
   assert.ok(!isAlive(reference), 'killed means gone');
 });
 
+test('a guest whose agent died before writing its file is an orphan too', async () => {
+  const { reference } = await startGuest(0);
+  rmSync(reference.socketPath.replace(/sock$/, 'pid'));
+  await ask((done) => hypervisor.removeOrphans(new Set(), done));
+  assert.ok(!isAlive(reference));
+});
+
 test('orphans are found and removed, except those that are still wanted', async () => {
   const [kept, orphan] = [await startGuest(0), await startGuest(0)];
   const keep = new Set([kept.reference.socketPath]);

@@ -76,7 +76,7 @@ async function auditAndReturn(
     const seen = await copies(census);
     const states = seen.map(({ vm, state }) => (state === 'running' ? vm : state));
     return states.sort().join() === VMS.join() ? seen : undefined;
-  });
+  }).catch(async () => assert.fail(`the copies are ${JSON.stringify(await copies(census))}`));
   for (const { vm, from, to, state, problem } of moves) {
     const copy = settled.find((each) => each.vm === vm);
     assert.ok(

@@ -1,12 +1,20 @@
 /**
  * One file beside each control socket records a guest process that this data directory started. The
- * file exists before the guest answers, so an agent's crash leaves no unknown process. The file
- * also describes the process, because a frozen process cannot be asked.
+ * file describes the process, because a frozen process cannot be asked.
  */
 
-import { readdirSync, readFileSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  existsSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
+import { readStartTicks } from '../process-fence.ts';
+import { allPids, commandLine } from '../qemu/find-process.ts';
 import { shortPath } from '../short-path.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
 
@@ -72,6 +80,20 @@ export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
     const socketPath = join(directory, name.replace(/\.pid$/, '.sock'));
     const file = readGuestFile(socketPath);
     return file === null ? [] : [{ ...file, socketPath }];
+  });
+}
+
+/** An agent that dies between a guest's start and its file leaves a process that only its command line shows. */
+export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
+  const directory = guestDirectory(dataDir);
+  return allPids().flatMap((pid) => {
+    const words = commandLine(pid);
+    const socketPath = words[words.lastIndexOf('--socket') + 1] ?? '';
+    // The same path may mean another folder to another agent's guest, whose socket is then not here.
+    const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
+    if (!isOurs || readGuestFile(socketPath) !== null) return [];
+    const startTicks = readStartTicks(pid);
+    return startTicks === null ? [] : [{ name: '', pid, startTicks, process: null, socketPath }];
   });
 }
 
