@@ -6,6 +6,8 @@ import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.t
 
 const MIB = 2 ** 20;
 const SIZE_BYTES = 128 * MIB;
+/** A full bucket, and a chunk on each stream. */
+const BURST_MIB = 3;
 
 let cluster: DemoCluster;
 let a: AdminClient;
@@ -80,6 +82,7 @@ test('both sides report the congestion control that the kernel gave', async () =
 });
 
 test('a migration keeps to its limit, one more than allowed waits, and a lifted limit acts at once', async () => {
+  const begunMs = performance.now();
   // 128 MiB at 8 MiB/s would take 16 s.
   const first = move('vm1', 8 * MIB);
   const id = await first.id;
@@ -91,13 +94,14 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
   assert.equal((await a.status()).waitingMoves, 1);
   await a.cancel(await third.id);
   await cancelled;
-  await until(async () => first.seen.some(({ ackedBytes }) => ackedBytes > 4 * MIB));
+  await until(async () => first.seen.some(({ ackedBytes }) => ackedBytes > 8 * MIB));
   // One bucket: the lower limit of the two holds for both.
   assert.equal(await limitOfLink(), 8 * MIB);
   const running = (await a.migrations()).filter(({ phase }) => phase === 'precopy');
   assert.equal(running.length, 2);
-  const limitedRate = running.reduce((sum, each) => sum + each.goodputBytesPerSec, 0);
-  assert.ok(limitedRate < 12 * MIB, `${limitedRate / MIB} MiB/s`);
+  const sentMib = running.reduce((sum, each) => sum + each.ackedBytes, 0) / MIB;
+  const seconds = (performance.now() - begunMs) / 1000;
+  assert.ok(sentMib < 8 * seconds + BURST_MIB, `${sentMib} MiB in ${seconds} s`);
   await a.limitMigration(id, 0);
   assert.equal(await limitOfLink(), 40 * MIB, 'the other keeps the default of the agent');
   await a.limitMigration(await second.id, 0);
