@@ -1,10 +1,10 @@
 /** One move of the saved VM: by our agents, or by QEMU itself. The same clocks for both. */
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { commandLine, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
@@ -203,18 +203,6 @@ export function clientOf(cluster: DemoCluster, node: string): AdminClient {
   const client = cluster.clients.get(node);
   assert(client !== undefined, `agent ${node} runs`);
   return client;
-}
-
-export function freePort(): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    server.once('error', reject);
-    server.listen(0, () => {
-      const address = server.address();
-      const port = address !== null && typeof address === 'object' ? address.port : 0;
-      server.close(() => resolve(port));
-    });
-  });
 }
 
 /** CPU time of processes that may end meanwhile: the last that was seen of each counts. */

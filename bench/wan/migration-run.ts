@@ -4,10 +4,11 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { VmHosts } from '../migration/qemu-run.ts';
-import { clientOf, freePort, runs, until } from '../migration/qemu-run.ts';
+import { clientOf, runs, until } from '../migration/qemu-run.ts';
 import { killVm, launchVm, migrated, restoreVm, type VmHandle } from '../migration/qemu-vm.ts';
 import { LoadProcess, type SavedGuest } from './guest.ts';
 

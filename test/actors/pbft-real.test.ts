@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -9,6 +8,7 @@ import type { Evidence } from '../../src/actors/pbft/options.ts';
 import { startPbft } from '../../src/actors/pbft/start.ts';
 import type { StandaloneMember } from '../../src/actors/standalone.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { OwnWord } from '../../src/protocols/consensus/own-word.ts';
 import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
@@ -149,13 +149,3 @@ describe('four hosts, one of which lies', () => {
     }
   });
 });
-
-function freePort(): Promise<number> {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const address = server.address();
-      const port = typeof address === 'object' && address !== null ? address.port : 0;
-      server.close(() => resolve(port));
-    });
-  });
-}

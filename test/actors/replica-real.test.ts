@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { type StartedReplica, startReplica } from '../../src/actors/raft/start.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Recorder } from './replica-world.ts';
 
@@ -105,13 +105,3 @@ describe('replicas over TLS links, with their logs in files', () => {
     assert.match(await propose('a', 'unharmed'), /unharmed$/);
   });
 });
-
-function freePort(): Promise<number> {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const address = server.address();
-      const port = typeof address === 'object' && address !== null ? address.port : 0;
-      server.close(() => resolve(port));
-    });
-  });
-}

@@ -1,11 +1,11 @@
 /** Three agents under test with one guest, a network that can be cut, and a witness of who runs. */
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { type Arm, memoryArm, qemuArm } from '../integration/faults/arms.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
@@ -44,7 +44,7 @@ export class SoakCluster {
     const network = new Network(16 + (process.pid % 200));
     const hosts = network.hosts();
     // Known beforehand, so that what is dialled after a restart is what the network passes on.
-    const bulkPort = await freePort(hosts['a'] ?? '');
+    const bulkPort = await freePort();
     const memoryWitness = guest === 'memory' ? new MemoryWitness(pipePath) : null;
     const cluster = await startDemoCluster({
       settings: { ...withPipes(arm.settings, scratch), bulkPort },
@@ -126,13 +126,4 @@ function withPipes(settings: Arm['settings'], scratch: string): Arm['settings'] 
   writeFileSync(binary, `${lines.join('\n')}\n`);
   chmodSync(binary, 0o700);
   return { ...settings, qemu: { ...qemu, binary } };
-}
-
-async function freePort(host: string): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, host, resolve));
-  const address = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  assert(address !== null && typeof address === 'object', 'the kernel gave a port');
-  return address.port;
 }

@@ -3,32 +3,43 @@
  * outgoing connection cannot take the port of a restarting agent.
  */
 import { randomInt } from 'node:crypto';
-import { createServer, type Server } from 'node:net';
+import { once } from 'node:events';
+import { createServer, type ListenOptions, type Server } from 'node:net';
 
 const FIRST_PORT = 10_240;
 /** The default start of `net.ipv4.ip_local_port_range`. */
 const END_PORT = 32_768;
 const TRIES_PER_PORT = 100;
+const MAX_CLAIMS = 512;
 
-/** Distinct ports that were free a moment ago. The ports are not reserved. */
-export async function freePorts(count: number): Promise<readonly number[]> {
-  // All held at once, so that no two are the same.
-  const servers = await Promise.all(Array.from({ length: count }, () => holdOne(TRIES_PER_PORT)));
-  await Promise.all(servers.map(({ server }) => new Promise((resolve) => server.close(resolve))));
-  return servers.map(({ port }) => port);
+/**
+ * A claim is an abstract socket named after a port, and keeps other callers away while nothing listens there.
+ * The kernel drops a claim with its process.
+ */
+const claims: Server[] = [];
+
+/** Distinct ports, as of `freePort`. */
+export function freePorts(count: number): Promise<readonly number[]> {
+  return Promise.all(Array.from({ length: count }, () => freePort()));
 }
 
-async function holdOne(tries: number): Promise<{ readonly server: Server; readonly port: number }> {
+/** A port that is free, and that no other caller in any process gets. */
+export async function freePort(tries: number = TRIES_PER_PORT): Promise<number> {
   const port = randomInt(FIRST_PORT, END_PORT);
-  const server = createServer();
   try {
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject);
-      server.listen(port, '127.0.0.1', resolve);
-    });
-    return { server, port };
+    claims.push((await listen({ path: `\0dwcp-port-${port}` })).unref());
+    if (claims.length > MAX_CLAIMS) claims.shift()?.close();
+    const probe = await listen({ port, host: '127.0.0.1' });
+    await once(probe.close(), 'close');
+    return port;
   } catch (error) {
     if (tries <= 1) throw error;
-    return holdOne(tries - 1);
+    return freePort(tries - 1);
   }
+}
+
+async function listen(where: ListenOptions): Promise<Server> {
+  const server = createServer((socket) => socket.destroy()).listen(where);
+  await once(server, 'listening');
+  return server;
 }
