@@ -8,6 +8,7 @@
  * the bulk link: its transfers stand still without streams, and go on in the next session, if that is with
  * the same process of the peer. To give them up earlier is for those who opened them.
  */
+
 import type { dwcp } from '#wire';
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys, BulkLink, ControlChannel, ControlEvent } from '../../ports/transport.ts';
@@ -17,6 +18,7 @@ import { KEY_RANDOM_BYTES, wipe } from '../../protocols/link/link-keys.ts';
 import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
 import type { ActorRef, SpawnOptions, Terminated } from '../host/system.ts';
 import { refusesName } from './calls.ts';
 import { CONTENT_CACHE, contentFeatures } from './content.ts';
@@ -271,7 +273,7 @@ class Link {
     );
     session.established = { agreement, bulk, streams };
     streams.start(context);
-    this.#climbLater(context);
+    this.#climbLater(context, CLIMB_US);
     this.#lookLater(session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
@@ -412,7 +414,7 @@ class Link {
 
   #tick(context: LinkContext): void {
     const nowUs = context.nowUs();
-    context.setTimer('tick', nowUs + TICK_US, { type: 'tick' });
+    context.setTimer('tick', nextBeatUs(nowUs, TICK_US), { type: 'tick' });
     const session = this.#session;
     if (session === null) return;
     const { silenceMs } = this.#modes.settings;
@@ -427,14 +429,15 @@ class Link {
     const session = this.#session;
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
-    this.#climbLater(context);
-    for (const linkLaneWish of streams.climb(context)) {
+    const wishes = streams.climb(context);
+    this.#climbLater(context, streams.isIdle ? TICK_US : CLIMB_US);
+    for (const linkLaneWish of wishes) {
       this.#send(session, { from: 'link', to: 'link', linkLaneWish }, context);
     }
   }
 
-  #climbLater(context: LinkContext): void {
-    context.setTimer('climb', context.nowUs() + CLIMB_US, { type: 'climb' });
+  #climbLater(context: LinkContext, periodUs: number): void {
+    context.setTimer('climb', nextBeatUs(context.nowUs(), periodUs), { type: 'climb' });
   }
 
   // ---- ending -------------------------------------------------------------------------------------

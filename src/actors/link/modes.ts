@@ -1,4 +1,5 @@
 /** The mode of one link: measures its way, changes the mode when that is due, and tells how it went. */
+
 import type { dwcp } from '#wire';
 import type { LinkModeChange } from '../../api.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
@@ -21,6 +22,7 @@ import {
 } from '../../protocols/link/mode-switch.ts';
 import { planSend } from '../../protocols/link/send-policy.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkModeStatus } from './reports.ts';
 import type { LinksOptions } from './spawn.ts';
@@ -177,7 +179,7 @@ export class LinkModes {
     // On a slow way an interval may end without an acknowledgement, though all streams are full.
     const isIdle =
       sample !== null && sample.bytesPerSec.least === null && sample.lossShare === null;
-    const nextUs = nowUs + (isIdle ? IDLE_SAMPLE_US : BUSY_SAMPLE_US);
+    const nextUs = isIdle ? nextBeatUs(nowUs, IDLE_SAMPLE_US) : nowUs + BUSY_SAMPLE_US;
     context.setTimer('mode', nextUs, { type: 'mode', what: 'sample' });
     if (sample === null) return;
     this.#judge.add(sample);
@@ -188,8 +190,9 @@ export class LinkModes {
 
   /** Where the way is the limit; not while a change of the mode is looked after. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
+    if (bytesPerSec.most === null || !this.#isLooked) return;
     const { streams } = bulk.counters();
-    if (bytesPerSec.most === null || streams === 0 || !this.#isLooked) return;
+    if (streams === 0) return;
     const way = { bytesPerSec: bytesPerSec.most, lossShare, streams };
     if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
   }

@@ -1,4 +1,5 @@
 /** The life of one bulk stream: connect, prove who we are, carry chunks, report health, come again. */
+
 import type { RandomStream } from '../../ports/random.ts';
 import type {
   BulkDialOptions,
@@ -16,6 +17,7 @@ import {
   NONCE_BYTES,
 } from '../../protocols/link/stream-join.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
 import type { BulkInbox } from './bulk-inbox.ts';
@@ -49,7 +51,8 @@ export type StreamMessage =
   | { readonly type: 'sample' };
 
 const JOIN_TIMEOUT_US = 5_000_000;
-const SAMPLE_US = 1_000_000;
+/** A lost stream tells so by an event. The look finds only a loss that the kernel kept quiet about. */
+const SAMPLE_US = 5_000_000;
 /** A stream has at most its join and its end to tell. */
 const MAILBOX_LIMIT = 16;
 
@@ -213,8 +216,7 @@ function lost(
 function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>): boolean {
   const info = stream?.info() ?? null;
   if (info === null) return false;
-  const atUs = context.nowUs();
-  context.setTimer('sample', atUs + SAMPLE_US, { type: 'sample' });
+  context.setTimer('sample', nextBeatUs(context.nowUs(), SAMPLE_US), { type: 'sample' });
   return true;
 }
 

@@ -127,6 +127,10 @@ export class LinkStreams {
     return [];
   }
 
+  get isIdle(): boolean {
+    return this.#meter.isIdle;
+  }
+
   /** The peer measures what it sends. It may ask for anything; the bounds are ours. */
   grant(wish: dwcp.ILinkLaneWish, context: LinkContext): void {
     if (!this.#options.dials || this.#climber === null) return;

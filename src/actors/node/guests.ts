@@ -1,7 +1,9 @@
 /** The guests of this host: managed, watched for their end, looked at several times a second. */
+
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
 import { askedId } from '../migration/new-id.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import type { GuestNews, GuestNoted, GuestReleased, GuestState, NodeContext } from './messages.ts';
@@ -161,7 +163,7 @@ export class GuestTable {
 
   poll(context: NodeContext): void {
     for (const { guest } of this.#guests.values()) this.#look(guest, context);
-    context.setTimer('poll', context.nowUs() + POLL_INTERVAL_US, { type: 'poll' });
+    context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
   }
 
   /** Guests outlive their agent. */

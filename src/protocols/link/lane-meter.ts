@@ -14,15 +14,23 @@ export interface KnownLane {
 
 /** The time a lane may take to connect before it counts as carrying nothing. */
 const PATIENCE_US = 3_000_000;
+const IDLE_AFTER_US = 3_000_000;
 
 export class LaneMeter {
   #ackedBytes: ReadonlyMap<number, number> = new Map();
   #idlePulls = 0;
   #sampledUs: number;
+  #carriedUs: number;
   readonly #missingSinceUs = new Map<number, number>();
 
   constructor(nowUs: number) {
     this.#sampledUs = nowUs;
+    this.#carriedUs = nowUs;
+  }
+
+  /** No lane has carried a byte for some seconds. */
+  get isIdle(): boolean {
+    return this.#sampledUs - this.#carriedUs >= IDLE_AFTER_US;
   }
 
   /** Returns null while a lane connects: the interval fits neither the old nor the new count. */
@@ -46,6 +54,7 @@ export class LaneMeter {
     }
     const carried = lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
     const saturated = carried > 0 && now.idlePulls === this.#idlePulls;
+    if (carried > 0) this.#carriedUs = nowUs;
     const elapsedUs = nowUs - this.#sampledUs;
     this.#ackedBytes = ackedBytes;
     this.#idlePulls = now.idlePulls;

@@ -7,6 +7,7 @@
  * In a large group an older host without a vote takes the voter's place: see `protocols/membership/feeders.ts`.
  * Nothing of it is kept on disk: after a restart it hears the state anew, and starts nothing before that.
  */
+
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
 import type { Random } from '../../../ports/random.ts';
@@ -14,6 +15,7 @@ import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command, Snapshot } from '../../../protocols/raft/types.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../../consensus/messages.ts';
+import { nextBeatUs } from '../../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import { forwarded } from '../batch.ts';
 import { ReplicaMachine } from '../machine.ts';
@@ -42,7 +44,7 @@ type FollowerContext = ActorContext<ReplicaMessage>;
 
 const MAILBOX_LIMIT = 16_384;
 const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
-const TICK_US = 50_000;
+const TICK_US = 200_000;
 const ASK_EVERY_US = 1_000_000;
 /** A voter that says nothing for so long is left for another. */
 const SILENT_US = 2_500_000;
@@ -251,7 +253,7 @@ class Follower {
     this.#proposals.expire(nowUs, () => noQuorum(this.#status()));
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
-    context.setTimer('tick', nowUs + TICK_US, { type: 'tick' });
+    context.setTimer('tick', nextBeatUs(nowUs, TICK_US), { type: 'tick' });
   }
 
   #leave(context: FollowerContext): void {
