@@ -25,6 +25,7 @@ const POLL_MS = 50;
 const APPLIED_WITHIN_MS = 60_000;
 /** How long the guest works before and after its move. */
 const WORK_MS = 1_000;
+const WORK_LOOKS_MAX = 15;
 const POSTCOPY = { allowPostcopy: true } as const;
 const COPY_DISKS = { disks: 'copy' } as const;
 
@@ -121,10 +122,7 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
     },
     options.onProgress,
   );
-  const resumed = await theOwner(cluster, watch);
-  await delay(WORK_MS);
-  const after = await theOwner(cluster, watch);
-  requireProgress(resumed, after);
+  const after = await ownerAtWork(cluster, watch);
   const now = await ownerInLog(cluster, after.node, options);
   const owner = { before: owned.owner, after: now.owner, epoch: now.epoch };
   const peer = await linkTo(cluster, 'a', 'b');
@@ -145,10 +143,7 @@ async function withWayBack(
     verify === undefined ? wishes : { ...wishes, verify },
     options.onProgress,
   );
-  const resumed = await theOwner(cluster, options.watch);
-  await delay(WORK_MS);
-  const after = await theOwner(cluster, options.watch);
-  requireProgress(resumed, after);
+  const after = await ownerAtWork(cluster, options.watch);
   const invariantHeld = after.workload?.invariantHeld ?? null;
   const workload = { ...document.workload, invariantHeld };
   return { ...document, workload, back: { totalMs, wireBytes, verified, disks } };
@@ -241,12 +236,18 @@ async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Prom
   );
 }
 
-function requireProgress(resumed: Owner, after: Owner): void {
-  if (resumed.workload === null || after.workload === null) return;
-  if (after.workload.operations > resumed.workload.operations) return;
+/** The owner, once its guest has got further than at the call. */
+async function ownerAtWork(cluster: DemoClients, watch: DemoOptions['watch']): Promise<Owner> {
+  const { workload } = await theOwner(cluster, watch);
+  for (let look = 0; look < WORK_LOOKS_MAX; look += 1) {
+    await delay(WORK_MS);
+    const after = await theOwner(cluster, watch);
+    if (workload === null || after.workload === null) return after;
+    if (after.workload.operations > workload.operations) return after;
+  }
   throw new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
-    `the guest stands still after its move at ${after.workload.operations} operations`,
+    `the guest stands still after its move at ${workload?.operations} operations`,
   );
 }
 
