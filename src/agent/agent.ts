@@ -18,6 +18,8 @@ export interface AgentParts {
 
 export interface RunningAgent {
   readonly node: DwcpNode;
+  /** Resolves with the reason when the node halts, even while the agent was still starting. */
+  readonly halted: Promise<DwcpError>;
   readonly adminPort: number;
   readonly metricsPort: number;
   /** Guests live on: they belong to the host, not to this process. Idempotent. */
@@ -28,6 +30,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   const credentials = Credentials.load(config.identity);
   makeDataDirectory(config.dataDir);
   const node = await parts.startNode(nodeOptions(config, parts.logger));
+  const halted = haltOf(node);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let leaveFlagsFile = () => {};
@@ -66,7 +69,15 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     await stop();
     throw error;
   }
-  return { node, adminPort: admin.port, metricsPort: metrics.port, stop };
+  return { node, adminPort: admin.port, metricsPort: metrics.port, halted, stop };
+}
+
+function haltOf(node: DwcpNode): Promise<DwcpError> {
+  return new Promise((resolve) => {
+    node.events$.subscribe((event) => {
+      if (event.type === 'halted') resolve(event.error);
+    });
+  });
 }
 
 /** What counts for the links counts for operators. */

@@ -300,6 +300,10 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     labelNames: ['code'],
     registers,
   });
+  // Links may come up before the metrics are served.
+  for (const { id, connected } of node.peers()) {
+    if (connected) linkChanges.inc({ peer: id, change: 'peerUp' });
+  }
   const counted = new Set<string>();
   const lastModes = new Map<string, string>();
   return node.events$.subscribe((event) => {

@@ -34,7 +34,7 @@ export async function runInForeground(
     `${config.id} is ready: control ${controlPort}, bulk ${bulkPort}, admin ${adminPort}, metrics ${metricsPort}`,
   );
   process.on('SIGHUP', () => reloadIdentity(agent.node, logger));
-  const end = await Promise.race([firstSignal(), halted(agent.node)]);
+  const end = await Promise.race([firstSignal(), agent.halted]);
   if (end instanceof DwcpError) {
     await agent.stop();
     throw end;
@@ -57,15 +57,6 @@ function reloadIdentity(node: DwcpNode, logger: Logger): void {
   } catch (error) {
     logger.error({ err: error }, 'the new identity is no good; the one before stays in use');
   }
-}
-
-/** Resolves with the reason when the node halts. */
-function halted(node: DwcpNode): Promise<DwcpError> {
-  return new Promise((resolve) => {
-    node.events$.subscribe((event) => {
-      if (event.type === 'halted') resolve(event.error);
-    });
-  });
 }
 
 function firstSignal(): Promise<NodeJS.Signals> {
