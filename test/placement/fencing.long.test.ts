@@ -27,6 +27,7 @@ test('the VM of a dead host restarts once the fencing command succeeds, and not 
   await assert.rejects(at('a').startVm('db', 'd'), { code: 'ERR_DWCP_UNSUPPORTED' });
   assert.equal(await at('d').startVm('db'), 'd');
   const [guest = assert.fail()] = await at('d').guests();
+  await found('the owner in the table of a', async () => (await at('a').status()).owners[0]);
 
   await cluster.crash('d');
   await found('a failed command', async () => existsSync(join(cluster.directory, 'd.failed')));

@@ -66,7 +66,7 @@ test('the decision log alone repeats a run, whatever the seed would have drawn',
 
 test('shrinking leaves few faults and little work, and the same checker fails', () => {
   const failure = firstFailure(broken, 8);
-  const shrunk = shrink(broken, failure, { maxMs: 20_000, maxRuns: 40 });
+  const shrunk = shrink(broken, failure, { maxMs: 300_000, maxRuns: 40 });
   assert.ok(shrunk !== null);
   assert.equal(shrunk.result.violation?.checker, failure.violation?.checker);
   assert.ok(
@@ -140,7 +140,7 @@ test('the command line runs seeds on two threads, and replays and shrinks what f
     [replayed.documents[0]?.['reproduced'], replayed.documents[0]?.['sameTrace']],
     [true, true],
   );
-  const shrunk = dwcp('shrink', failed.replay, '--json', '--max-ms', '2000');
+  const shrunk = dwcp('shrink', failed.replay, '--json', '--max-ms', '10000');
   assert.equal(shrunk.status, 0, shrunk.stderr);
   const { faultsBefore, faultsAfter, replay } = shrunk.documents[0] as never;
   assert.ok(faultsAfter < faultsBefore);

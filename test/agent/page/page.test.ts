@@ -205,11 +205,12 @@ test('a reader whose stream is cut again and again ends with what an unbroken on
   for (let turn = 1; turn <= 20; turn += 1) {
     moving(turn);
     if (turn % 2 === 0) await delay(turn * 7);
+    // A patch that came during the delay counts in the id, so the next stream does not repeat it.
+    for (const [name, value] of cut.documents) seen.set(name, value);
     const id = cut.lastId();
     cut.close();
     cut = listen(id);
     await until(() => cut.types.length > 0);
-    for (const [name, value] of cut.documents) seen.set(name, value);
   }
   await until(() => JSON.stringify(unbroken.documents.get('moves/m1-source'))?.includes(':20,'));
   await until(() => {
@@ -222,7 +223,11 @@ test('a reader whose stream is cut again and again ends with what an unbroken on
 
 test('one reader too many is refused with the reason, until another leaves', async () => {
   const readers = Array.from({ length: 32 }, () => listen());
-  await until(() => readers.every(({ types }) => types.length > 0));
+  await until(() => {
+    // The readers of the test before may still be leaving.
+    for (const [at, reader] of readers.entries()) if (reader.isRefused()) readers[at] = listen();
+    return readers.every(({ types }) => types.length > 0);
+  });
   const refused = await ask('/events');
   assert.deepEqual([refused.status, refused.body.includes('32')], [503, true]);
   for (const reader of readers) reader.close();

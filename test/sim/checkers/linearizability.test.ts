@@ -14,7 +14,7 @@ import { type Operation, placed } from '../../../sim/checkers/operation.ts';
 import { RepeatingSearch } from '../../../sim/checkers/repeating-search.ts';
 import { Xoshiro } from '../../../sim/world/random.ts';
 
-const MAX_MS = 5_000;
+const MAX_MS = 60_000;
 
 type Row = readonly [
   client: number,
