@@ -123,7 +123,13 @@ function assertFailed({ status, stderr, documents }: Reply, code: string, wanted
 }
 
 test('status, vm list and migrations print the documents that they did', async () => {
-  assertDone(await group.ask('host-a', 'status'), STATUS);
+  // The leader is null during an election.
+  const status = await until('host-a knows a leader', async () => {
+    const reply = await group.ask('host-a', 'status');
+    const document = reply.documents.at(-1) as { group?: { leader: unknown } } | undefined;
+    return document?.group?.leader === null ? null : reply;
+  });
+  assertDone(status, STATUS);
   assertDone(await group.ask('host-a', 'vm', 'list'), [{ ...GUEST, owner: OWNER, error: null }]);
 });
 

@@ -1,7 +1,7 @@
 /** Hosts of release 3fe6deb and of this checkout in one group, as while operators bring in the new one host by host. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Group, HOSTS, type Host } from './group.ts';
+import { Group, HOSTS, type Host, until } from './group.ts';
 import { releaseProgram } from './release.ts';
 import { assertLike } from './shape.ts';
 
@@ -24,7 +24,12 @@ test('guests move from the release to this checkout, and back', async (context) 
     const { receipt } = documents.at(-1) as { readonly receipt: Record<string, unknown> };
     assert.deepEqual([receipt['verified'], receipt['differentPages']], [true, 0]);
   }
-  const { documents } = await group.ask('host-c', 'vm', 'list');
+  // An agent lists a guest before the guest's first report.
+  const { documents } = await until('the guest reports', async () => {
+    const reply = await group.ask('host-c', 'vm', 'list');
+    const guests = reply.documents[0] as readonly { readonly workload: unknown }[];
+    return guests[0]?.workload === null ? null : reply;
+  });
   assertLike(documents[0], [{ name: '', state: '', workload: { invariantHeld: true } }]);
   const [vm] = documents[0] as readonly Record<string, Record<string, unknown>>[];
   assert.deepEqual([vm?.['name'], vm?.['workload']?.['invariantHeld']], ['vm', true]);

@@ -57,6 +57,11 @@ test('three hosts of the release are one group again, with every owner and epoch
       saved.owners.find(({ vm }) => vm === owner.vm),
     );
   }
-  const pinned = together.peers.find(({ id }) => id === 'host-b');
-  assert.equal(pinned?.modePolicy, 'internet', 'what an operator pinned stays');
+  // A link may stand before it has been told its stored policy.
+  const isPinned = ({ peers }: Status): boolean =>
+    peers.find(({ id }) => id === 'host-b')?.modePolicy === 'internet';
+  await until(
+    'what an operator pinned stays',
+    async () => isPinned(together) || isPinned(await statusOf(group, 'host-a')) || null,
+  );
 });

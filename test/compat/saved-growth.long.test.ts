@@ -25,8 +25,11 @@ test('the group in the data directories of the release grows', async (context) =
   });
   await newcomer.joinGroup({ host: '127.0.0.1', port: group.port('host-a', 'control') });
   await until(
-    'host-d reaches all voters',
-    async () => newcomer.groupMembers().every(({ connected }) => connected !== false) || null,
+    'host-d knows a leader and reaches all voters',
+    async () =>
+      (newcomer.group().leader !== null &&
+        newcomer.groupMembers().every(({ connected }) => connected !== false)) ||
+      null,
   );
   await newcomer.changeGroup({ type: 'add', host: 'host-d' });
   assert.deepEqual(newcomer.group().voters, [...HOSTS, 'host-d']);

@@ -7,11 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { comesTo } from '../integration/operator.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const env = { ...process.env, DWCP_NO_SETUP: '1' };
-/** Below the ports that the kernel gives away, and apart from a test beside us. */
-const PORT = 12_000 + 9 * (process.pid % 2_000);
+/** The nine ports lie below those that `freePorts` and the kernel give to other tests. */
+const PORT = 9_500 + 9 * (process.pid % 50);
 
 test('the three hosts of the example move their VM, and leave nothing', async (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-three-hosts-'));
@@ -31,6 +32,8 @@ test('the three hosts of the example move their VM, and leave nothing', async (c
       const bin = join(checkout, 'bin/dwcp.js');
       return execFileSync(process.execPath, [bin, ...words, ...config], { env, encoding: 'utf8' });
     };
+    // The example waits for its agents only.
+    await comesTo(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');
     dwcp('vm', 'adopt', 'vm1', '--qmp', join(folder, 'vm1.qmp'));
     const lines = dwcp('migrate', 'vm1', '--to', 'host-b').trim().split('\n');
     const { receipt } = JSON.parse(lines.at(-1) ?? '') as { receipt: { verified: boolean } };

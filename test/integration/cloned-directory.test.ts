@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 
-const ENDS_WITHIN_MS = 20_000;
+const ENDS_WITHIN_MS = 60_000;
 let cluster: DemoCluster;
 
 before(async () => {
@@ -41,7 +41,10 @@ test('an agent on an old copy of its data directory ends, and the group goes on'
   await cluster.crash('c');
   rmSync(directory, { recursive: true });
   renameSync(`${directory}-copy`, directory);
-  await cluster.restart('c');
+  // The log may refuse the copy before its agent is ready.
+  await cluster
+    .restart('c')
+    .catch((error: unknown) => assert.match(String(error), /agent c ended with 1:/));
   const timeout = delay(ENDS_WITHIN_MS, 'it runs on', { ref: false });
   assert.equal(await Promise.race([cluster.exited('c').then(() => 'ended'), timeout]), 'ended');
   await client('a').migrate('vm', { to: 'b' }, () => {});

@@ -59,7 +59,11 @@ test('guests outlive the whole control group of their agent, and its next life f
     await cluster.exited('a');
     for (const { name, pid } of before) assert.ok(groupOf(pid) !== null, `"${name}" lives on`);
     await cluster.restart('a');
-    await until(async () => (await a.guests()).length === 2, 'the next agent finds them');
+    // An agent lists a guest before the guest's first report.
+    await until(
+      async () => (await a.guests()).filter(({ workload }) => workload !== null).length === 2,
+      'the next agent finds them',
+    );
     const after = await a.guests();
     assert.deepEqual(
       after.map(({ name, pid }) => ({ name, pid })).sort((x, y) => x.name.localeCompare(y.name)),

@@ -10,6 +10,8 @@ import { namespacesLeft, processesWith, until } from '../../lab/host-state.ts';
 
 const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
+/** The odd size marks the processes of this file. The bound is needed because a pid may be in the millions. */
+const MARK_BYTES = (1 + (process.pid % 250)) * 4096;
 
 interface InternetDemo {
   readonly guardian: number;
@@ -47,7 +49,7 @@ async function assertNothingLeft(guardian: number, sizeBytes: number): Promise<v
 
 describe('the demo in internet mode', { skip: needsRoot, timeout: 240_000 }, () => {
   it('moves a live guest over a WAN, verifies it, and says over what', async () => {
-    const sizeBytes = 8 * 2 ** 20 + process.pid * 4096;
+    const sizeBytes = 16 * 2 ** 20 + MARK_BYTES;
     const demo = await startDemo(sizeBytes);
     const document = JSON.parse(await demo.document) as Record<string, unknown>;
     assert.equal(await demo.exited, 0);
@@ -58,7 +60,7 @@ describe('the demo in internet mode', { skip: needsRoot, timeout: 240_000 }, () 
   });
 
   it('leaves no process and no namespace when it is interrupted', async () => {
-    const sizeBytes = 96 * 2 ** 20 + process.pid * 4096;
+    const sizeBytes = 96 * 2 ** 20 + MARK_BYTES;
     const demo = await startDemo(sizeBytes);
     demo.interrupt();
     assert.equal(await demo.exited, 130);

@@ -22,6 +22,8 @@ const RECORDS = ['fence', 'guest', 'arrival', 'incoming', 'outgoing'] as const;
 const NODES = ['a', 'b', 'c'] as const;
 /** The first round then lasts about 500 ms: a fault can come in its middle, on a busy machine as well. */
 const PACE_BYTES_PER_SEC = 32 * 2 ** 20;
+/** The first round then lasts seconds, and outlasts a slow disk or a stalled process. */
+const HELD_BYTES_PER_SEC = 2 * 2 ** 20;
 const SETTLED_WITHIN_MS = 90_000;
 const POLL_MS = 20;
 /** Nothing may wake a fenced guest; this long we watch it, besides the whole rest of the move. */
@@ -78,12 +80,15 @@ export class FaultyMoves {
     // Whether a destination had committed when it is killed at any moment, nobody can say beforehand.
     const isDouble =
       scenario.action === 'kill' && scenario.step !== 'after send fenced' && draw.below(3) === 0;
-    armFailPoint(path, { ...scenario, pid: this.#cluster.pid(victim) });
+    const isHeld = scenario.action === 'kill' && scenario.delayMs > 0;
+    if (!isHeld) armFailPoint(path, { ...scenario, pid: this.#cluster.pid(victim) });
     let ending = 'none';
-    const moving = this.#migrate(home.node, away).then((result) => {
+    const pace = isHeld ? HELD_BYTES_PER_SEC : PACE_BYTES_PER_SEC;
+    const moving = this.#migrate(home.node, away, pace).then((result) => {
       ending = describe(result);
       return result;
     });
+    if (isHeld) await this.#killInRound(victim, home.node, away);
     // The last steps come after the receipt.
     await this.#until(
       () => !isArmed(path),
@@ -104,6 +109,25 @@ export class FaultyMoves {
     const result = await moving;
     if (!isDouble) assertEnding(result, { ...scenario, ends });
     await this.#assertNothingLeft(end);
+  }
+
+  /** A move outlives an agent only by that agent's record, and the rounds wait for neither record. */
+  async #killInRound(victim: string, from: string, to: string): Promise<void> {
+    let id = '';
+    await this.#until(async () => {
+      const moves = await this.#client(from).migrations();
+      const records = [...this.#records(from, 'outgoing'), ...this.#records(to, 'incoming')];
+      const move = moves.find(
+        ({ migrationId, ackedBytes }) =>
+          ackedBytes > 0 &&
+          records.includes(`${from}/outgoing/${migrationId}`) &&
+          records.includes(`${to}/incoming/${migrationId}`),
+      );
+      id = move?.migrationId ?? '';
+      return move !== undefined;
+    }, 'pages arrive, and both hosts have noted the move');
+    await this.#cluster.crash(victim);
+    if (victim === to) await this.#client(from).limitMigration(id, PACE_BYTES_PER_SEC);
   }
 
   /** Sometimes the other agent is killed, too, and either may be the first to come back. */
@@ -132,8 +156,12 @@ export class FaultyMoves {
     assertEnding(await moving, scenario);
     await this.#until(async () => (await this.#stateOf(home)) === 'running', 'it goes on at home');
     if (scenario.isFenced) return;
-    const account = await this.#census.account(home);
-    assert.ok(account !== null && account.longestGapMs < GAP_MS_MAX, 'hardly a gap');
+    await this.#until(async () => {
+      const account = await this.#census.account(home);
+      if (account === null) return false;
+      assert.ok(account.longestGapMs < GAP_MS_MAX, 'hardly a gap');
+      return true;
+    }, 'the guest reports');
   }
 
   async #assertUnknown(home: SeenGuest): Promise<void> {
@@ -243,9 +271,9 @@ export class FaultyMoves {
     return NODES.map((node, index) => `${node}: ${JSON.stringify(lists[index])}`).join(' ');
   }
 
-  #migrate(from: string, to: string): Promise<Ending> {
+  #migrate(from: string, to: string, maxBandwidth: number): Promise<Ending> {
     return this.#client(from)
-      .migrate(GUEST, { to, maxBandwidth: PACE_BYTES_PER_SEC }, () => {})
+      .migrate(GUEST, { to, maxBandwidth }, () => {})
       .catch((error: unknown) => {
         assert.ok(error instanceof DwcpError, String(error));
         return error;

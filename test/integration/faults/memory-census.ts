@@ -6,6 +6,8 @@ import type { Census, GuestAccount, SeenGuest } from './census.ts';
 import { guestProcesses, isFrozen } from './processes.ts';
 
 const ANSWER_WITHIN_MS = 2_000;
+/** The limit for a guest that is known to run. The short limit is for a guest that may freeze. */
+const RUNNING_ANSWERS_WITHIN_MS = 60_000;
 const PROGRESS_MS = 20;
 
 export class MemoryCensus implements Census {
@@ -34,7 +36,9 @@ export class MemoryCensus implements Census {
   }
 
   async resetGap(guest: SeenGuest): Promise<void> {
-    assert.deepEqual(await ask(guest.socketPath, 'reset-gap'), { ok: true });
+    assert.deepEqual(await ask(guest.socketPath, 'reset-gap', RUNNING_ANSWERS_WITHIN_MS), {
+      ok: true,
+    });
   }
 
   async splitBrain(): Promise<string | null> {
@@ -69,7 +73,11 @@ async function stateOf(pid: number, socketPath: string): Promise<SeenGuest['stat
   return isFrozen(pid) ? 'frozen' : null;
 }
 
-function ask(socketPath: string, command: string): Promise<object | null> {
+function ask(
+  socketPath: string,
+  command: string,
+  withinMs = ANSWER_WITHIN_MS,
+): Promise<object | null> {
   return new Promise((resolve) => {
     const socket = connect({ path: socketPath });
     let text = '';
@@ -78,7 +86,7 @@ function ask(socketPath: string, command: string): Promise<object | null> {
       socket.destroy();
       resolve(answer);
     };
-    const timer = setTimeout(() => finish(null), ANSWER_WITHIN_MS);
+    const timer = setTimeout(() => finish(null), withinMs);
     socket.setEncoding('utf8');
     socket.on('connect', () => socket.write(`${command}\n`));
     socket.on('error', () => finish(null));
