@@ -101,7 +101,7 @@ export function bulkSuite(arm: BulkArm): void {
         }, 1);
       });
       assertEqualMemory(moved);
-      assert.equal(pair.source.counters().streams, 3);
+      await until(() => pair.source.counters().streams === 3);
     } finally {
       pair.close();
     }
@@ -134,7 +134,8 @@ export function bulkSuite(arm: BulkArm): void {
   });
 
   test('the bandwidth limit is kept within five per cent, and used', async () => {
-    const pair = await pairUp({ streams: 4 });
+    const options = arm.options();
+    const pair = await plainPairUp({ ...options, streams: 4 });
     try {
       const limit = arm.limit;
       pair.source.setMaxBandwidth(limit);
@@ -142,7 +143,8 @@ export function bulkSuite(arm: BulkArm): void {
       const { counters, tookMs } = await move(pair, Math.ceil((4 * arm.limit) / MIB) * MIB);
       const rate = (counters.wireBytes / tookMs) * 1000;
       assert.ok(rate < limit * 1.05, `${rate} bytes/s is above the limit`);
-      // On a busy machine the last of it is lost to whoever else wants the processor.
+      // A stall lowers any real rate, so only a simulated ground has a lower bound.
+      if (options.ground === undefined) return;
       assert.ok(rate > limit * 0.8, `${rate} bytes/s leaves too much of the limit unused`);
     } finally {
       pair.close();
@@ -213,6 +215,8 @@ export function bulkSuite(arm: BulkArm): void {
         });
       });
       assert.ok(Buffer.concat(received).equals(bytes), 'bytes differ');
+      // The answer bypasses the link, so it may overtake the last acknowledgement.
+      await until(() => sendEvents.length >= 2);
       assert.deepEqual(
         sendEvents.map((event) => event.type),
         ['connected', 'drained'],

@@ -60,7 +60,8 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       tracker.scan(dirty);
       const before = digestPages(region, 0, PAGES);
       await promised<void>((done) => guest.unfence(done));
-      await delay(WRITES_FOR_MS);
+      do await delay(WRITES_FOR_MS);
+      while (!hasWritten(region, before));
       await promised<void>((done) => guest.pause(done));
       dirty.clear();
       tracker.scan(dirty);
@@ -85,7 +86,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       await promised<void>((done) => guest.unfence(done));
       // All scans of this while add to one set: a page that none of them found was lost between two.
       const endMs = performance.now() + WRITES_FOR_MS;
-      while (performance.now() < endMs) {
+      while (performance.now() < endMs || !hasWritten(region, before)) {
         tracker.scan(dirty);
         await delay(0);
       }
@@ -110,6 +111,11 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       assert.throws(() => tracker.scan(createPageSet(PAGES)), { code: 'ERR_DWCP_NATIVE' });
     }),
   );
+}
+
+/** A stalled guest writes nothing, however much time has passed. */
+function hasWritten(region: NativeRegion, before: Uint8Array): boolean {
+  return changedPages(before, digestPages(region, 0, PAGES)).length > 100;
 }
 
 export function changedPages(before: Uint8Array, now: Uint8Array): readonly number[] {

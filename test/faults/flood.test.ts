@@ -23,7 +23,7 @@ import {
 
 const STRANGERS = 10_000;
 /** The join deadline is 5 s; the machine may be busy. */
-const DEADLINE_MS = 20_000;
+const DEADLINE_MS = 60_000;
 const children: ChildProcess[] = [];
 
 after(() => {
@@ -65,10 +65,11 @@ function residentBytes(): number {
 /** Each was told once, those aside that the kernel's own queue dropped, and no flood of reports told it. */
 async function assertTold(refused: readonly RefusedConnections[], count: number): Promise<void> {
   const codes = (): string[] => [...new Set(refused.map(({ error }) => error.code))].sort();
-  await until(() => codes().length > 1);
+  const told = (): number => refused.reduce((sum, report) => sum + report.count, 0);
+  // Refusals are gathered for a second before they are told.
+  await until(() => codes().length > 1 && told() > count / 4);
   assert.deepEqual(codes(), ['ERR_DWCP_LIMIT', 'ERR_DWCP_TIMEOUT']);
-  const told = refused.reduce((sum, report) => sum + report.count, 0);
-  assert.ok(told <= count && told > count / 4, `${told} of ${count} were told`);
+  assert.ok(told() <= count, `${told()} of ${count} were told`);
   assert.ok(refused.length < 60, `${refused.length} reports are a flood of their own`);
 }
 

@@ -208,7 +208,8 @@ test('an acknowledgement of what was never sent ends its connection, not the tra
   try {
     // Here the listening side sends, so that a joined stranger can acknowledge.
     const turned = { source: own.target, target: own.source };
-    own.target.setMaxBandwidth(4 * MIB);
+    // The limit holds the move until the stranger was cut off.
+    own.target.setMaxBandwidth(16 * 1024);
     let told = '';
     const moved = await move(turned, MIB, () => {
       void (async () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
@@ -87,6 +87,8 @@ describe('the lab leaves no namespace and no process', { skip: needsRoot }, () =
     for (const pid of both) process.kill(pid, 'SIGSTOP');
     for (const pid of both.toReversed()) process.kill(pid, 'SIGKILL');
     await until('the link ends', () => !processesWith(LINK).some((pid) => both.includes(pid)));
+    // A zombie has no command line, but the next link takes it for a living owner.
+    await until('the guardian is not reaped', () => !existsSync(`/proc/${lab.guardian}`));
     // The start of another test's lab may be the next one.
     await (await startWan({ profile: 'metro' })).stop();
     await assertNothingLeft(lab);

@@ -1,8 +1,9 @@
 /**
- * A process at one end of a link. `receive`: prints `ready`, and once its input ends, the numbers that came, in
- * their order. `send ADDRESS COUNT BYTES`: numbered datagrams, in small steps, so that no buffer overflows.
+ * A process at one end of a link. `receive`: prints its id, and once its input ends, the numbers that came, in
+ * their order. `send ADDRESS COUNT BYTES RECEIVER`: numbered datagrams, in small steps, so that no buffer overflows.
  */
 import { createSocket } from 'node:dgram';
+import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 
 const PORT = 5300;
@@ -12,7 +13,15 @@ const STEP_MS = 5;
 /** A receiver that reads nothing for so long has read everything. */
 const QUIET_MS = 50;
 
-async function send(address: string, count: number, bytes: number): Promise<void> {
+/** A socket with a receive queue that is not empty, in /proc/net/udp. */
+const UNREAD = / 07 [0-9A-F]{8}:(?!0{8})/;
+
+async function send(
+  address: string,
+  count: number,
+  bytes: number,
+  receiver: string,
+): Promise<void> {
   const socket = createSocket('udp4');
   for (let number = 0; number < count; number += 1) {
     const datagram = Buffer.alloc(bytes);
@@ -20,7 +29,10 @@ async function send(address: string, count: number, bytes: number): Promise<void
     await new Promise<void>((resolve, reject) =>
       socket.send(datagram, PORT, address, (error) => (error ? reject(error) : resolve())),
     );
-    if (number % STEP_DATAGRAMS === STEP_DATAGRAMS - 1) await delay(STEP_MS);
+    if (number % STEP_DATAGRAMS !== STEP_DATAGRAMS - 1) continue;
+    // The kernel may cap the buffer at some hundred datagrams, so a stalled receiver would lose the rest.
+    do await delay(STEP_MS);
+    while (UNREAD.test(readFileSync(`/proc/${receiver}/net/udp`, 'utf8')));
   }
   socket.close();
 }
@@ -29,7 +41,7 @@ function receive(): void {
   const socket = createSocket({ type: 'udp4', recvBufferSize: RECEIVE_BUFFER_BYTES });
   const numbers: number[] = [];
   socket.on('message', (datagram) => numbers.push(datagram.readUInt32BE()));
-  socket.bind(PORT, () => console.log('ready'));
+  socket.bind(PORT, () => console.log(`${process.pid}`));
   // What was delivered may still wait in the socket.
   const end = (known: number): void => {
     if (numbers.length > known) return void setTimeout(end, QUIET_MS, numbers.length);
@@ -39,6 +51,6 @@ function receive(): void {
   process.stdin.resume().once('end', () => setTimeout(end, QUIET_MS, -1));
 }
 
-const [verb, address = '', count, bytes] = process.argv.slice(2);
-if (verb === 'send') await send(address, Number(count), Number(bytes));
+const [verb, address = '', count, bytes, receiver = ''] = process.argv.slice(2);
+if (verb === 'send') await send(address, Number(count), Number(bytes), receiver);
 else receive();

@@ -15,14 +15,19 @@ export async function throwDatagrams(
   wan: Wan,
   count: number,
   ipBytes = 100,
+  onAllTaken: () => Promise<unknown> = async () => {},
 ): Promise<readonly number[]> {
   const [enter = '', ...rest] = [...wan.enter.b, process.execPath, END, 'receive'];
   const receiver = spawn(enter, rest, { stdio: ['pipe', 'pipe', 'inherit'] });
   const lines = createInterface({ input: receiver.stdout })[Symbol.asyncIterator]();
-  await lines.next();
-  const send = [END, 'send', wan.addresses.b, `${count}`, `${ipBytes - HEADER_BYTES}`];
+  const { value: pid } = await lines.next();
+  const { ab: before } = await wan.stats();
+  const send = [END, 'send', wan.addresses.b, `${count}`, `${ipBytes - HEADER_BYTES}`, `${pid}`];
   const [command = '', ...args] = [...wan.enter.a, process.execPath, ...send];
   await promisify(execFile)(command, args);
+  // Packets that wait in the device are not counted yet.
+  while ((await wan.stats()).ab.packets < before.packets + count) await delay(10);
+  await onAllTaken();
   await drained(wan);
   receiver.stdin.end();
   const { value } = await lines.next();

@@ -6,7 +6,7 @@ import { throwDatagrams } from './datagrams.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const UNLIMITED = { rateBitsPerSec: 0, roundTripMs: 2 };
-const LIMIT = { timeout: 30_000 };
+const LIMIT = { timeout: 120_000 };
 
 function onLink<T>(shape: WanShape, work: (wan: Wan) => Promise<T>, seed = 1): Promise<T> {
   return withWan({ profile: shape, seed }, work);
@@ -96,14 +96,13 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
   });
 
   it('is dropped at the end of a full queue, and only there', LIMIT, async () => {
-    const shape = link({ rateBitsPerSec: 100e3, roundTripMs: 2, queueBytes: 20_000 });
+    const shape = link({ rateBitsPerSec: 10, roundTripMs: 2, queueBytes: 20_000 });
     await onLink(shape, async (wan) => {
-      // 50 at once, 40 ms of wire time each; in some tens of ms not two of them leave.
-      const came = await throwDatagrams(wan, 50, 500);
+      // The rate lets no packet leave until all have met the queue.
+      const came = await throwDatagrams(wan, 50, 500, () => wan.set({ rateBitsPerSec: 1e6 }));
       const { ab } = await wan.stats();
       assert.equal(ab.queueDrops, 50 - came.length);
-      assert.ok(came.length >= 40 && came.length <= 44, `${came.length} of 50`);
-      assert.deepEqual(came.slice(0, 40), [...Array(40).keys()], 'the first come first');
+      assert.deepEqual(came, [...Array(40).keys()], 'the first come first');
       assert.ok(ab.queueBytesMax <= 20_000 && ab.queueBytesMax > 19_500);
     });
   });

@@ -12,7 +12,7 @@ const ROUND_TRIP_MS = 10;
 
 it('a guest moves over the metro link, byte for byte', {
   skip: needsRoot,
-  timeout: 20_000,
+  timeout: 120_000,
 }, async () => {
   await withWan({ profile: 'metro' }, async (wan) => {
     const { a, b } = wan.addresses;

@@ -291,7 +291,7 @@ test('a source that told of a few pages tells again once they are enough', async
   const told = async (times: number): Promise<void> => {
     while (dirtyTold < times) {
       await Promise.race([
-        delay(5_000, undefined, { ref: false }).then(() =>
+        delay(60_000, undefined, { ref: false }).then(() =>
           assert.fail(`told ${dirtyTold} of ${times} times`),
         ),
         new Promise<void>((resolve) => {
@@ -335,11 +335,15 @@ test('a source that is closed while QEMU writes lets go of it', async () => {
 
 /** Of all threads of this process, while nothing happens: none of them may turn round and round. */
 async function busyShare(): Promise<number> {
-  await delay(100);
-  const [before, fromMs] = [process.cpuUsage(), performance.now()];
-  await delay(400);
-  const { user, system } = process.cpuUsage(before);
-  return (user + system) / 1000 / (performance.now() - fromMs);
+  const shares: number[] = [];
+  while (shares.length < 5) {
+    const [before, fromMs] = [process.cpuUsage(), performance.now()];
+    await delay(100);
+    const { user, system } = process.cpuUsage(before);
+    shares.push((user + system) / 1000 / (performance.now() - fromMs));
+  }
+  // A garbage collection shows in some samples, and a spinning thread in all.
+  return Math.min(...shares);
 }
 
 test('a target that failed with pages in its queue rests until it is closed', async () => {

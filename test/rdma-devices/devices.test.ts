@@ -18,6 +18,8 @@ import {
 const run = promisify(execFile);
 const shell = (script: string) => run('sh', ['-ec', script]);
 const timeout = 120_000;
+/** A limit that holds a move while a command starts, which takes seconds in the emulated guest. */
+const HELD_BYTES_PER_SEC = MIB / 8;
 /** At every address of this machine, so that each stream goes by the device that it is dialled at. */
 const UNDIALLED = { streams: 0, host: '0.0.0.0', rdma: 'prefer', chunkBytes: 65_536 } as const;
 
@@ -121,7 +123,7 @@ test('a path that goes while nothing is under way is missed at both ends, by que
     const ends = pairs.flatMap(({ source, target }) => [source, target]);
     const standing = () => ends.map((end) => end.counters().streams);
     await until(() => pairs[0].source.counters().rdma.streams === 1, PATIENCE_MS);
-    assert.deepEqual(standing(), [1, 1, 1, 1]);
+    await until(() => standing().every((streams) => streams === 1), PATIENCE_MS);
     await cut('idle');
     await until(() => standing().every((streams) => streams === 0), PATIENCE_MS);
   } finally {
@@ -144,6 +146,7 @@ test('what cards were writing from region to region when theirs was removed goes
     pair.source.setMaxBandwidth(4 * MIB);
     const sent = transfer.send();
     await until(() => pair.source.counters().rdma.directChunks > 8, PATIENCE_MS);
+    pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
     spawn('rdma', ['link', 'delete', device.name], { stdio: 'ignore' }).unref();
     await until(() => pair.source.counters().streams === 0, PATIENCE_MS);
     assert.ok(transfer.sender.counters().pendingPages > 0, 'it was over before its device went');
@@ -179,6 +182,7 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
         const { chunksSent, streams } = pair.source.counters();
         if (!isRemoved && chunksSent > 8) {
           isRemoved = true;
+          pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
           // Ends when nobody has the device open any more, which is after this test.
           spawn('rdma', ['link', 'delete', first.name], { stdio: 'ignore' }).unref();
         }

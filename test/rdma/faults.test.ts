@@ -98,6 +98,8 @@ test('sixty-four queue pairs of one link share what they pin, and all carry', {
 }, async () => {
   const pair = await pairUp({ streams: 64, host, rdma: 'require', chunkBytes: 16_384 });
   try {
+    // A queue pair comes about after its stream has joined.
+    await until(() => pair.source.counters().rdma.streams === 64, PATIENCE_MS);
     assertEqualMemory(await move(pair, 8 * MIB));
     assert.equal(pair.source.counters().rdma.streams, 64);
     assert.ok(pair.source.lanes().lanes.filter((lane) => lane.ackedBytes > 0).length > 8);

@@ -82,7 +82,8 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     assert.ok(Buffer.from(sent).equals(landed), 'what landed is what was sent');
     const before = await report(moved);
     await new Promise((resolve) => setTimeout(resolve, 500));
-    const after = await report(moved);
+    let after = await report(moved);
+    while (after.operations === before.operations) after = await report(moved);
     assert.ok(after.operations > before.operations, 'it works');
     assert.equal(after.invariantHeld, true);
     await ask<void>((done) => outgoing.release(done));

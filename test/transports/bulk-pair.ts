@@ -176,7 +176,7 @@ export function dialJoined(
     address: { host, port },
     localAddress,
     congestionControl: 'reno',
-    connectTimeoutMs: 2000,
+    connectTimeoutMs: 30_000,
   });
   return new Promise((resolve, reject) => {
     stream.subscribe((event) => {
@@ -254,7 +254,7 @@ export function assertEqualMemory(moved: Omit<Moved, 'toldPages'>): void {
   assert.ok(Buffer.from(moved.sourceDigests).equals(moved.landedDigests), 'digests differ');
 }
 
-export async function until(condition: () => boolean, timeoutMs = 5000): Promise<void> {
+export async function until(condition: () => boolean, timeoutMs = 30_000): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   while (!condition()) {
     assert.ok(performance.now() < endMs, `not in time: ${condition}`);

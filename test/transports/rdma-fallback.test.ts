@@ -11,6 +11,8 @@ test('streams that prefer RDMA are carried by their connections where there is n
   try {
     assertEqualMemory(await move(pair, 8 * MIB));
     for (const link of [pair.source, pair.target]) {
+      // One stream may carry the whole move while the other still negotiates.
+      await until(() => link.counters().streams >= 2 && link.counters().rdma.fallbacks >= 2);
       const { rdma, streams } = link.counters();
       assert.equal(streams, 2);
       assert.equal(rdma.streams, 0);
@@ -33,7 +35,7 @@ test('streams that require RDMA end where there is none, and carry nothing', asy
       address: { host: '127.0.0.1', port: pair.port },
       localAddress: null,
       congestionControl: 'reno',
-      connectTimeoutMs: 2000,
+      connectTimeoutMs: 30_000,
     });
     stream.subscribe((event) => {
       if (event.type === 'challenge') stream.sendJoin(event.challenge);

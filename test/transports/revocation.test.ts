@@ -2,11 +2,17 @@
 import '../../src/identity/reflect.ts';
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import * as x509 from '@peculiar/x509';
 import {
   ALGORITHM,
@@ -56,6 +62,12 @@ async function side(id: string): Promise<Side> {
   const serial = new X509Certificate(identity.certificatePem).serialNumber;
   const transport = createTlsControlTransport({ identity: credentials });
   return { crlFile, serial, credentials, transport };
+}
+
+/** A write in place is two changes, and the watch may see both. */
+function replace(path: string, text: string): void {
+  writeFileSync(`${path}.new`, text);
+  renameSync(`${path}.new`, path);
 }
 
 async function refusal(from: Side, port: number, peer: string): Promise<DwcpError> {
@@ -119,12 +131,12 @@ test('a link that stands ends with its reason when the list comes, without anybo
       return events(at.accepted.find(({ peer }) => peer === id) ?? assert.fail());
     });
     assert.ok(ofA !== undefined && ofC !== undefined);
-    writeFileSync(b.crlFile, 'half a li');
+    replace(b.crlFile, 'half a li');
     await until(() => told.length === 1);
     assert.equal(told[0]?.code, 'ERR_DWCP_IDENTITY');
     assert.equal(ofA.length, 0);
     await signList(directory, [a.serial]);
-    copyFileSync(crlFileOf(directory), b.crlFile);
+    replace(b.crlFile, readFileSync(crlFileOf(directory), 'utf8'));
     const why = await endOf(ofA);
     assert.equal(why?.code, 'ERR_DWCP_IDENTITY');
     assert.match(why?.message ?? '', /the certificate of a was revoked/);
@@ -138,10 +150,10 @@ test('a link that stands ends with its reason when the list comes, without anybo
   }
 });
 
-test('a list that gets out of date lets nobody in any more, and says that it is the list', async () => {
+test('a list that gets out of date lets nobody in any more, and says that it is the list', async (t) => {
   const [a, b] = [await side('a'), await side('b')];
   const certificate = new x509.X509Certificate(authority.certificatePem);
-  const endMs = Math.ceil(Date.now() / 1000) * 1000 + 1000;
+  const endMs = Date.now() - 60_000;
   const crl = await x509.X509CrlGenerator.create({
     issuer: certificate.subject,
     thisUpdate: new Date(endMs - 86_400_000),
@@ -151,12 +163,14 @@ test('a list that gets out of date lets nobody in any more, and says that it is 
     extensions: [new x509.Extension('2.5.29.20', false, Buffer.of(2, 1, 99))],
   });
   writeFileSync(b.crlFile, x509.PemConverter.encode(crl.rawData, 'X509 CRL'));
-  b.credentials.reload();
   const at = await listening(b);
   const channel = await dialled(a, at.port, 'b');
   await until(() => at.accepted.length === 1);
   const seen = events(at.accepted[0] ?? assert.fail());
-  await delay(endMs + 1100 - Date.now());
+  // The list is loaded at a time when it was valid. OpenSSL reads the real clock.
+  const now = t.mock.method(Date, 'now', () => endMs - 60_000);
+  b.credentials.reload();
+  now.mock.restore();
   assert.match(await isShownOut(a, at, 'b'), /identity\.crlFile, is out of date/);
   const back = await listening(a);
   assert.match((await refusal(b, back.port, 'a')).message, /identity\.crlFile, is out of date/);

@@ -11,6 +11,7 @@ import type {
 } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
+import { listening } from './control-ends.ts';
 
 const host = '127.0.0.1';
 let authority: Authority;
@@ -22,7 +23,7 @@ const opened: ControlChannel[] = [];
 
 before(async () => {
   authority = await createAuthority();
-  const limits = { handshakeTimeoutMs: 300, maxPendingHandshakes: 2, maxBufferedBytes: 2 ** 20 };
+  const limits = { handshakeTimeoutMs: 60_000, maxPendingHandshakes: 2, maxBufferedBytes: 2 ** 20 };
   a = createTlsControlTransport({ ...limits, identity: await issueNode(authority, 'a') });
   b = createTlsControlTransport({ ...limits, identity: await issueNode(authority, 'b') });
   listener = await take<ControlListener>((done) =>
@@ -132,7 +133,7 @@ test('a peer that does not read makes send answer full', async () => {
   assert.deepEqual([...answers], ['accepted', 'full']);
 });
 
-test('silent strangers are bounded in number and in time', async () => {
+test('silent strangers are bounded in number', async () => {
   const sockets = [1, 2, 3].map(() => connectTcp(listener.port, host));
   let closed = 0;
   for (const socket of sockets) {
@@ -143,9 +144,19 @@ test('silent strangers are bounded in number and in time', async () => {
     socket.resume();
   }
   await until(() => closed === 1);
-  await until(() => closed === 3);
   const [dialled] = await pair();
   assert.equal(dialled.peer, 'b');
+});
+
+test('silent strangers are bounded in time', async (t) => {
+  const identity = await issueNode(authority, 'b');
+  const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 300 });
+  const own = await listening({ transport });
+  t.after(() => own.close());
+  const socket = connectTcp(own.port, host);
+  socket.on('error', () => {}).resume();
+  await until(() => socket.destroyed && own.refused.length > 0);
+  assert.equal(own.refused[0]?.error.code, 'ERR_DWCP_TIMEOUT');
 });
 
 test('a taken port and a dead peer are answered with codes', async () => {
@@ -194,7 +205,7 @@ function errorOf<T>(outcome: Outcome<T>): DwcpError {
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  const endMs = Date.now() + 5000;
+  const endMs = Date.now() + 30_000;
   while (!condition()) {
     assert.ok(Date.now() < endMs, `not in time: ${condition}`);
     await new Promise((resolve) => setTimeout(resolve, 2));

@@ -29,12 +29,14 @@ async function withPair(streams: number, work: (pair: Pair) => Promise<void>): P
 test('chunks change their size while they move, and every page arrives once', async () => {
   await withPair(8, async (pair) => {
     let count = 0;
-    pair.source.setMaxBandwidth(200 * MIB);
+    // The limit holds the move until enough changes were made.
+    pair.source.setMaxBandwidth(MIB);
     const timer = setInterval(() => {
       const tuning = TUNINGS[count % TUNINGS.length] ?? TUNINGS[0];
       assert.equal(pair.source.tune(tuning), null);
       assert.equal(pair.target.tune(tuning), null);
       count += 1;
+      if (count === 11) pair.source.setMaxBandwidth(200 * MIB);
     }, 5);
     try {
       const moved = await move(pair, 64 * MIB);
