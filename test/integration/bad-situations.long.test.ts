@@ -150,6 +150,9 @@ test('a demo that is interrupted while it starts leaves nothing behind', async (
     assert.equal(await closed, 1, `after ${afterMs} ms: ${stdout}`);
     assert.match(stdout, /ERR_DWCP_CANCELLED/);
     assert.deepEqual(readdirSync(temporary), [], `after ${afterMs} ms a directory is left`);
+    // A killed guest stays in /proc until it is scheduled again.
+    const endMs = performance.now() + 10_000;
+    while (processesNaming(temporary).length > 0 && performance.now() < endMs) await delay(20);
     assert.deepEqual(processesNaming(temporary), [], `after ${afterMs} ms a process is left`);
   }
 });

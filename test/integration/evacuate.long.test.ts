@@ -62,6 +62,16 @@ async function guestsOf(node: string): Promise<readonly string[]> {
   return (await clientOf(node).guests()).map(({ name }) => name).sort();
 }
 
+/** A follower applies a move's entries some time after the move has ended. */
+function caughtUp(node: string): Promise<void> {
+  return until(async () => {
+    for (const { vm, owner } of (await clientOf(node).status()).owners) {
+      if (!(await guestsOf(owner)).includes(vm)) return false;
+    }
+    return true;
+  });
+}
+
 test('a dry run shows the plan and moves nothing', async () => {
   const [plan] = await dwcp('a', 'evacuate', 'b', '--dry-run');
   assert.equal(plan?.state, 'proposed');
@@ -86,6 +96,7 @@ test('a host is emptied through the agent of another, and what was shown first i
   assert.deepEqual(await guestsOf('b'), []);
   const arrived = [...(await guestsOf('a')), ...(await guestsOf('c'))].sort();
   assert.deepEqual(arrived, GUESTS);
+  await caughtUp('c');
   const owners = new Map((await clientOf('c').status()).owners.map((vm) => [vm.vm, vm.owner]));
   for (const { vm, to } of last.moves) assert.equal(owners.get(vm), to);
 });
@@ -122,18 +133,26 @@ test('a plan that is stopped begins nothing more, and says what was left', async
 });
 
 test('a plan outlives the agent that runs it, killed with moves under way', async () => {
+  await caughtUp('b');
   const owners = (await clientOf('b').status()).owners;
   const host = ['a', 'c'].find((node) => owners.some(({ owner }) => owner === node)) ?? 'a';
   const planner = host === 'a' ? 'c' : 'a';
   const { id, moves } = await clientOf(planner).proposePlan({ type: 'evacuate', subject: host });
   await clientOf(planner).runPlan(id);
   const planNow = async () => (await clientOf(planner).plans()).find((plan) => plan.id === id);
+  // A move lasts about a second, so a stalled poll may find it over.
+  const begun = ['moving', 'moved'];
   await until(
-    async () => (await planNow())?.moves.some(({ state }) => state === 'moving') === true,
+    async () => (await planNow())?.moves.some(({ state }) => begun.includes(state)) === true,
   );
   await cluster.crash(planner);
   await cluster.restart(planner);
   await until(async () => (await planNow().catch(() => undefined))?.state === 'ended');
+  // The plan may end before the planner has all its links, and before a source has released its frozen copy.
+  await linked();
+  await until(async () =>
+    (await clientOf(host).guests()).every(({ migrationId }) => migrationId === null),
+  );
   const plan = await planNow();
   const moved = plan?.moves.filter(({ state }) => state === 'moved').map(({ vm }) => vm) ?? [];
   assert.equal(plan?.moves.length, moves.length);
@@ -148,6 +167,7 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
 
 test('what is said of a VM at one agent counts for the plans of every other', async () => {
   const rules = { ...NO_RULES, isPinned: true, requires: { site: ['here'] } };
+  await caughtUp('a');
   const [owner] = (await clientOf('a').status()).owners;
   assert.ok(owner);
   await clientOf('a').setRules(owner.vm, rules);

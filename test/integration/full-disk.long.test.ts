@@ -45,7 +45,9 @@ async function withFullDisk(node: string, use: () => Promise<void>): Promise<voi
 async function operations(): Promise<number> {
   let guest = (await client('a').guests()).find(({ name }) => name === 'vm');
   // The error may be here before the group has noted the abort: until then a fenced guest stays fenced.
-  for (let attempt = 0; guest?.state !== 'running' && attempt < 100; attempt += 1) {
+  for (let attempt = 0; attempt < 1200; attempt += 1) {
+    // A new guest is listed before its first report.
+    if (guest?.state === 'running' && guest.workload !== null) break;
     await delay(50);
     guest = (await client('a').guests()).find(({ name }) => name === 'vm');
   }

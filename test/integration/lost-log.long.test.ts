@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 
@@ -45,7 +46,17 @@ function commandLine(pid: string): string {
   }
 }
 
+async function until(holds: () => Promise<boolean>, what: string): Promise<void> {
+  const endMs = performance.now() + 60_000;
+  while (!(await holds())) {
+    assert.ok(performance.now() < endMs, `never happened: ${what}`);
+    await delay(20);
+  }
+}
+
 async function guestOperations(): Promise<number> {
+  // An agent lists a guest before the guest's first report.
+  await until(async () => (await client('c').guests())[0]?.workload != null, 'the guest reports');
   const guest = (await client('c').guests()).find(({ name }) => name === 'vm');
   assert.equal(guest?.state, 'running');
   return guest.workload?.operations ?? 0;
@@ -61,8 +72,8 @@ test('an agent whose log cannot be written ends, its guest runs on, and it comes
   }
   await ended;
   await cluster.restart('c');
-  const again = await guestOperations();
-  assert.ok(again > before, `it worked on: ${before}, then ${again}`);
+  await until(async () => (await guestOperations()) > before, 'the guest works on');
+  await until(async () => (await client('c').status()).group.voters.length > 0, 'c reads its log');
   const { group } = await client('c').status();
   assert.deepEqual(group.voters, ['a', 'b', 'c']);
 });

@@ -10,6 +10,8 @@ import { Draw } from './faults/draw.ts';
 const LONG_CUT_MS = 11_500;
 /** Of each guest, drawn from all. */
 const RUNS = 4;
+/** The speed of recovery is held by `npm run soak`, because this test shares its processors. */
+const RUNS_AGAIN_WITHIN_MS = 60_000;
 const everything = { guests: GUESTS, victims: VICTIMS, faults: FAULTS, step: null };
 
 test('a source that is cut off with a fenced guest does not wake it, however long that lasts', async () => {
@@ -23,7 +25,15 @@ test('a source that is cut off with a fenced guest does not wake it, however lon
   });
   assert.equal(cells.length, 1);
   assertGood(
-    await soak({ cells, runs: 1, holdsMs: [LONG_CUT_MS], seed: 1, seconds: null, onRun: () => {} }),
+    await soak({
+      cells,
+      runs: 1,
+      holdsMs: [LONG_CUT_MS],
+      seed: 1,
+      runsAgainWithinMs: RUNS_AGAIN_WITHIN_MS,
+      seconds: null,
+      onRun: () => {},
+    }),
   );
 });
 
@@ -38,6 +48,7 @@ for (const guest of GUESTS) {
       runs: 1,
       holdsMs: [300, 1500],
       seed,
+      runsAgainWithinMs: RUNS_AGAIN_WITHIN_MS,
       seconds: null,
       onRun: ({ cell, outcome, why }) => t.diagnostic(`${outcome} ${cell}: ${why}`),
     });

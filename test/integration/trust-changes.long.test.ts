@@ -160,7 +160,8 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   for (const id of IDS) giveList(id);
   await until(() => linkNews().includes('peerDown b'), 'the link under the old certificate ends');
   const down = events.find((event) => event.type === 'peerDown' && event.peer === 'b');
-  assert.match(down?.type === 'peerDown' ? down.detail : '', /revoked|closed the channel/);
+  // Host b may read its list first. Its close then arrives as an end or as a reset.
+  assert.match(down?.type === 'peerDown' ? down.detail : '', /revoked|closed the channel|^lost b$/);
   await until(
     () => linkNews().at(-1) !== undefined && linkNews().includes('peerUp b'),
     'it is back',
@@ -170,6 +171,7 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   assert.equal(receipt.verified, true);
   assert.ok(receipt.cuts >= 1, `the link was cut ${receipt.cuts} times`);
   assert.equal(receipt.restarts, 0);
+  await until(() => guestAt('b')?.workload != null, 'the guest reports to b');
   const guest = guestAt('b');
   assert.deepEqual([guest?.state, guest?.workload?.invariantHeld], ['running', true]);
   assert.equal(guestAt('a'), undefined);
@@ -207,6 +209,8 @@ test('a destination that is revoked in the middle gets no further: the guest run
   const { connected, problem } = peerOf('a', 'b');
   assert.deepEqual([connected, problem?.code], [false, 'ERR_DWCP_IDENTITY']);
   assert.match(problem?.message ?? '', revoked);
+  // Host c polls its list by itself, and the next test must not find c's old link to b.
+  await until(() => !peerOf('c', 'b').connected && peerOf('a', 'c').connected, 'c drops only b');
   const receipt = await nodeOf('a').migrate(GUEST, { to: 'c' }).done;
   assert.equal(receipt.verified, true);
 });

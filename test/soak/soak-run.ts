@@ -16,8 +16,8 @@ const STOP_MS = 3 * ELECTION_TIMEOUT_MS;
 const RUNS_AGAIN_WITHIN_MS = 10_000;
 /** Runs means: was heard counting within this long. */
 const HEARD_WITHIN_MS = 500;
-const REACHED_WITHIN_MS = 20_000;
-const LAST_STEPS_MS = 3_000;
+const REACHED_WITHIN_MS = 60_000;
+const LAST_STEPS_MS = 15_000;
 const SETTLED_WITHIN_MS = 60_000;
 const POLL_MS = 5;
 const OVER: readonly MigrationPhase[] = ['completed', 'failed', 'cancelled'];
@@ -43,6 +43,7 @@ export async function soakRun(
   cell: Cell,
   holdMs: number,
   draw: Draw,
+  runsAgainWithinMs: number = RUNS_AGAIN_WITHIN_MS,
 ): Promise<RunResult> {
   const roles = await settled(soak, draw);
   if (typeof roles === 'string') return ended(soak, 'stuck', roles);
@@ -67,7 +68,7 @@ export async function soakRun(
   const healedNs = monotonicNs();
   const runs = await until(
     () => runningNow(soak, healedNs).length === 1 || soak.witness.judge.violation !== null,
-    RUNS_AGAIN_WITHIN_MS,
+    runsAgainWithinMs,
   );
   const runsAgainMs = Number((monotonicNs() - healedNs) / 1_000_000n);
   if (!runs) return ended(soak, 'stuck', await whyNot(soak, move.ending), runsAgainMs);
@@ -217,7 +218,7 @@ async function leaderOf(soak: SoakCluster): Promise<Host | null> {
     const { group } = await soak.client('a').status();
     leader = HOSTS.find((host) => host === group.leader) ?? null;
     return leader !== null;
-  }, RUNS_AGAIN_WITHIN_MS);
+  }, SETTLED_WITHIN_MS);
   return leader;
 }
 

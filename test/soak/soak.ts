@@ -17,6 +17,8 @@ export interface SoakOptions {
   readonly seed: number;
   /** No new run begins after this long; null: all of them. */
   readonly seconds: number | null;
+  /** The time from the end of a fault until the guest must run again; default 10 s. */
+  readonly runsAgainWithinMs?: number;
   readonly onRun: (run: RunReport) => void;
 }
 
@@ -68,7 +70,7 @@ export async function soak(options: SoakOptions): Promise<SoakReport> {
       const cluster = current.cluster ?? (await begin(cell.guest));
       current.cluster = cluster;
       const holdMs = holdsMs[run % holdsMs.length] ?? 0;
-      const result = await soakRun(cluster.soak, cell, holdMs, draw);
+      const result = await soakRun(cluster.soak, cell, holdMs, draw, options.runsAgainWithinMs);
       cluster.runs += 1;
       done += 1;
       outcomes[result.outcome] += 1;
