@@ -158,7 +158,10 @@ test('a cancelled move goes on where it was; without its base a disk comes flat'
   const landedBytes = (): number =>
     (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
   await comesTo(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
-  await at.client.cancel((await at.client.guests())[0]?.migrationId ?? '');
+  // The list of guests names a move only after the agent's next look at the guest.
+  const moveId = async () => (await at.client.guests())[0]?.migrationId ?? '';
+  await comesTo(async () => (await moveId()) !== '', 'the guest is listed with its move');
+  await at.client.cancel(await moveId());
   await cancelled;
   const { data, disc } = await move('c', { diskChoices });
   assert.ok(data && data.wireBytes < 3.9 * MIB, JSON.stringify(data));

@@ -21,7 +21,9 @@ const PAGE_BYTES = 4096;
 const RAM_BYTES = 256 * 2 ** 20;
 /** A lap over all pages takes about three seconds. */
 const DIRTY_BYTES_PER_SEC = 64 * 2 ** 20;
-const BOOT_WITHIN_MS = 60_000;
+const BOOT_WITHIN_MS = 120_000;
+/** The guest makes up for no more of a late tick: `kCatchUpMaxNs` in scripts/guests/linux-init.cc. */
+const CATCH_UP_MAX_MS = 200;
 
 interface LinuxGuest {
   readonly kernel: string;
@@ -65,6 +67,12 @@ describe('the Linux guest', () => {
   const faults = () => lines().filter((line) => line.startsWith('BAD'));
   const counts = () => numbers(/^tick ([0-9a-f]{8}) \d+$/, 16);
 
+  /** The time from each tick to the next, by the guest's clock. */
+  function gapsMs(): number[] {
+    const times = numbers(/^tick [0-9a-f]{8} (\d+)$/, 10);
+    return times.slice(1).map((atMs, index) => atMs - (times[index] ?? 0));
+  }
+
   async function counted(wanted: number): Promise<void> {
     const startedAt = performance.now();
     while ((counts().at(-1) ?? 0) < wanted) {
@@ -82,9 +90,14 @@ describe('the Linux guest', () => {
       all.map((_, index) => index + 1),
     );
     assert.deepEqual(faults(), []);
-    const times = numbers(/^tick [0-9a-f]{8} (\d+)$/, 10);
-    const meanMs = ((times.at(-1) ?? 0) - (times[0] ?? 0)) / (times.length - 1);
-    assert.ok(meanMs > 19 && meanMs < 40, `a tick takes ${meanMs} ms`);
+    const gaps = gapsMs();
+    const meanMs = gaps.reduce((sum, gapMs) => sum + gapMs, 0) / gaps.length;
+    assert.ok(meanMs > 19, `a tick takes ${meanMs} ms`);
+    // A busy host delays any number of ticks, so the mean has no upper bound.
+    assert.ok(
+      gaps.some((gapMs) => gapMs > 15 && gapMs < 25),
+      `ticks take ${gaps.join()} ms`,
+    );
   });
 
   it('has filled at least three quarters of RAM with bytes that are not zero', async () => {
@@ -105,9 +118,12 @@ describe('the Linux guest', () => {
   it('dirties pages at the asked rate, told once in 50 counts', async () => {
     await counted(200);
     const [first = 0, ...rest] = numbers(/^dirtied (\d+)$/, 10);
-    const rate = ((rest.at(-1) ?? 0) - first) / rest.length;
+    const workedMs = gapsMs()
+      .slice(49, 49 + 50 * rest.length)
+      .reduce((sum, gapMs) => sum + Math.min(gapMs, CATCH_UP_MAX_MS), 0);
+    const rate = (1000 * ((rest.at(-1) ?? 0) - first)) / workedMs;
     assert.ok(
-      rate > 0.7 * DIRTY_BYTES_PER_SEC && rate < 1.6 * DIRTY_BYTES_PER_SEC,
+      rate > 0.95 * DIRTY_BYTES_PER_SEC && rate < 1.05 * DIRTY_BYTES_PER_SEC,
       `${rate} bytes/s`,
     );
   });

@@ -36,14 +36,26 @@ async function report(guest: Guest): Promise<WorkloadReport> {
   return workload;
 }
 
+/** The wait is for two operations, because the first may have read its clock before this call. */
+async function worksOn(guest: Guest): Promise<void> {
+  const { operations } = await report(guest);
+  const deadlineMs = performance.now() + 60_000;
+  while ((await report(guest)).operations < operations + 2) {
+    assert.ok(performance.now() < deadlineMs, 'the guest works');
+    await delay(5);
+  }
+}
+
 test('a frozen guest stands still, shows the gap to itself, and keeps its invariant', async () => {
   const guest = await startGuest(10 * 2 ** 20);
+  // A gap needs an operation on either side.
+  await worksOn(guest);
   await ask<void>((done) => freeze(guest.reference, done));
   assert.equal(await ask((done) => guest.state(done)), 'fenced');
   assert.ok(allThreadsStopped(guest.reference));
   await delay(150);
   await ask<void>((done) => guest.unfence(done));
-  await delay(50);
+  await worksOn(guest);
   const workload = await report(guest);
   assert.ok(workload.longestGapMs >= 140, `the guest saw ${workload.longestGapMs} ms`);
   assert.equal(workload.invariantHeld, true);
@@ -76,9 +88,7 @@ for (const afterMs of [0, 1, 5]) {
     await ask<void>((done) => outgoing.abort(done));
     await delay(100);
     assert.equal(await ask((done) => guest.state(done)), 'running');
-    const { operations } = await report(guest);
-    await delay(50);
-    assert.ok((await report(guest)).operations > operations, 'it works');
+    await worksOn(guest);
     await ask<void>((done) => guest.kill(done));
   });
 }
@@ -89,12 +99,7 @@ test('a guest outlives its agent and is adopted again, but only as the same proc
   guest.detach();
   assert.ok(isAlive(reference));
   const adopted = await ask<Guest>((done) => hypervisor.adopt(reference, done));
-  // A guest that was started this instant may not have finished its first one.
-  const deadlineMs = performance.now() + 5_000;
-  while ((await report(adopted)).operations === 0) {
-    assert.ok(performance.now() < deadlineMs, 'the adopted guest works');
-    await delay(5);
-  }
+  await worksOn(adopted);
   const other = { ...reference, startTicks: reference.startTicks + 1 };
   await assert.rejects(
     ask<Guest>((done) => hypervisor.adopt(other, done)),

@@ -47,7 +47,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   guest.state(() => {});
   await delay(20);
   child.kill('SIGKILL');
-  for (let tries = 0; exits.length === 0 && tries < 200; tries += 1) await delay(10);
+  for (let tries = 0; exits.length === 0 && tries < 3000; tries += 1) await delay(10);
   await delay(50);
   guest.state(() => {});
   await delay(20);

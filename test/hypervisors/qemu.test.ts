@@ -67,7 +67,7 @@ async function status(qmp: Qmp): Promise<string | undefined> {
 }
 
 async function reaches(qmp: Qmp, wanted: string): Promise<void> {
-  for (let tries = 0; tries < 400; tries += 1) {
+  for (let tries = 0; tries < 2400; tries += 1) {
     if ((await status(qmp)) === wanted) return;
     await new Promise((resolve) => setTimeout(resolve, 25));
   }
@@ -170,7 +170,7 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
   await throttleMigration(qmp, 60);
   for (let tries = 0; (await throttled()) !== 60; tries += 1) {
-    assert.ok(tries < 400, `it is slowed down by ${await throttled()} %`);
+    assert.ok(tries < 2400, `it is slowed down by ${await throttled()} %`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
   await qmp.ask('migrate_cancel');

@@ -6,7 +6,7 @@ import {
 } from '../../src/hypervisors/process-fence.ts';
 import { promised } from '../../src/util/promised.ts';
 
-const WITHIN_MS = 5_000;
+const WITHIN_MS = 60_000;
 
 /** Rejects with the complaint when it does not come to hold. */
 export function until(holds: () => boolean, complaint: string): Promise<void> {

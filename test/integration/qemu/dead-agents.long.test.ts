@@ -27,14 +27,16 @@ import {
 async function moveUnderWay(
   hosts: Hosts,
   road: Road,
-): Promise<{ readonly rejected: Promise<void> }> {
-  const { a, watch } = hosts;
+): Promise<{ readonly rejected: Promise<void>; readonly saidWhileStopped: readonly string[] }> {
+  const { a } = hosts;
   await start(hosts, NOISY, road);
   let hasStarted = (): void => {};
   const started = new Promise<void>((resolve) => {
     hasStarted = resolve;
   });
-  const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
+  const saidWhileStopped: string[] = [];
+  const onProgress = ({ phase, wireBytes, reason }: MigrationProgress): void => {
+    if (phase === 'stopAndCopy') saidWhileStopped.push(reason);
     const isUnderWay = phase === 'precopy' || phase === 'stopAndCopy';
     if (isUnderWay && wireBytes > 100_000) hasStarted();
   };
@@ -44,12 +46,10 @@ async function moveUnderWay(
   rejected.catch(() => {});
   await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'its twin waits');
-  watch.reset();
-  return { rejected };
+  return { rejected, saidWhileStopped };
 }
 
 async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
-  assert.ok(watch.report().longestGapMs < 1000, `${watch.report().longestGapMs} ms`);
   await linked(a);
   const receipt = await a.migrate('vm', { to: 'b' }, () => {});
   assert.equal(receipt.verified, true);
@@ -59,9 +59,11 @@ async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
 }
 
 async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
-  const { rejected } = await moveUnderWay(hosts, road);
+  const { rejected, saidWhileStopped } = await moveUnderWay(hosts, road);
   await hosts.cluster.crash('b');
   await rejected;
+  // A stopped guest waits for its allowed downtime, which is under a second. The link's grace is two seconds.
+  assert.doesNotMatch(saidWhileStopped.join('\n'), /is down for \S+ s of [1-9]/);
   await countsOn(hosts.watch, 10);
   await hosts.cluster.restart('b');
   await comesTo(

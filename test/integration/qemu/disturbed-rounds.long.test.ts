@@ -12,7 +12,6 @@ import {
   countsOn,
   type Hosts,
   LOUD,
-  NOISY,
   PAGES,
   processesOf,
   qemuFolders,
@@ -24,7 +23,7 @@ import {
 
 async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
   const { cluster, a, b, watch } = hosts;
-  await start(hosts, NOISY, road);
+  await start(hosts, LOUD, road);
   const killed: number[] = [];
   const killTwin = (): void => {
     const [pid] = processesOf(cluster, 1);
@@ -35,8 +34,15 @@ async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
   const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
     if (phase === 'precopy' && wireBytes > 300_000 * (killed.length + 1)) killTwin();
   };
-  const slowly = { to: 'b', maxBandwidth: 300_000, verify: 'strict' } as const;
-  const receipt = await a.migrate('vm', slowly, onProgress);
+  // The limit holds the move for a minute, so that a slow twin is still killed in its midst.
+  await a.setMaxBandwidth('b', 300_000);
+  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
+  // The direct road sends the devices only once, so their twin must be connected by then.
+  const isNext = (pid: number) => !killed.includes(pid) && (road === 'stream' || isConnected(pid));
+  const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
+  await Promise.race([moving, comesTo(thirdWaits, 'the third twin waits')]);
+  await a.setMaxBandwidth('b', 0);
+  const receipt = await moving;
   assert.equal(killed.length, 2, 'both were killed in its midst');
   assert.equal(receipt.verified, true);
   assert.deepEqual([receipt.comparedPages, receipt.differentPages], [PAGES, 0]);
@@ -126,5 +132,9 @@ test('a RAM file that is truncated during its move fails the move by name, and t
     await hosts.a.setMaxBandwidth('b', 0);
     await assert.rejects(moving, /a RAM file of "vm" was truncated/);
     await countsOn(hosts.watch, 10);
-    assert.deepEqual(await states(hosts.a), ['running']);
+    // The agent's last look at the guest may date from the move's pause.
+    await comesTo(
+      async () => (await states(hosts.a)).join() === 'running',
+      'it is listed as running',
+    );
   }));

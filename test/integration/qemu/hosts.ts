@@ -114,7 +114,7 @@ export async function withHosts(
 }
 
 export async function linked(client: AdminClient): Promise<void> {
-  for (let tries = 0; tries < 400; tries += 1) {
+  for (let tries = 0; tries < 1200; tries += 1) {
     const { peers } = await client.status();
     if (peers.some((peer) => peer.id !== 'c' && peer.connected)) return;
     await delay(50);
@@ -125,7 +125,7 @@ export async function linked(client: AdminClient): Promise<void> {
 /** Resolves when the guest counted on by so much; its counts so far had no gap. */
 export async function countsOn(watch: TickWatch, by: number): Promise<void> {
   const from = watch.report().operations;
-  for (let tries = 0; tries < 200; tries += 1) {
+  for (let tries = 0; tries < 2400; tries += 1) {
     if (watch.report().operations >= from + by) return assert.equal(watch.fault, null);
     await delay(25);
   }

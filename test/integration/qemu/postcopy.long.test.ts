@@ -23,8 +23,11 @@ interface Hosts {
   readonly a: DemoClient;
   readonly b: DemoClient;
   readonly watch: TickWatch;
-  /** What fails at the source, once. */
-  fail(point: Pick<FailPoint, 'step' | 'action' | 'delayMs'>): () => boolean;
+  /** The failure comes once, when `witness` reaches the step. The default witness is the source. */
+  fail(
+    point: Pick<FailPoint, 'step' | 'action' | 'delayMs' | 'pid'>,
+    witness?: string,
+  ): () => boolean;
 }
 
 async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
@@ -50,8 +53,8 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
     await until(async () => (await a.status()).peers.every(({ connected }) => connected));
     await a.startGuest('qemu', GUEST, { args: busy.args });
     await watch.ready();
-    const path = failPoint(directory, 'a');
-    const fail: Hosts['fail'] = (point) => {
+    const fail: Hosts['fail'] = (point, witness = 'a') => {
+      const path = failPoint(directory, witness);
       armFailPoint(path, { ...point, skip: 0 });
       return () => !isArmed(path);
     };
@@ -110,15 +113,18 @@ test('a link that is cut in the middle of post-copy costs time, and neither the 
 test('a source agent that dies in post-copy wakes nothing: its copy is kept, and it says what is missing where', () =>
   withGuest(async (hosts) => {
     const { a, b, cluster } = hosts;
-    const hasFailed = hosts.fail({ step: 'before postcopy', action: 'kill', delayMs: 250 });
+    // The destination's step times the kill, because a timer may fire before the guest runs there.
+    const pid = cluster.pid('a');
+    const hasFailed = hosts.fail({ step: 'after resume', action: 'kill', delayMs: 0, pid }, 'b');
     await assert.rejects(a.migrate(GUEST, HURRIED, () => {}));
     assert.ok(hasFailed());
     await cluster.restart('a');
-    await until(async () => (await states(a))[0] === 'outcomeUnknown');
     const operator = cluster.clients.get('a');
     await until(async () => {
       const [migration] = (await operator?.migrations()) ?? [];
       return /without all of its memory/.test(migration?.reason ?? '');
     });
+    // The state outcomeUnknown lasts only until the destination answers, which may be between two looks.
+    await until(async () => ['paused', 'fenced'].includes((await states(a)).join()));
     assert.deepEqual(await states(b), ['running'], 'as far as its QEMU knows');
   }));

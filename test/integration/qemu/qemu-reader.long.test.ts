@@ -12,7 +12,7 @@ import { isAlive } from '../../../src/hypervisors/process-fence.ts';
 import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { kill } from '../../hypervisors/waiting.ts';
+import { kill, until } from '../../hypervisors/waiting.ts';
 import { readerDisk } from './reader-disk.ts';
 
 const MEMORY_BYTES = 192 * 2 ** 20;
@@ -82,8 +82,7 @@ test(`a QEMU with an iothread and a busy disk outlives that its writes are track
       await new Promise((resolve) => setImmediate(resolve));
     }
     const { operations } = watch.report();
-    await new Promise((resolve) => setTimeout(resolve, 500));
-    assert.ok(watch.report().operations > operations, 'the guest counts on');
+    await until(() => watch.report().operations > operations + 5, 'the guest does not count on');
     assert.equal(watch.fault, null);
     assert.ok(isAlive(running.process));
   } finally {

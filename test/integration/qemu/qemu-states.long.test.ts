@@ -21,7 +21,7 @@ const firmware = join(folder, 'counter.bin');
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 /** No codec can help, so that a slow move lasts. */
 const noise = join(folder, 'noise.bin');
-writeFileSync(noise, randomBytes(2 ** 20));
+writeFileSync(noise, randomBytes(8 * 2 ** 20));
 const disk = join(folder, 'disk.raw');
 writeFileSync(disk, '');
 truncateSync(disk, 2 ** 20);
@@ -33,7 +33,8 @@ const GUEST = [
   ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
 ];
 const DISK = ['-drive', `if=virtio,id=d0,format=raw,file=${disk}`];
-const SLOWLY = { to: 'b', maxBandwidth: 300_000, maxDowntimeMs: 5_000 } as const;
+/** The noise takes half a minute at this rate. */
+const SLOW_BYTES_PER_SEC = 300_000;
 
 let cluster: DemoCluster;
 let a: AdminClient;
@@ -56,19 +57,27 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-/** In the midst of a slow move something happens to its VM. */
+/** In the midst of a slow move something happens to its VM. The link's limit holds the move until then. */
 async function meanwhile(vm: string, happens: () => Promise<unknown>): Promise<unknown> {
   let happening: Promise<unknown> | null = null;
   const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
-    if (phase === 'precopy' && wireBytes > 200_000) happening ??= happens();
+    if (phase === 'precopy' && wireBytes > 200_000) {
+      happening ??= happens().finally(() => a.setMaxBandwidth('b', 0));
+    }
   };
-  const outcome = await a.migrate(vm, SLOWLY, onProgress).then(
+  await a.setMaxBandwidth('b', SLOW_BYTES_PER_SEC);
+  const outcome = await a.migrate(vm, { to: 'b', maxDowntimeMs: 5_000 }, onProgress).then(
     () => null,
     (error: unknown) => error,
   );
   assert.ok(happening !== null, `the move ended before its midst: ${outcome}`);
   await happening;
   return outcome;
+}
+
+function twins(): readonly number[] {
+  const guests = `${dirOf(1)}/qemu-guests`;
+  return allPids().filter((pid) => commandLine(pid).join().includes(guests));
 }
 
 async function end(client: AdminClient, host: 0 | 1): Promise<void> {
@@ -117,12 +126,7 @@ test('a dry run tells what a move would take or why it would be refused, and lea
   rmSync(rom);
   await assert.rejects(a.checkMove('dry', { to: 'b' }), /QEMU did not start.*rom\.bin/s);
   assert.deepEqual((await a.status()).owners, owners);
-  const twins = allPids().filter((pid) =>
-    commandLine(pid)
-      .join()
-      .includes(`${dirOf(1)}/qemu-guests`),
-  );
-  assert.deepEqual(twins, []);
+  assert.deepEqual(twins(), []);
   assert.equal(await statusOf(dirOf(0)), 'running');
   await end(a, 0);
 });
@@ -150,7 +154,10 @@ test('what happens in the midst of a move goes with the VM', async () => {
 
 test('one that ends in the midst of its move is gone from both hosts, and the move says so', async () => {
   await a.startGuest('qemu', 'ends', { args: GUEST });
-  const error = await meanwhile('ends', () => tell(dirOf(0), 'quit'));
+  const error = await meanwhile('ends', async () => {
+    await tell(dirOf(0), 'quit');
+    await comesTo(async () => (await a.guests()).length === 0, 'the VM has ended');
+  });
   assert.equal((error as { readonly code?: string }).code, 'ERR_DWCP_GUEST_FAILED');
   await comesTo(async () => (await a.status()).owners.length === 0, 'nobody owns it');
   assert.deepEqual([await a.guests(), await b.guests()], [[], []]);
@@ -165,6 +172,8 @@ test('a snapshot in the midst of a move ends it, and the VM runs on with its ove
   const error = await meanwhile('snap', () => tell(dirOf(0), 'blockdev-snapshot-sync', snapshot));
   assert.match(String(error), /drive d0 is .*disk\.raw\.q over .*disk\.raw/);
   assert.equal(await statusOf(dirOf(0)), 'running');
+  // The destination removes the failed move's twin after the source has answered.
+  await comesTo(() => twins().length === 0, 'the first twin has ended');
   await a.migrate('snap', { to: 'b' }, () => {});
   const [block] = await tell<readonly { readonly inserted: { readonly file: string } }[]>(
     dirOf(1),
