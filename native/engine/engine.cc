@@ -115,6 +115,11 @@ IoLoop* Engine::LeastLoadedLoop() {
       ->get();
 }
 
+bool Engine::HasTransfers() const {
+  return std::any_of(links_.begin(), links_.end(),
+                     [](const auto& entry) { return entry.second->HasTransfers(); });
+}
+
 uint64_t Engine::UntilPacedUs(uint64_t now_us, uint64_t wait_us) {
   for (auto& entry : links_) {
     const uint64_t paced_us = entry.second->Unthrottle(now_us);

@@ -47,22 +47,29 @@ class Engine {
   Engine(Notify notify, size_t io_threads, size_t encode_threads);
   ~Engine();
 
-  class Guard {
+  // Holds the engine still for a caller that only reads, and lets the I/O threads sleep on.
+  class Look {
    public:
-    explicit Guard(Engine* engine) : engine_(engine), lock_(engine->mutex_, std::defer_lock) {
+    explicit Look(Engine* engine) : engine_(engine), lock_(engine->mutex_, std::defer_lock) {
       engine_->waiting_++;
       lock_.lock();
       engine_->all_inside_.wait(lock_, [this] { return engine_->outside_ == 0; });
       engine_->waiting_--;
     }
+
+   protected:
+    Engine* engine_;
+    std::unique_lock<std::mutex> lock_;
+  };
+
+  // Holds the engine still for a change. The I/O threads then look at their deadlines again.
+  class Guard : Look {
+   public:
+    explicit Guard(Engine* engine) : Look(engine) {}
     ~Guard() {
       lock_.unlock();
       engine_->Wake();
     }
-
-   private:
-    Engine* engine_;
-    std::unique_lock<std::mutex> lock_;
   };
 
   // An I/O thread's turn with one socket: it holds the lock, and lets a waiting Guard go first.
@@ -146,6 +153,7 @@ class Engine {
   bool Backlogged();
   void Retire(int stream_id);
   void Tick(IoLoop* loop, uint64_t now_us);
+  bool HasTransfers() const;
   // Microseconds until a paced link may send again, at most `wait_us`.
   uint64_t UntilPacedUs(uint64_t now_us, uint64_t wait_us);
   // Sockets that need no balance.

@@ -14,6 +14,8 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kTickUs = 20000;
+// A thread rests when no transfer is open and no socket has stirred for this long.
+constexpr uint64_t kRestUs = 1000000;
 
 class WakeUp final : public Pollable {
  public:
@@ -56,6 +58,7 @@ void IoLoop::Wake() {
 void IoLoop::Run() {
   std::vector<epoll_event> events(128);
   int timeout_ms = -1;
+  uint64_t stirred_us = 0;
   while (!engine_->stopping()) {
     const int count =
         epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), timeout_ms);
@@ -71,7 +74,10 @@ void IoLoop::Run() {
       last_tick_us_ = now_us;
       engine_->Tick(this, now_us);
     }
-    const uint64_t wait_us = engine_->UntilPacedUs(now_us, stream_count == 0 ? 1000000 : kTickUs);
+    if (count > 0) stirred_us = now_us;
+    const bool rests =
+        stream_count == 0 || (now_us - stirred_us >= kRestUs && !engine_->HasTransfers());
+    const uint64_t wait_us = engine_->UntilPacedUs(now_us, rests ? kRestUs : kTickUs);
     timeout_ms = static_cast<int>((wait_us + 999) / 1000);
   }
 }

@@ -144,6 +144,7 @@ class Link {
   void Acked(const Buffer& buffer);
   // Once per tick: how much is worth staging, and whether somebody idle may pull.
   void Tick(uint64_t now_us);
+  bool HasTransfers() const { return !senders_.empty() || HasReceivers(); }
   // There may be work: every idle stream asks again. KickOne wakes one, which wakes the next once
   // it took a chunk: for the events that come with every chunk.
   void Kick();

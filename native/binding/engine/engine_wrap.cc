@@ -201,7 +201,7 @@ void EngineWrap::Attach(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::StreamInfo(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Stream* stream = engine_->stream(Int(info, 0));
   if (stream == nullptr || stream->fd() < 0) return info.Env().Null();
   tcp_info tcp{};
@@ -312,7 +312,7 @@ Napi::Value EngineWrap::TuneLink(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkTuning(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const TuningProgress& progress = link->tuning_progress();
@@ -333,7 +333,7 @@ Napi::Value EngineWrap::LinkTuning(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const struct PathFacts facts = link->Facts(Wide(info, 1));
@@ -354,7 +354,7 @@ Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const struct LinkCounters& counters = link->counters();
@@ -398,7 +398,7 @@ Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkLanes(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   Napi::Object out = Napi::Object::New(info.Env());
@@ -502,7 +502,7 @@ Napi::Value EngineWrap::SendBatch(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Sender* sender = engine_->sender(Int(info, 0));
   if (sender == nullptr) return info.Env().Null();
   const struct SendCounters counters = sender->counters();
@@ -522,7 +522,7 @@ Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
-  Engine::Guard guard(engine_.get());
+  Engine::Look look(engine_.get());
   Receiver* receiver = engine_->receiver(Int(info, 0));
   if (receiver == nullptr) return info.Env().Null();
   const struct ReceiveCounters counters = receiver->counters();
