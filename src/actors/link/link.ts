@@ -421,7 +421,7 @@ class Link {
     if (nowUs - session.heardUs >= silenceMs * 1000) {
       return this.#fail(lost(this.#peer, `nothing was heard for ${silenceMs / 1e3} s`), context);
     }
-    if (session.established === null) return;
+    if (session.established === null || !session.isPingDue(nowUs)) return;
     if (!session.ping(nowUs)) this.#fail(deaf(this.#peer), context);
   }
 

@@ -13,6 +13,9 @@ export interface Established {
   readonly streams: LinkStreams;
 }
 
+const EAGER_PINGS = 15;
+const RESTING_GAP_US = 1_500_000;
+
 export class LinkSession {
   readonly number: number;
   readonly channel: ControlChannel;
@@ -28,6 +31,7 @@ export class LinkSession {
   rttUs: number | null = null;
   #freshUs: number | null = null;
   #pingedUs = 0;
+  #pings = 0;
 
   constructor(
     number: number,
@@ -45,7 +49,14 @@ export class LinkSession {
     return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
   }
 
+  /** An idle link leaves out every other ping, once the first pings have chosen the link's mode. */
+  isPingDue(nowUs: number): boolean {
+    const rests = this.#pings >= EAGER_PINGS && this.established?.streams.isIdle === true;
+    return !rests || nowUs - this.#pingedUs >= RESTING_GAP_US;
+  }
+
   ping(nowUs: number): boolean {
+    this.#pings += 1;
     this.#pingedUs = nowUs;
     return this.send({ from: 'link', to: 'link', linkPing: { token: nowUs } });
   }

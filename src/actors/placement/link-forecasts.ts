@@ -2,10 +2,12 @@
  * Watches what each link carries while it is full, and forecasts it. A link that had nothing to send, or was held back by a
  * limit or its peer, says nothing of what it could carry.
  */
+
 import type { PeerForecast } from '../../ports/placement.ts';
 import { LinkForecaster, SAMPLE_SECONDS } from '../../protocols/forecast/link-forecast.ts';
 import { PathMeter } from '../../protocols/link/mode-path.ts';
 import type { LinkSamples } from '../../system/link-samples.ts';
+import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../node/view.ts';
 
@@ -71,7 +73,7 @@ type Look = { readonly type: 'look' };
 
 export function forecastActor(forecasts: LinkForecasts): SpawnOptions<LinkForecasts, Look> {
   const later = (context: ActorContext<Look>): void =>
-    context.setTimer('look', context.nowUs() + LOOK_US, { type: 'look' });
+    context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_US), { type: 'look' });
   return {
     name: 'forecast',
     mailboxLimit: 1,
