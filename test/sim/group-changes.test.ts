@@ -51,7 +51,7 @@ describe('a group that changes while it runs', () => {
     group.until(() => group.node('b').ownership.list().length === 1, 'b applies it');
   });
 
-  it('keeps a host that a VM needs, and lets one go that leads', () => {
+  it('keeps a host that a VM needs, until the host is both dead and fenced', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c', 'd']);
     group.until(() => group.runs('a') && group.node('a').ownership.group().leader !== null, 'lead');
     const leader = group.node('a').ownership.group().leader ?? assert.fail();
@@ -60,11 +60,15 @@ describe('a group that changes while it runs', () => {
     group.until(() => group.node(other).ownership.list().length === 1, 'the VM is known');
     const refused = group.change(other, { type: 'remove', host: leader });
     assert.match(refused.ok ? '' : refused.error.message, /still owns or awaits "vm1"/);
-    group.agents.dismissed.add(leader);
     const removed = { type: 'remove', host: leader, hostIsFenced: true } as const;
+    assert.equal(refusal(group.change(other, removed)), 'ERR_DWCP_GUEST_STATE');
+    group.host(leader).crash();
+    const { ownership, view } = group.node(other);
+    const isMissed = () =>
+      !view.links.has(leader) && (ownership.group().leader ?? leader) !== leader;
+    group.until(isMissed, 'another host leads');
     assert.equal(refusal(group.change(other, removed)), 'done');
     assert.equal(group.node(other).ownership.group().voters.includes(leader), false);
-    group.until(() => group.agents.halted.has(leader), 'it ends by itself');
   });
 
   it('is joined with one address, and all of its hosts come to know the new one', () => {

@@ -50,6 +50,13 @@ export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): D
   });
 }
 
+export function stillAlive(member: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
+  const what = `${stillNeeded(member).message}, and is not dead: its agent answers`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `Move the VMs with: dwcp evacuate ${member.host}. A host that has just died is known as dead within a minute.`,
+  });
+}
+
 export function needless(verb: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `under consensus "raft" no host has to ${verb}`, {
     hint: 'The word of one host is enough there, for "dwcp vm claim" and for every change of the group.',

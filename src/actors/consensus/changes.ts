@@ -19,6 +19,7 @@ import {
   notConnected,
   notTaken,
   outdated,
+  stillAlive,
   stillNeeded,
   unknownHost,
 } from './change-errors.ts';
@@ -247,6 +248,7 @@ class Changes {
         );
       }
       if (old.vms.length > 0 && change.hostIsFenced !== true) return stillNeeded(old);
+      if (old.vms.length > 0 && old.connected !== false) return stillAlive(old);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);

@@ -36,13 +36,13 @@ test('a host that stops before it holds the log gets no vote, and the group goes
 test('a leader removes itself, and another host leads', () => {
   const names = ['a', 'b', 'c'];
   const group = led(names, names, [], { streams: 1 });
-  group.adopts('a', 'vm1');
   const host = group.node('a').ownership.group().leader ?? assert.fail();
   const [other = '', third] = names.filter((name) => name !== host);
+  group.adopts(other, 'vm1');
   group.agents.dismissed.add(host);
   group.node(host).changes.tell({
     type: 'change',
-    change: { type: 'remove', host, hostIsFenced: true },
+    change: { type: 'remove', host },
     done: () => {},
   });
   group.until(() => group.agents.halted.has(host), 'the leader ends');
