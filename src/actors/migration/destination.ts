@@ -5,6 +5,7 @@ import type { MigrationPhase } from '../../api.ts';
 import type {
   Guest,
   GuestReference,
+  GuestState,
   Hypervisor,
   IncomingGuest,
   IncomingOptions,
@@ -49,8 +50,8 @@ export interface DestinationSessionOptions extends SessionParts {
   readonly hypervisor: Hypervisor | null;
   readonly link: SessionLink | null;
   readonly publish: (status: SessionStatus) => void;
-  /** The guest runs here from now on. */
-  readonly received: (guest: Guest, epoch: number) => void;
+  /** The guest belongs here from now on. */
+  readonly received: (guest: Guest, epoch: number, state: GuestState) => void;
   readonly finished: Completion<DestinationResult>;
 }
 
@@ -58,7 +59,13 @@ export type DestinationMessage =
   | SessionCommand
   | { readonly type: 'input'; readonly input: DestinationInput }
   | { readonly type: 'incoming'; readonly outcome: Outcome<IncomingGuest> }
-  | { readonly type: 'running'; readonly outcome: Outcome<Guest> };
+  | Arrived;
+
+interface Arrived {
+  readonly type: 'running';
+  readonly outcome: Outcome<Guest>;
+  readonly state: GuestState;
+}
 
 export function destinationSession(
   name: string,
@@ -115,7 +122,7 @@ export class DestinationSession {
       case 'incoming':
         return this.#prepared(message.outcome, context);
       case 'running':
-        return this.#running(message.outcome, context);
+        return this.#running(message, context);
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
@@ -186,9 +193,9 @@ export class DestinationSession {
     this.#step({ type: 'prepared', outcome }, context);
   }
 
-  #running(outcome: Outcome<Guest>, context: ActorContext<DestinationMessage>): void {
+  #running({ outcome, state }: Arrived, context: ActorContext<DestinationMessage>): void {
     const { epoch } = this.#machine;
-    if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch));
+    if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
     const reference: Outcome<GuestReference> = outcome.ok
       ? succeeded(outcome.value.reference)
       : failed(outcome.error);
@@ -314,7 +321,11 @@ export class DestinationSession {
 
   /** Precondition: the commit is applied. A guest left by an earlier process may already run. */
   #resume(context: ActorContext<DestinationMessage>): void {
-    const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome }));
+    const done = context.completion<Guest>((outcome) => ({
+      type: 'running',
+      outcome,
+      state: 'running',
+    }));
     const left = this.#left;
     if (left === null) {
       const incoming = prepared(this.#incoming);
@@ -332,7 +343,11 @@ export class DestinationSession {
   #arriveHeld(context: ActorContext<DestinationMessage>): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arriveHeld === undefined) return this.#resume(context);
-    const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome }));
+    const done = context.completion<Guest>((outcome) => ({
+      type: 'running',
+      outcome,
+      state: 'paused',
+    }));
     context.effect(() => arrived.arriveHeld?.(done));
   }
 

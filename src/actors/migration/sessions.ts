@@ -1,7 +1,7 @@
 /** The migrations that touch this host: one session actor each, watched until it ended. */
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
-import type { Guest, Hypervisor } from '../../ports/hypervisor.ts';
+import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import { type DestinationBeginning, nameOf } from '../../protocols/migration/destination.ts';
 import type { LadderOptions } from '../../protocols/migration/ladder.ts';
@@ -150,10 +150,11 @@ export class SessionTable {
     const kind = begin.type === 'asked' ? begin.terms.guestKind : begin.record.reference.kind;
     const { guestName } = nameOf(begin);
     const hypervisor: Hypervisor | null = hypervisors.get(kind) ?? null;
-    const received = context.completion<{ guest: Guest; epoch: number }>((outcome) =>
-      outcome.ok
-        ? { type: 'received', ...outcome.value, migrationId }
-        : { type: 'sessionEnded', migrationId: '' },
+    const received = context.completion<{ guest: Guest; epoch: number; state: GuestState }>(
+      (outcome) =>
+        outcome.ok
+          ? { type: 'received', ...outcome.value, migrationId }
+          : { type: 'sessionEnded', migrationId: '' },
     );
     const spawned = destinationSession(`migration-${migrationId}`, {
       ...spec,
@@ -162,7 +163,7 @@ export class SessionTable {
       link: this.#links.get(from),
       ...this.#parts(migrationId, context),
       publish: (status) => this.#publish(status, null),
-      received: (guest, epoch) => received(succeeded({ guest, epoch })),
+      received: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
       finished: context.completion((outcome) => ({
         type: 'destinationFinished',
         migrationId,

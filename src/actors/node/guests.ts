@@ -100,13 +100,14 @@ export class GuestTable {
     context.effect(() => done(outcome));
   }
 
-  manage(guest: Guest, epoch: number, context: NodeContext): void {
+  /** `state` is shown until the guest has answered. */
+  manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
     const { name } = guest.reference;
     this.#options.view.machines.set(name, guest.description.machine);
     this.#guests.set(name, { guest, epoch, migrationId: null, isGone: false, isUnwoken: false });
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
-    this.#observed(guest, 'running', null);
+    this.#observed(guest, state, null);
     this.#look(guest, context);
   }
 

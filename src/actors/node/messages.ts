@@ -161,6 +161,7 @@ export type SessionReport =
   | IncomingChecked
   | {
       readonly type: 'received';
+      readonly state: GuestState;
       readonly guest: Guest;
       readonly epoch: number;
       readonly migrationId: string;

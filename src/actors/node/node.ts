@@ -174,7 +174,7 @@ export class NodeState {
       case 'govern':
         return this.#governor?.govern(context);
       case 'received':
-        return this.#guests.manage(message.guest, message.epoch, context);
+        return this.#guests.manage(message.guest, message.epoch, context, message.state);
       case 'stopGuest':
         return this.#operations.stopGuest(message, context);
       case 'release':
