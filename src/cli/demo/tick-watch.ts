@@ -82,7 +82,12 @@ export class TickWatch {
   #findSerials(): void {
     for (const path of this.#dataDirs.flatMap(serialFiles)) {
       if (this.#readers.has(path)) continue;
-      this.#readers.set(path, new SerialReader(path, () => this.#readAll()));
+      try {
+        this.#readers.set(path, new SerialReader(path, () => this.#readAll()));
+      } catch (error) {
+        // A twin's folder may go between the listing and the opening.
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      }
     }
     this.#readAll();
   }
@@ -126,7 +131,7 @@ class SerialReader {
 
   constructor(path: string, onWritten: () => void) {
     this.#fd = openSync(path, 'r');
-    this.#watcher = watch(path, onWritten);
+    this.#watcher = watch(`/proc/self/fd/${this.#fd}`, onWritten);
   }
 
   read(take: (text: string) => void): void {

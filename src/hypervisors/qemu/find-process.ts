@@ -62,8 +62,9 @@ interface ListeningSocket {
 
 /** In `/proc/net/unix` the flag 00010000 marks a listening socket. */
 function listeningSockets(): readonly ListeningSocket[] {
-  const lines = readFileSync('/proc/net/unix', 'utf8').split('\n');
-  return lines.flatMap((line) => {
+  const read = (): string[] => readFileSync('/proc/net/unix', 'utf8').split('\n');
+  // The kernel may skip a line when another socket closes during a reading.
+  return [...new Set([...read(), ...read()])].flatMap((line) => {
     const [, , , flags, , , inode, ...name] = line.trim().split(/\s+/);
     return flags === '00010000' ? [{ name: name.join(' '), link: `socket:[${inode}]` }] : [];
   });
