@@ -4,6 +4,7 @@
  */
 
 import type { X509Certificate } from 'node:crypto';
+import { statSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
@@ -14,21 +15,24 @@ export class Credentials {
   readonly #files: IdentityFiles | null;
   #identity: NodeIdentity;
   #revoked: Revoked;
+  #stamp: string;
   readonly #listeners: (() => void)[] = [];
 
-  private constructor(files: IdentityFiles | null, now: Loaded) {
+  private constructor(files: IdentityFiles | null, stamp: string, now: Loaded) {
+    this.#stamp = stamp;
     this.#files = files;
     this.#identity = now.identity;
     this.#revoked = now.revoked;
   }
 
   static load(files: IdentityFiles): Credentials {
-    return new Credentials(files, read(files, null));
+    // The stamp comes first, so a list that is written during the reading counts as a change.
+    return new Credentials(files, stampOf(files), read(files, null));
   }
 
   /** Fixed credentials without files. `reload` does nothing. */
   static of(identity: NodeIdentity): Credentials {
-    return new Credentials(null, { identity, revoked: NOBODY });
+    return new Credentials(null, stampOf(null), { identity, revoked: NOBODY });
   }
 
   get identity(): NodeIdentity {
@@ -45,10 +49,11 @@ export class Credentials {
     return this.#revoked.has(certificate);
   }
 
-  /** The files that are watched for revocations. Only `reload` reads the other files. */
-  get revocationFiles(): readonly string[] {
-    const { crlFile, revokedFile } = this.#files ?? {};
-    return [crlFile, revokedFile].filter((path) => path !== undefined);
+  /** True once for each change of the revocation files since the load. Only `reload` reads the other files. */
+  takeRevocationChange(): boolean {
+    const before = this.#stamp;
+    this.#stamp = stampOf(this.#files);
+    return this.#stamp !== before;
   }
 
   /** Throws a coded error and changes nothing if the new files are invalid or name another node. */
@@ -95,4 +100,17 @@ function read(files: IdentityFiles, inUse: Loaded | null): Loaded {
   // A new authority numbers its revocation lists from the start.
   const isSame = inUse !== null && inUse.identity.authorityPem === authorityPem;
   return { identity, revoked: readRevoked(files, authorityPem, isSame ? inUse.revoked : null) };
+}
+
+function stampOf(files: IdentityFiles | null): string {
+  return [files?.crlFile, files?.revokedFile].map((path) => path && versionOf(path)).join();
+}
+
+function versionOf(path: string): string {
+  try {
+    const { ino, size, ctimeMs } = statSync(path);
+    return `${ino} ${size} ${ctimeMs}`;
+  } catch {
+    return 'unreadable'; // The reading reports the cause.
+  }
 }

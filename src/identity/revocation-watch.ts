@@ -1,5 +1,4 @@
 /** Watches the revocation files, so that a change takes effect without a reload. */
-import { unwatchFile, watchFile } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 
@@ -15,6 +14,7 @@ export function watchRevoked(
   onChange: (error: DwcpError | null) => void,
 ): () => void {
   const reread = (): void => {
+    if (!credentials.takeRevocationChange()) return;
     try {
       credentials.reloadRevoked();
     } catch (error) {
@@ -23,9 +23,6 @@ export function watchRevoked(
     }
     onChange(null);
   };
-  const paths = credentials.revocationFiles;
-  for (const path of paths) watchFile(path, { interval: EVERY_MS, persistent: false }, reread);
-  return () => {
-    for (const path of paths) unwatchFile(path, reread);
-  };
+  const timer = setInterval(reread, EVERY_MS).unref();
+  return () => clearInterval(timer);
 }
