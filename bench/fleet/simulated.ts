@@ -3,7 +3,7 @@
  * and reports as large as this machine's; envelopes, TLS and the pings of links are not counted.
  * Simulated hosts begin at incarnation 0, which takes no bytes: a real probe is about 9 bytes longer.
  */
-import { knownWithinUs } from '../../sim/checkers/membership/known-deaths.ts';
+
 import { simNotary } from '../../sim/fleet/notary.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
@@ -12,6 +12,8 @@ import { capacityBytes } from '../../src/hypervisors/room.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
+import { INTERVAL_US } from '../../src/protocols/membership/membership.ts';
+import { CONFIRMATIONS, patienceUs } from '../../src/protocols/membership/suspicion.ts';
 import { processCpuUs } from '../../src/system/cpu.ts';
 import { hostFigures } from '../../src/system/host-figures.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -24,6 +26,8 @@ const RECORD_HOSTS_MAX = 1_000;
 /** Until neighbours have exchanged their tables and proofs. */
 const WARM_UP_SECONDS = 15;
 const WINDOW_SECONDS = 4;
+/** The first probe, its interval and the spreading of the verdict. */
+const NOTICE_SECONDS = { usual: 3, most: 5 };
 
 class Traffic {
   messages = 0;
@@ -107,13 +111,22 @@ function tableBytesPerSec(hosts: number): number {
 }
 
 function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): BenchResult {
-  const boundSeconds = knownWithinUs(fleet.members.size) / 1e6;
+  const patienceSeconds = (accusers: number): number =>
+    patienceUs(fleet.members.size, accusers, INTERVAL_US) / 1e6;
+  const boundSeconds = patienceSeconds(1) + NOTICE_SECONDS.most;
+  const usualSeconds = patienceSeconds(1 + CONFIRMATIONS) + NOTICE_SECONDS.usual;
   const samples = fleet.world.hosts.slice(0, repetitions).map((host) => {
     host.crash();
     return fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 2 * boundSeconds);
   });
   const result = sideResult(`${name}: a crash until all say dead`, 'simulated s', false, samples);
-  return { ...result, targets: [atMost('the slowest', boundSeconds, result.ours.max)] };
+  return {
+    ...result,
+    targets: [
+      atMost('the slowest', boundSeconds, result.ours.max),
+      atMost('the median, within 25 % of the formula', 1.25 * usualSeconds, result.ours.median),
+    ],
+  };
 }
 
 export function measureLoss(hosts: number, seconds: number): BenchResult {

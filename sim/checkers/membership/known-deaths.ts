@@ -6,7 +6,7 @@ import type { Finding } from '../../world/violation.ts';
 
 const NOTICED_WITHIN_US = 10_000_000;
 
-export function knownWithinUs(hosts: number): number {
+function knownWithinUs(hosts: number): number {
   return patienceUs(hosts, 1, INTERVAL_US) + NOTICED_WITHIN_US;
 }
 

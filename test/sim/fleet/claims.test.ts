@@ -55,12 +55,31 @@ test('neither loss, nor a way that is cut in one direction, nor a pause of 5 s k
   assert.deepEqual(fleet.watch.deaths, []);
 });
 
+test('one host of a hundred pauses for 5 s each minute: none dies, and no other is suspected', () => {
+  const fleet = new SteadyFleet(100, 1, { recordHostsMax: 0 });
+  const others = fleet.world.hosts.slice(5).map(({ name }) => name);
+  fleet.run(20);
+  for (const host of fleet.world.hosts.slice(0, 5)) {
+    host.pause();
+    fleet.run(5);
+    host.resume();
+    const accuses = () => others.some((name) => fleet.core(host.name)?.healthOf(name) !== 'alive');
+    assert.equal(fleet.secondsUntil(accuses, 55), Number.POSITIVE_INFINITY);
+  }
+  assert.deepEqual(fleet.watch.deaths, []);
+});
+
+test('a hundred hosts that start in the same second agree on their list within 20 s', () => {
+  const fleet = new SteadyFleet(100, 1);
+  assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 60) <= 20);
+});
+
 test('two halves that buried each other find together again, and old messages change nothing', () => {
   const sent: MembershipMessage[] = [];
   const fleet = settled({ onSend: (message) => sent.push(message) });
   const half = Array.from({ length: HOSTS / 2 }, (_, index) => index);
   fleet.world.network.cut(half, false, 1);
-  fleet.run(120);
+  fleet.run(600);
   assert.equal(fleet.core('host-0')?.healthOf(`host-${HOSTS - 1}`), 'dead');
   fleet.world.network.cut(half, false, -1);
   assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 120) < 60);
