@@ -55,9 +55,9 @@ const IDLE_SAMPLE_US = 1_000_000;
 const PATIENCE_US = 10_000_000;
 /** How often, and for how long, a change is looked after. */
 const LOOK_US = 20_000;
-const LOOKS_MAX = 500;
+const LOOKS_END_US = 10_000_000;
 /** A side that sends nothing itself tells by then how long nothing landed. */
-const STALL_LOOKS = 50;
+const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
 export class LinkModes {
@@ -76,7 +76,8 @@ export class LinkModes {
   #decidedUs = 0;
   #detectedMs: number | null = null;
   #change: LinkModeChange | null = null;
-  #looks = 0;
+  #inForceUs = 0;
+  #isStallTold = false;
   #isLooked = true;
   #changes = 0;
 
@@ -304,7 +305,8 @@ export class LinkModes {
       this.#governor.changed(nowUs, change.to, change.forced);
       this.#judge.forget();
       this.#meter.reset();
-      this.#looks = 0;
+      this.#inForceUs = nowUs;
+      this.#isStallTold = false;
       this.#isLooked = false;
       context.setTimer('mode-look', nowUs + LOOK_US, { type: 'mode', what: 'look' });
     } else if (type === 'rolledBack') {
@@ -319,16 +321,23 @@ export class LinkModes {
   }
 
   /** Until every stream carried a chunk under the new settings. */
-  #look({ bulk }: Carrying, context: LinkContext): void {
+  #look({ bulk, streams: { isIdle } }: Carrying, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
-    this.#looks += 1;
+    const nowUs = context.nowUs();
+    const passedUs = nowUs - this.#inForceUs;
     const isEffective = streams > 0 && effectiveStreams === streams;
-    const goesOn = !isEffective && this.#looks < LOOKS_MAX;
+    const goesOn = !isEffective && passedUs < LOOKS_END_US;
     this.#isLooked = !goesOn;
     if (goesOn) {
-      context.setTimer('mode-look', context.nowUs() + LOOK_US, { type: 'mode', what: 'look' });
+      // An overloaded host changes the modes of all its idle links, and quick looks would add to the load.
+      context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : LOOK_US), {
+        type: 'mode',
+        what: 'look',
+      });
     }
-    if (this.#change === null || (goesOn && this.#looks !== STALL_LOOKS)) return;
+    const isStallDue = !this.#isStallTold && passedUs >= STALL_TOLD_US;
+    if (this.#change === null || (goesOn && !isStallDue)) return;
+    this.#isStallTold = true;
     this.#change = {
       ...this.#change,
       effectiveMs: isEffective ? effectiveUs / 1000 : null,
