@@ -20,19 +20,24 @@ export class CertificateNotary implements Notary {
   /** Checked certificates by host: a certificate costs several times as much as a signature. */
   readonly #keys = new Map<string, { readonly der: Buffer; readonly key: KeyObject }>();
   #authorities: readonly KeyObject[] | null = null;
+  #own: { readonly raw: Buffer; readonly key: KeyObject } | null = null;
 
   constructor(credentials: Credentials) {
     this.#credentials = credentials;
     credentials.onChange(() => {
       this.#keys.clear();
       this.#authorities = null;
+      this.#own = null;
     });
   }
 
   sign(text: Uint8Array): Uint8Array {
     const { certificatePem, privateKeyPem } = this.#credentials.identity;
-    const { raw } = new X509Certificate(certificatePem);
-    const key = createPrivateKey(privateKeyPem);
+    this.#own ??= {
+      raw: new X509Certificate(certificatePem).raw,
+      key: createPrivateKey(privateKeyPem),
+    };
+    const { raw, key } = this.#own;
     const length = Buffer.alloc(LENGTH_BYTES);
     length.writeUInt16BE(raw.length);
     return Buffer.concat([length, raw, sign(digestFor(key), text, key)]);

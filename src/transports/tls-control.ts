@@ -4,7 +4,13 @@
  */
 import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { connect, createServer, type TLSSocket } from 'node:tls';
+import {
+  connect,
+  createSecureContext,
+  createServer,
+  type SecureContext,
+  type TLSSocket,
+} from 'node:tls';
 import type { NodeIdentity } from '../identity/authority.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
@@ -58,11 +64,18 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   const { identity } = options;
   const credentials = identity instanceof Credentials ? identity : Credentials.of(identity);
   const channels = new Channels(credentials);
+  // A context costs more than a handshake, and a dead peer is dialled again and again.
+  let secureContext: SecureContext | null = null;
+  credentials.onChange(() => {
+    secureContext = null;
+  });
   return {
     listen: (address, onChannel, done, onRefused = () => {}) =>
       listen({ credentials, channels, limits, address, onChannel, onRefused, done }),
-    dial: (address, expectedPeer, done) =>
-      dial({ credentials, channels, limits, address, expectedPeer, done }),
+    dial: (address, expectedPeer, done) => {
+      secureContext ??= createSecureContext(tlsOptions(credentials));
+      dial({ credentials, secureContext, channels, limits, address, expectedPeer, done });
+    },
   };
 }
 
@@ -205,6 +218,7 @@ function listen(options: ListenOptions): void {
 }
 
 interface DialOptions {
+  readonly secureContext: SecureContext;
   readonly credentials: Credentials;
   readonly channels: Channels;
   readonly limits: Limits;
@@ -216,7 +230,8 @@ interface DialOptions {
 function dial(options: DialOptions): void {
   const { credentials, channels, limits, address, expectedPeer, done } = options;
   const socket = connect({
-    ...tlsOptions(credentials),
+    secureContext: options.secureContext,
+    rejectUnauthorized: true,
     host: address.host,
     port: address.port,
     checkServerIdentity: (_host, { raw }) => checkPeer(raw, expectedPeer, credentials),
