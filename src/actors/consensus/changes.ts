@@ -95,14 +95,21 @@ export function membersOf({
   healthOf,
 }: ChangesOptions): readonly GroupMember[] {
   const { machine } = log;
-  return machine.hosts.list().map(
+  const hosts = machine.hosts.list();
+  // One pass over the VMs serves all hosts, because an open page asks four times a second.
+  const vms = new Map(hosts.map(({ host }): [string, string[]] => [host, []]));
+  for (const { vm, owner, migration } of machine.list()) {
+    vms.get(owner)?.push(vm);
+    if (migration && migration.to !== owner) vms.get(migration.to)?.push(vm);
+  }
+  return hosts.map(
     ({ host, seat, address }): GroupMember => ({
       host,
       vote: seat === 'voter' ? 'yes' : seat === 'learner' ? 'joining' : 'no',
       address: address || null,
       connected: host === self ? null : isConnected(host),
       health: healthOf(host),
-      vms: machine.inUse(host).map(({ vm }) => vm),
+      vms: vms.get(host) ?? [],
     }),
   );
 }
