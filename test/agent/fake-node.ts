@@ -25,6 +25,7 @@ import type {
   VmOwner,
   VmRules,
 } from '../../src/api.ts';
+import type { GroupConsensus } from '../../src/ports/group/group.ts';
 import type { Flags } from '../../src/ports/rollout.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -156,6 +157,18 @@ export const RULES: VmRules = {
   priority: 'urgent',
   maxDowntimeMs: 100,
   ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }],
+};
+
+export const CONSENSUS: GroupConsensus = {
+  engine: 'pbft',
+  era: 2,
+  sinceMs: 1,
+  why: 'an operator asked',
+  motions: [],
+  reputes: [
+    { host: 'b', suspicion: 1.5, suspectedOf: 'silence', convictedOf: null, isQuarantined: false },
+    { host: 'c', suspicion: 0, suspectedOf: null, convictedOf: 'two votes', isQuarantined: true },
+  ],
 };
 
 export class FakeNode implements DwcpNode {

@@ -1,18 +1,20 @@
 /**
  * Server-Sent Events: each reader gets a snapshot, then patches at most four times a second. A reader that falls behind
- * gets a new snapshot, so that no queue grows.
+ * gets a new snapshot, so that no queue grows. Events are buffers that all readers share, because a socket copies a string.
  */
 import type { ServerResponse } from 'node:http';
 import type { Documents } from './views.ts';
 
 const TICK_MS = 250;
 const ALIVE_EVERY_TICKS = 8;
-const PATCHES_KEPT = 1000;
+const ALIVE = Buffer.from('event: alive\ndata: {}\n\n');
+const RETRY = Buffer.from('retry: 1000\n\n');
+const PATCHES_KEPT = { count: 1000, bytes: 256 * 1024 };
 export const READERS_MAX = 32;
 
 interface Patch {
   readonly revision: number;
-  readonly text: string;
+  readonly event: Buffer;
 }
 
 export class LiveFeed {
@@ -21,8 +23,13 @@ export class LiveFeed {
   readonly #read: () => Documents;
   /** A reader that is behind waits for its connection to drain. */
   readonly #readers = new Map<ServerResponse, { isBehind: boolean }>();
-  #texts: ReadonlyMap<string, string> = new Map();
-  #patches: Patch[] = [];
+  readonly #texts = new Map<string, string>();
+  readonly #patches: Patch[] = [];
+  /** The names in the order of the views, which a snapshot keeps. */
+  #order: readonly string[] = [];
+  #patchBytes = 0;
+  /** The snapshot of the current revision, once a reader has needed it. */
+  #whole: Buffer | null = null;
   #revision = 0;
   #ticks = 0;
   #timer: NodeJS.Timeout | null = null;
@@ -59,53 +66,76 @@ export class LiveFeed {
   }
 
   #tick(): void {
+    if ([...this.#readers.values()].every(({ isBehind }) => isBehind)) return;
     this.#ticks += 1;
     const patch = this.#look();
     const isDue = this.#ticks % ALIVE_EVERY_TICKS === 0;
-    this.#broadcast(patch ?? (isDue ? 'event: alive\ndata: {}\n\n' : null));
+    this.#broadcast(patch ?? (isDue ? ALIVE : null));
   }
 
-  #broadcast(text: string | null): void {
-    if (text === null) return;
+  #broadcast(event: Buffer | null): void {
+    if (event === null) return;
     for (const [response, reader] of this.#readers) {
-      if (!reader.isBehind) this.#send(response, text);
+      if (!reader.isBehind) this.#send(response, event);
     }
   }
 
   /** A patch event with the changes since the last call. Null when nothing changed. */
-  #look(): string | null {
-    const texts = new Map([...this.#read()].map(([name, value]) => [name, JSON.stringify(value)]));
-    const changed = [...texts].filter(([name, text]) => this.#texts.get(name) !== text);
-    const gone = [...this.#texts.keys()].filter((name) => !texts.has(name));
-    this.#texts = texts;
-    if (changed.length + gone.length === 0) return null;
+  #look(): Buffer | null {
+    const documents = this.#read();
+    const changes: [string, string][] = [];
+    for (const [name, document] of documents) {
+      const text = JSON.stringify(document);
+      if (this.#texts.get(name) === text) continue;
+      this.#texts.set(name, text);
+      changes.push([name, text]);
+    }
+    for (const name of this.#texts.keys()) {
+      if (documents.has(name)) continue;
+      this.#texts.delete(name);
+      changes.push([name, 'null']);
+    }
+    if (changes.length === 0) return null;
     this.#revision += 1;
-    const text = this.#event('patch', [...changed, ...gone.map((name) => [name, 'null'] as const)]);
-    this.#patches.push({ revision: this.#revision, text });
-    if (this.#patches.length > PATCHES_KEPT) this.#patches.shift();
-    return text;
+    this.#order = [...documents.keys()];
+    this.#whole = null;
+    const event = this.#event('patch', changes);
+    this.#keep(event);
+    return event;
   }
 
-  #snapshot(): string {
-    return this.#event('snapshot', [...this.#texts]);
+  #keep(event: Buffer): void {
+    this.#patches.push({ revision: this.#revision, event });
+    this.#patchBytes += event.length;
+    while (this.#patches.length > PATCHES_KEPT.count || this.#patchBytes > PATCHES_KEPT.bytes) {
+      this.#patchBytes -= this.#patches.shift()?.event.length ?? 0;
+    }
   }
 
-  #event(type: string, entries: readonly (readonly [string, string])[]): string {
+  #snapshot(): Buffer {
+    this.#whole ??= this.#event(
+      'snapshot',
+      this.#order.map((name) => [name, this.#texts.get(name) ?? 'null']),
+    );
+    return this.#whole;
+  }
+
+  #event(type: string, entries: readonly (readonly [string, string])[]): Buffer {
     const data = entries.map(([name, text]) => `${JSON.stringify(name)}:${text}`).join();
-    return `id: ${this.#life}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`;
+    return Buffer.from(`id: ${this.#life}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`);
   }
 
   /** Null when the patches since `lastId` are gone, or the id is another process's. */
-  #missedSince(lastId: string | undefined): string | null {
+  #missedSince(lastId: string | undefined): Buffer | null {
     const [life, revision] = (lastId ?? '').split('-');
     if (life !== this.#life || !/^\d+$/.test(revision ?? '')) return null;
     const missed = this.#patches.filter((patch) => patch.revision > Number(revision));
     const isWhole = missed.length === this.#revision - Number(revision);
-    return isWhole ? `retry: 1000\n\n${missed.map(({ text }) => text).join('')}` : null;
+    return isWhole ? Buffer.concat([RETRY, ...missed.map(({ event }) => event)]) : null;
   }
 
-  #send(response: ServerResponse, text: string): void {
-    if (response.write(text)) return;
+  #send(response: ServerResponse, event: Buffer): void {
+    if (response.write(event)) return;
     const reader = this.#readers.get(response);
     if (reader === undefined) return;
     reader.isBehind = true;

@@ -1,5 +1,5 @@
 /** The page's data. Each view is a list of documents with stable names. */
-import type { DwcpNode, MigrationStatus } from '../../api.ts';
+import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import type { PageAction } from './actions.ts';
 import { type MoveStory, MoveTeller } from './move-story.ts';
 
@@ -72,13 +72,12 @@ export class Views {
   }
 
   #hosts(): readonly (readonly [string, object])[] {
-    return this.#node.peers().map((peer) => {
-      const { id, connected, mode, modePolicy, encryption, transport, streams } = peer;
-      const { wireBytesSent, wireBytesReceived, maxBandwidth, problem } = peer;
-      const link = { from: this.#node.id, to: id, connected, mode, modePolicy, encryption };
-      const traffic = { transport, streams, wireBytesSent, wireBytesReceived, maxBandwidth };
-      return [id, { ...link, ...traffic, problem }] as const;
-    });
+    const members = new Map(this.#node.groupMembers().map((member) => [member.host, member]));
+    const links = new Map(this.#node.peers().map((peer) => [peer.id, linkDocument(peer)]));
+    return [...new Set([...members.keys(), ...links.keys()])].map((host) => [
+      host,
+      { host, ...ofMember(members.get(host)), link: links.get(host) ?? null },
+    ]);
   }
 
   #group(): readonly (readonly [string, object])[] {
@@ -123,4 +122,19 @@ function moveDocument(move: MigrationStatus, story: MoveStory): object {
 function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): object {
   const { state = null, kind = null, memoryBytes = null, workload = null } = guest ?? {};
   return { state, kind, memoryBytes, longestGapMs: workload?.longestGapMs ?? null };
+}
+
+/** All fields are null for a peer that the log does not list. */
+function ofMember(member: GroupMember | undefined): object {
+  const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
+  // The age differs at every look, and would put every host into every patch.
+  const ageless = record && { ...record, ageMs: undefined };
+  return { vote, health, address, vms: vms?.length ?? null, record: ageless };
+}
+
+function linkDocument(peer: PeerStatus): object {
+  const { connected, mode, modePolicy, encryption, transport, streams } = peer;
+  const { wireBytesSent, wireBytesReceived, maxBandwidth, problem } = peer;
+  const traffic = { transport, streams, wireBytesSent, wireBytesReceived, maxBandwidth };
+  return { connected, mode, modePolicy, encryption, ...traffic, problem };
 }

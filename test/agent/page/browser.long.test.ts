@@ -4,11 +4,11 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { Browser, hasBrowser } from '../../../bench/page/browser.ts';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
 import { PageAccess } from '../../../src/agent/page/access.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
-import { FakeNode, RECEIPT, STATUS } from '../fake-node.ts';
-import { Browser, hasBrowser } from './browser.ts';
+import { CONSENSUS, FakeNode, RECEIPT, STATUS } from '../fake-node.ts';
 
 const SCREENSHOTS = fileURLToPath(new URL('../../../../build/page/', import.meta.url));
 const MIB = 2 ** 20;
@@ -24,6 +24,18 @@ const running: MigrationStatus = {
   goodputBytesPerSec: 380 * MIB,
   dirtyBytesPerSec: 60 * MIB,
   reason: 'sending what changed',
+};
+
+const RECORD = {
+  processors: 16,
+  load: 2.5,
+  memoryBytes: 65_536 * MIB,
+  roomBytes: 20_480 * MIB,
+  versions: { dwcp: '1.2.3' },
+  labels: { rack: 'r7' },
+  guests: 1,
+  guestBytes: 1024 * MIB,
+  ageMs: 0,
 };
 
 const skip = hasBrowser() ? false : 'no chromium here: apt-get install -y chromium';
@@ -51,6 +63,10 @@ before(async () => {
   ];
   const [peer] = node.peerList;
   if (peer !== undefined) node.peerList.push({ ...peer, id: 'c', problem: null });
+  const members = node.groupMembers();
+  node.groupMembers = () =>
+    members.map((each) => ({ ...each, record: { ...RECORD, isStale: each.health === 'dead' } }));
+  node.groupView = { ...node.groupView, consensus: CONSENSUS };
   server = await startMetricsServer(
     node,
     { host: '127.0.0.1', port: 0 },
@@ -101,8 +117,12 @@ test('what happens is on the page without another load', { skip }, async () => {
 test('every view has an address, and shows what the agent knows', { skip }, async () => {
   await look('moves', 'web-1');
   assert.match(await look('vms', 'vm9'), /on its way to b/);
-  assert.match(await look('hosts', 'no bulk stream'), /connected/);
-  assert.match(await look('group', 'a, b, c'), /the certificate ends/);
+  const hosts = await look('hosts', 'no bulk stream');
+  assert.match(hosts, /^d\tdead, record stale\t.*20.0 GiB of 64.0 GiB.*rack=r7\na\talive/m);
+  assert.match(hosts, /^c\tconnected/m);
+  assert.match(await look('group', 'the certificate ends'), /a, b, c.*Convicted\tc: /s);
+  assert.match(await look('plans', 'Plan to empty d'), /failed: full.*vm3 stays/s);
+  await look('flags', 'encoding-v3: on here');
   await look('why?vm=vm1', 'Verdict');
   await look('history', 'Moves at a time');
   const curves = 'document.querySelectorAll("canvas").length';
@@ -110,14 +130,37 @@ test('every view has an address, and shows what the agent knows', { skip }, asyn
 });
 
 test('a filter is a part of the address', { skip }, async () => {
-  const text = await look('vms?filter=vm9', 'vm9');
-  assert.match(text, /8 more do not match/);
+  await browser.go(`${address}/vms?filter=vm9`);
+  assert.match(await browser.textWith('vm9'), /8 more do not match/);
 });
 
 test('a button asks the agent, and the page tells what the agent answered', { skip }, async () => {
-  await look('flags', 'encoding-v3: on here');
-  await look('plans', 'Plan to empty a');
   await look('moves', 'newcomer');
   await browser.evaluate('window.confirm = () => true; document.querySelector("button").click()');
   await browser.textWith('ERR_DWCP_MIGRATION_UNKNOWN: no migration m4');
+});
+
+test('a long table shows its last rows on request', { skip }, async () => {
+  const owned = { owner: 'a', epoch: 1, movingTo: null };
+  node.ownerList = Array.from({ length: 250 }, (_, at) => ({ vm: `vm${at}`, ...owned }));
+  await browser.go(`${address}/vms`);
+  assert.doesNotMatch(await browser.textWith('Show all 250 rows'), /vm249/);
+  await browser.evaluate('document.querySelector("button").click()');
+  await browser.textWith('vm249');
+});
+
+test('eight tabs share six connections, and each is fresh once shown', { skip }, async () => {
+  const tabs: string[] = [];
+  while (tabs.length < 8) {
+    const tab = await browser.openTab(`${address}/vms`);
+    tabs.push(tab);
+    browser.use(tab);
+    await browser.textWith('Hosts and links');
+    assert.equal(await browser.evaluate('document.hidden'), true);
+  }
+  for (const [at, tab] of [...tabs, ...tabs].entries()) {
+    node.ownerList = [{ vm: `news-${at}.`, owner: 'a', epoch: 1, movingTo: null }];
+    await browser.show(tab);
+    await browser.textWith(`news-${at}.`);
+  }
 });

@@ -1,17 +1,19 @@
-/** Readers that do not read: what the agent keeps for them. */
+/** The live feed under readers that do not read, and under cut streams. */
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { mock, test } from 'node:test';
 import { LiveFeed } from '../../../src/agent/page/live-feed.ts';
+import { seededStream } from '../../../src/util/seeded-stream.ts';
+import { EventReader } from './event-reader.ts';
 
 /** As much of a response as a feed uses; `isFull` is what a socket says whose peer does not read. */
 class FakeReader extends EventEmitter {
   readonly heard: string[] = [];
   isFull = false;
 
-  write(text: string): boolean {
-    this.heard.push(text);
+  write(event: Buffer): boolean {
+    this.heard.push(`${event}`);
     return !this.isFull;
   }
   writeHead(): void {}
@@ -37,4 +39,54 @@ test('who does not read costs one event, and gets everything once there is room'
   for (const reader of [quick, slow]) reader.emit('close');
   mock.timers.tick(10_000);
   assert.equal(quick.heard.length, 100, 'nobody is told, nothing is read');
+});
+
+function connect(feed: LiveFeed, lastId?: string): FakeReader {
+  const connection = new FakeReader();
+  assert.equal(feed.connect(connection as unknown as ServerResponse, lastId), true);
+  return connection;
+}
+
+test('a reader whose stream is cut at 100 random bytes misses no change', (context) => {
+  context.mock.timers.enable({ apis: ['setInterval'] });
+  const random = seededStream(1);
+  const documents = new Map<string, object>();
+  const feed = new LiveFeed(() => documents);
+  const change = (times: number): void => {
+    for (let time = 0; time < times; time += 1) {
+      const name = `vms/${random.below(30)}`;
+      if (random.below(3) === 0) documents.delete(name);
+      else documents.set(name, { epoch: random.below(1000) });
+      context.mock.timers.tick(random.below(500));
+    }
+  };
+  const reader = new EventReader();
+  const unbroken = { reader: new EventReader(), connection: connect(feed) };
+  let connection = connect(feed);
+  for (let cut = 1; cut <= 100; cut += 1) {
+    change(random.below(10));
+    const text = connection.heard.join('');
+    reader.hear(text.slice(0, random.below(text.length + 1)));
+    reader.cut();
+    connection.emit('close');
+    // A long absence outlasts the patches that the feed keeps.
+    change(cut % 50 === 0 ? 3000 : random.below(10));
+    connection = connect(feed, reader.lastId);
+    reader.hear(connection.heard.splice(0).join(''));
+    unbroken.reader.hear(unbroken.connection.heard.splice(0).join(''));
+    assert.deepEqual(reader.documents, documents, `after cut ${cut}`);
+    assert.deepEqual(unbroken.reader.documents, documents);
+  }
+  assert.equal(reader.types.filter((type) => type === 'snapshot').length, 3);
+});
+
+test('a megabyte of patches is not kept for a reader that left', (context) => {
+  context.mock.timers.enable({ apis: ['setInterval'] });
+  let looks = 0;
+  const feed = new LiveFeed(() => new Map([['vms/a', { text: `${looks++}`.padEnd(100_000) }]]));
+  const reader = new EventReader();
+  reader.hear(connect(feed).heard.join(''));
+  while (looks < 10) context.mock.timers.tick(250);
+  reader.hear(connect(feed, reader.lastId).heard.join(''));
+  assert.deepEqual(reader.types, ['snapshot', 'snapshot']);
 });

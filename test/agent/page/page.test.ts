@@ -7,6 +7,7 @@ import { type MetricsServer, startMetricsServer } from '../../../src/agent/metri
 import { PageAccess } from '../../../src/agent/page/access.ts';
 import { readPageFiles } from '../../../src/agent/page/files.ts';
 import { FakeNode, STATUS } from '../fake-node.ts';
+import { EventReader } from './event-reader.ts';
 
 const LISTEN = { host: '127.0.0.1', port: 0 };
 const ROUTES = [
@@ -63,37 +64,18 @@ function post(secret: string, headers: Record<string, string> = {}): Promise<Ans
 
 /** Collects what a reader of the events hears, until it hangs up. */
 function listen(lastId?: string) {
-  const documents = new Map<string, unknown>();
-  const types: string[] = [];
-  let id = '';
+  const reader = new EventReader();
   let status = 0;
   const headers = { cookie, ...(lastId === undefined ? {} : { 'last-event-id': lastId }) };
   const asked = get({ ...LISTEN, port: server.port, path: '/events', headers }, (response) => {
-    let rest = '';
     status = response.statusCode ?? 0;
     response.on('error', () => {});
-    response.on('data', (text) => {
-      const events = `${rest}${text}`.split('\n\n');
-      rest = events.pop() ?? '';
-      for (const event of events) {
-        const fields = new Map(
-          event.split('\n').map((line) => line.split(/: (.*)/s, 2) as [string, string]),
-        );
-        id = fields.get('id') ?? id;
-        const type = fields.get('event');
-        if (type === undefined) continue;
-        types.push(type);
-        if (type === 'snapshot') documents.clear();
-        for (const [name, value] of Object.entries(JSON.parse(fields.get('data') ?? '{}'))) {
-          if (value === null) documents.delete(name);
-          else documents.set(name, value);
-        }
-      }
-    });
+    response.on('data', (text) => reader.hear(`${text}`));
   });
   asked.on('error', () => {});
   const isRefused = () => status === 503;
-  return { documents, types, isRefused, lastId: () => id, close: () => asked.destroy() };
+  const { documents, types } = reader;
+  return { documents, types, isRefused, lastId: () => reader.lastId, close: () => asked.destroy() };
 }
 
 async function until(isSo: () => boolean): Promise<void> {
@@ -197,28 +179,15 @@ test('a reader hears all documents, then what changed', async () => {
   reader.close();
 });
 
-test('a reader whose stream is cut again and again ends with what an unbroken one has', async () => {
-  const unbroken = listen();
-  let cut = listen();
-  const seen = cut.documents;
-  await until(() => unbroken.documents.size > 0 && cut.documents.size > 0);
-  for (let turn = 1; turn <= 20; turn += 1) {
-    moving(turn);
-    if (turn % 2 === 0) await delay(turn * 7);
-    // A patch that came during the delay counts in the id, so the next stream does not repeat it.
-    for (const [name, value] of cut.documents) seen.set(name, value);
-    const id = cut.lastId();
-    cut.close();
-    cut = listen(id);
-    await until(() => cut.types.length > 0);
-  }
-  await until(() => JSON.stringify(unbroken.documents.get('moves/m1-source'))?.includes(':20,'));
-  await until(() => {
-    for (const [name, value] of cut.documents) seen.set(name, value);
-    return JSON.stringify([...seen].sort()) === JSON.stringify([...unbroken.documents].sort());
-  });
-  unbroken.close();
-  cut.close();
+test('a reader that names its last event gets only the changes since', async () => {
+  const first = listen();
+  await until(() => first.types.length > 0);
+  first.close();
+  moving(1);
+  const second = listen(first.lastId());
+  await until(() => second.types.length > 0);
+  assert.deepEqual([...second.documents.keys()], ['moves/m1-source']);
+  second.close();
 });
 
 test('one reader too many is refused with the reason, until another leaves', async () => {
@@ -243,7 +212,7 @@ test('one reader too many is refused with the reason, until another leaves', asy
 test('the whole page fits into 60 KB', () => {
   const files = readPageFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.packed.length, 0);
-  assert.ok(files.size === 12 && packed < 60_000, `${packed} bytes`);
+  assert.ok(files.size === 13 && packed < 60_000, `${packed} bytes`);
 });
 
 test('an action needs its own origin, a session, a sound body and its word in page.actions', async () => {

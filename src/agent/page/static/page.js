@@ -67,7 +67,7 @@ function controls(vm) {
     const click = () => (question === undefined || confirm(question)) && act(wish);
     return actions.includes(needed) && html`<button onClick=${click}>${label}</button>`;
   };
-  return { node, vm, button, proposal, hosts: [node, ...listOf('hosts').map(({ to }) => to)] };
+  return { node, vm, button, proposal, hosts: listOf('hosts').map(({ host }) => host) };
 }
 
 function listOf(view) {
@@ -154,11 +154,13 @@ async function enter() {
   if (!answer.ok) refusal = await answer.text();
 }
 
-/** A browser allows six connections per host over all tabs, so a hidden tab closes its stream. */
-document.addEventListener('visibilitychange', () => {
+/** A browser allows six connections per host over all tabs, so a hidden tab has no stream. */
+function follow() {
   stream?.close();
   if (!document.hidden && refusal === '') listen();
-});
+  ask();
+}
+
 document.addEventListener('click', (event) => {
   const link = event.target.closest('a');
   if (link === null || event.ctrlKey || event.metaKey || event.shiftKey) return;
@@ -170,6 +172,6 @@ setInterval(draw, 1000);
 setInterval(ask, ASK_EVERY_MS);
 draw();
 await enter();
-if (refusal === '') listen();
-await ask();
+document.addEventListener('visibilitychange', follow);
+follow();
 draw();

@@ -7,7 +7,7 @@ export function drawPlans(plans, { button, hosts, proposal }) {
   const begun = plans.filter(({ state }) => state !== 'proposed').reverse();
   const shown = proposal === null ? begun : [proposal, ...begun];
   const offer = (host) => button('evacuate', `Plan to empty ${host}`, { type: 'evacuate', host });
-  return html`<p>${hosts.map(offer)}</p>
+  return html`<p class="offers">${hosts.toSorted().map(offer)}</p>
     ${shown.length === 0 ? html`<p class="quiet">This host has run no plan.</p>` : ''}
     ${shown.map((plan) => drawPlan(plan, button))}`;
 }

@@ -1,6 +1,7 @@
 /** The rendering of each view from the agent's documents. */
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
+import { drawHosts } from '/page/hosts.js';
 import { drawFlags, drawPlans } from '/page/steering.js';
 import { html, table } from '/page/table.js';
 
@@ -35,7 +36,7 @@ function drawMoves(moves, { button }) {
     ordered,
     [
       ['VM', ({ vm }) => html`<b>${vm}</b>`],
-      ['Way', ({ from, to }) => `${from} → ${to}`],
+      ['Way', ({ from, to }) => `${from} → ${to}`, 'way'],
       ['Phase', phase],
       ['What happens', story, 'sentence'],
       ['Guest writes#', ifRunning((move) => ifMeasured(move.dirtyBytesPerSec))],
@@ -70,39 +71,13 @@ function drawVms(vms) {
   );
 }
 
-function drawHosts(links) {
-  const health = ({ connected, problem }) => {
-    if (problem !== null) {
-      const { code, message, hint } = problem;
-      return html`<span class="bad">${code}</span>: ${message}${hint === null ? '' : `. ${hint}`}`;
-    }
-    return connected
-      ? html`<span class="good">connected</span>`
-      : html`<span class="bad">down</span>`;
-  };
-  const carrier = ({ transport, streams }) =>
-    transport ? `${transport}, ${streams} streams` : '-';
-  return table(
-    links,
-    [
-      ['Host', ({ to }) => html`<b>${to}</b>`],
-      ['Link', health, 'sentence'],
-      ['Mode', ({ mode, modePolicy }) => `${mode}${modePolicy === 'auto' ? '' : ' (pinned)'}`],
-      ['Encryption', ({ encryption }) => encryption ?? '-'],
-      ['Carried by', carrier],
-      ['Sent#', ({ wireBytesSent }) => bytes(wireBytesSent)],
-      ['Received#', ({ wireBytesReceived }) => bytes(wireBytesReceived)],
-    ],
-    'This host has no peers.',
-  );
-}
-
 function drawGroup([group]) {
   if (group === undefined) return '';
   const { leader, problem, voters, term, commitIndex, appliedIndex, warnings } = group;
   const facts = [
     ['Leader', leader ?? html`<span class="bad">${problem ?? 'none'}</span>`],
     ['Voters', voters.join(', ')],
+    ...(group.consensus === undefined ? [] : consensusFacts(group.consensus)),
     ['Term', term],
     ['Log', `${commitIndex} entries, ${commitIndex - appliedIndex} of them not yet applied here`],
     ['To do soon', warnings.length === 0 ? 'nothing' : warnings.join('; ')],
@@ -115,6 +90,15 @@ function drawGroup([group]) {
     ],
     '',
   );
+}
+
+function consensusFacts({ engine, era, why, reputes }) {
+  const repute = ({ host, suspectedOf, convictedOf, isQuarantined }) => {
+    const text = `${host}: ${convictedOf ?? suspectedOf}${isQuarantined ? '; in quarantine' : ''}`;
+    if (convictedOf === null) return ['Suspected, no proof', text];
+    return ['Convicted', html`<span class="bad">${text}</span>`];
+  };
+  return [['Consensus', `${engine}, era ${era}: ${why}`], ...reputes.map(repute)];
 }
 
 function drawHistory({ at, sentBytesPerSec, receivedBytesPerSec, dirtyBytesPerSec, moves }) {

@@ -1,4 +1,4 @@
-/** Debian's Chromium without a window, by its own protocol over a pipe: three calls need no package. */
+/** Debian's Chromium without a window, by its own protocol over a pipe: a few calls need no package. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
@@ -50,10 +50,39 @@ export class Browser {
 
   static async open(): Promise<Browser> {
     const browser = new Browser();
-    const { targetId } = await browser.#call('Target.createTarget', { url: 'about:blank' });
-    const how = { targetId, flatten: true };
-    browser.#session = `${(await browser.#call('Target.attachToTarget', how))['sessionId']}`;
+    await browser.show(await browser.openTab('about:blank'));
     return browser;
+  }
+
+  /** Opens a tab in the background, as a click with Ctrl does. Resolves with the tab's handle. */
+  async openTab(url: string): Promise<string> {
+    const { targetId } = await this.#call('Target.createTarget', { url, background: true });
+    const { sessionId } = await this.#call('Target.attachToTarget', { targetId, flatten: true });
+    return `${sessionId}`;
+  }
+
+  /** Directs all later calls to `tab`, which stays hidden or visible as before. */
+  use(tab: string): void {
+    this.#session = tab;
+  }
+
+  async show(tab: string): Promise<void> {
+    this.use(tab);
+    await this.#call('Page.bringToFront', {});
+  }
+
+  async clearCache(): Promise<void> {
+    await this.#call('Network.clearBrowserCache', {});
+  }
+
+  /** Resolves after the first frame in which the expression `condition` holds was painted. */
+  async painted(condition: string): Promise<void> {
+    const isSeen = await this.evaluate(`new Promise((resolve) => {
+      setTimeout(resolve, ${SEEN_WITHIN_MS}, false);
+      const look = () => (${condition}) ? setTimeout(resolve, 0, true) : requestAnimationFrame(look);
+      requestAnimationFrame(look);
+    })`);
+    if (isSeen !== true) throw new Error(`never painted: ${condition}`);
   }
 
   async go(url: string): Promise<void> {
@@ -93,7 +122,8 @@ export class Browser {
   #call(method: string, params: object): Promise<Record<string, unknown>> {
     this.#calls += 1;
     const id = this.#calls;
-    const message = { id, method, params, ...(this.#session && { sessionId: this.#session }) };
+    const sessionId = method.startsWith('Target.') ? undefined : this.#session;
+    const message = { id, method, params, sessionId };
     return new Promise((resolve, reject) => {
       this.#waiting.set(id, ({ error, result = {} }) => {
         if (error === undefined) resolve(result);
