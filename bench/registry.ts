@@ -18,6 +18,7 @@ import { modeSwitchBench } from './link/mode-switch.ts';
 import { transportBench } from './link/transport.ts';
 import { migrationBench } from './migration/migration.ts';
 import { resumeBench } from './migration/resume.ts';
+import { pageBench } from './page/page.ts';
 import { evacuateBench } from './placement/evacuate.ts';
 import { forecastBench } from './placement/forecast.ts';
 import { placementBench } from './placement/placement.ts';
@@ -42,6 +43,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     libvirtBench,
     migrationBench,
     modeSwitchBench,
+    pageBench,
     pbftBench,
     quorumBench,
     placementBench,

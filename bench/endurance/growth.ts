@@ -43,7 +43,7 @@ export function growthOf(samples: readonly number[]): number {
 }
 
 /** Mapped memory of guests is not the agent's. */
-function anonymousBytes(pid: number): number {
+export function anonymousBytes(pid: number): number {
   return 1024 * Number(/^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 }
 

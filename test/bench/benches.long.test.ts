@@ -7,8 +7,8 @@ const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
   ['wan-migration', new Map([['arms', 'ours,multifd-zstd']])],
 ]);
 
-/** Runs where there is what it needs: test/rdma/, test/lab/libvirt/. `disk-migration` boots three guests, and is run by hand. */
-const elsewhere: ReadonlySet<string> = new Set(['disk-migration', 'libvirt', 'rdma']);
+/** Runs where there is what it needs: test/rdma/, test/lab/libvirt/. Run by hand: `disk-migration` boots three guests, `page` two browsers. */
+const elsewhere: ReadonlySet<string> = new Set(['disk-migration', 'libvirt', 'page', 'rdma']);
 
 /** Small sizes inside the tests, so that a benchmark never rots. Speed is not judged here. */
 describe('benchmarks', () => {

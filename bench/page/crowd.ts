@@ -1,0 +1,33 @@
+/** The crowd: made-up hosts and VMs that a real node lists beside its own. No log, link or guest stands behind them. */
+import type { DwcpNode, GroupMember, VmOwner } from '../../src/api.ts';
+
+export const CROWD = { hosts: 100, vms: 1000 } as const;
+/** The signal on which every made-up VM gets its next epoch. */
+export const STIR = 'SIGUSR2';
+
+export function addCrowd(node: DwcpNode): DwcpNode {
+  const realOwners = node.owners.bind(node);
+  const realMembers = node.groupMembers.bind(node);
+  let epoch = 1;
+  process.on(STIR, () => {
+    epoch += 1;
+  });
+  const hosts = Array.from({ length: CROWD.hosts }, (_, at) => {
+    const host = `host-${at}`;
+    const vms = Array.from({ length: CROWD.vms / CROWD.hosts }, (_, vm) => `vm-${at}-${vm}`);
+    return { host, vms };
+  });
+  node.owners = (): readonly VmOwner[] => [
+    ...hosts.flatMap(({ host, vms }) =>
+      vms.map((vm) => ({ vm, owner: host, epoch, movingTo: null })),
+    ),
+    ...realOwners(),
+  ];
+  node.groupMembers = (): readonly GroupMember[] => {
+    const real = realMembers();
+    const [model] = real;
+    if (model === undefined) return real;
+    return [...real, ...hosts.map((each) => ({ ...model, ...each, vote: 'no' as const }))];
+  };
+  return node;
+}

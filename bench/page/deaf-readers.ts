@@ -1,0 +1,94 @@
+/** Deaf readers open the live feed and never read. The cases measure their cost to the agent and to its moves. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { get, type IncomingMessage } from 'node:http';
+import { READERS_MAX } from '../../src/agent/page/live-feed.ts';
+import { assert } from '../../src/util/assert.ts';
+import type { BenchResult, BenchRunOptions } from '../document.ts';
+import { anonymousBytes } from '../endurance/growth.ts';
+import { until } from '../fleet/until.ts';
+import { measureCase, sideResult } from '../harness.ts';
+import { atMost, pairwise } from '../statistics.ts';
+import { onStage, type Stage } from './stage.ts';
+
+const MIB = 2 ** 20;
+/** Looks in a row without a further byte in the kernel, after which the sockets count as full. */
+const FULL_AFTER_LOOKS = 10;
+
+/** Each run has a new agent, because a heap that has grown would hide the next run's cost. */
+export async function memoryCase({ quick, onProgress }: BenchRunOptions): Promise<BenchResult> {
+  const before: number[] = [];
+  const peaks: number[] = [];
+  for (let run = 1; run <= (quick ? 1 : 3); run += 1) {
+    onProgress(`memory: run ${run} fills the sockets of ${READERS_MAX} readers`);
+    await onStage(async (stage) => {
+      before.push(anonymousBytes(stage.pid) / MIB);
+      peaks.push((await withDeafReaders(stage, (port) => peakUntilFull(stage, port))) / MIB);
+    });
+  }
+  const growth = Math.max(...peaks.map((peak, run) => peak - (before[run] ?? 0)));
+  const name = `peak memory of the agent under ${READERS_MAX} deaf readers, made-up crowd`;
+  return {
+    ...sideResult(name, 'MiB', false, peaks, [pairwise('no reader', peaks, before)]),
+    targets: [atMost('MiB more, in the worst run', 16, growth)],
+  };
+}
+
+/** The sockets still have room here, so the agent goes on writing to every reader. */
+export function delayCase(
+  stage: Stage,
+  { quick, onProgress }: BenchRunOptions,
+): Promise<BenchResult> {
+  return measureCase({
+    case: `a real guest moves there and back under ${READERS_MAX} deaf readers, made-up crowd`,
+    unit: 'ms',
+    higherIsBetter: false,
+    ours: { name: 'deaf readers', run: () => withDeafReaders(stage, stage.roundTrip) },
+    peers: [{ name: 'no reader', run: stage.roundTrip }],
+    floor: null,
+    repetitions: quick ? 3 : 15,
+    warmups: 1,
+    targets: (_, peers) =>
+      peers.map(({ ratio }) => atMost('by the time with no reader', 1.05, ratio.median)),
+    onProgress,
+  });
+}
+
+async function withDeafReaders<T>(stage: Stage, work: (port: number) => Promise<T>): Promise<T> {
+  const { origin, port, hash } = await stage.link();
+  const login = await fetch(`${origin}/login`, { method: 'POST', body: hash.slice('#t='.length) });
+  const [cookie = ''] = login.headers.get('set-cookie')?.split(';') ?? [];
+  const readers: IncomingMessage[] = [];
+  try {
+    while (readers.length < READERS_MAX) {
+      const request = get(`${origin}/events`, { headers: { cookie }, agent: false });
+      const [reader] = (await once(request, 'response')) as [IncomingMessage];
+      readers.push(reader);
+      assert(reader.statusCode === 200, 'the agent takes every reader');
+    }
+    return await work(Number(port));
+  } finally {
+    for (const reader of readers) reader.destroy();
+  }
+}
+
+/** The kernel takes megabytes for each socket before the agent has to keep a byte. */
+async function peakUntilFull(stage: Stage, port: number): Promise<number> {
+  const queued: number[] = [];
+  let peakBytes = 0;
+  await until('full sockets', async () => {
+    stage.stir();
+    peakBytes = Math.max(peakBytes, anonymousBytes(stage.pid));
+    queued.push(queuedBytes(port));
+    return queued.at(-1) !== 0 && queued.at(-1) === queued.at(-FULL_AFTER_LOOKS);
+  });
+  return peakBytes;
+}
+
+/** The sum of `tx_queue` over the sockets of a local port. */
+function queuedBytes(port: number): number {
+  const sockets = readFileSync('/proc/net/tcp', 'utf8').matchAll(/: \w+:(\w+) \S+ \w+ (\w+):/g);
+  return [...sockets]
+    .filter(([, local]) => Number(`0x${local}`) === port)
+    .reduce((sum, [, , queue]) => sum + Number(`0x${queue}`), 0);
+}

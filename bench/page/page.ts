@@ -1,0 +1,37 @@
+/** The agent's page and the replay viewer at size. `crowd.ts` holds all that is made up. */
+import { DwcpError } from '../../src/util/errors.ts';
+import type { Bench } from '../document.ts';
+import { benchDocument } from '../harness.ts';
+import { cleanedUp } from '../interruption.ts';
+import { Browser, hasBrowser } from './browser.ts';
+import { delayCase, memoryCase } from './deaf-readers.ts';
+import { paintingCases } from './painting.ts';
+import { scrollingCase } from './scrolling.ts';
+import { onStage } from './stage.ts';
+
+export const pageBench: Bench = {
+  name: 'page',
+  describe: 'the web page with 1,000 made-up VMs, readers that never read, the replay viewer',
+  run: async (options) => {
+    if (!hasBrowser()) {
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'this benchmark needs Chromium', {
+        hint: 'Run: apt-get install -y chromium',
+      });
+    }
+    const times = await onStage(async (stage) => [
+      ...(await withBrowser((browser) => paintingCases(browser, stage, options))),
+      await delayCase(stage, options),
+    ]);
+    const memory = await memoryCase(options);
+    const scrolling = await withBrowser((browser) => scrollingCase(browser, options));
+    return benchDocument('page', [...times, memory, scrolling]);
+  },
+};
+
+async function withBrowser<T>(work: (browser: Browser) => Promise<T>): Promise<T> {
+  const browser = await Browser.open();
+  return cleanedUp(
+    () => browser.close(),
+    () => work(browser),
+  );
+}

@@ -1,0 +1,70 @@
+/** The page in a browser: the times until a view, an event and a tab that was hidden are painted. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { BenchResult, BenchRunOptions } from '../document.ts';
+import { measureCase } from '../harness.ts';
+import { atMost } from '../statistics.ts';
+import type { Browser } from './browser.ts';
+import { CROWD } from './crowd.ts';
+import type { Stage } from './stage.ts';
+
+const TABS = 8;
+const HAS_CROWD = `document.querySelector('tbody')?.rows.length >= ${CROWD.hosts}`;
+const FIRST_EPOCH = `document.querySelector('td.number')?.textContent`;
+
+export async function paintingCases(
+  browser: Browser,
+  stage: Stage,
+  { quick, onProgress }: BenchRunOptions,
+): Promise<readonly BenchResult[]> {
+  const link = await stage.link();
+  await browser.go(link.href);
+  await browser.textWith('No VM moves');
+  const measure = (name: string, limitMs: number, run: () => Promise<number>) =>
+    measureCase({
+      case: `${name}, ${CROWD.hosts} made-up hosts with ${CROWD.vms} VMs`,
+      unit: 'ms',
+      higherIsBetter: false,
+      ours: { name: 'page', run },
+      peers: [],
+      floor: null,
+      repetitions: quick ? 3 : 16,
+      warmups: 0,
+      targets: ({ max }) => [atMost('slowest run', limitMs, max)],
+      onProgress,
+    });
+  const timed = async (cause: () => unknown, condition: string): Promise<number> => {
+    const startedMs = performance.now();
+    await cause();
+    await browser.painted(condition);
+    return performance.now() - startedMs;
+  };
+  const load = async (view: string): Promise<number> => {
+    await browser.go('about:blank');
+    await browser.clearCache();
+    return timed(() => browser.go(`${link.origin}/${view}`), HAS_CROWD);
+  };
+  let epoch = 1;
+  const event = async (): Promise<number> => {
+    epoch += 1;
+    // The pause spreads the events over the feed's tick.
+    await delay((epoch * 97) % 250);
+    return timed(stage.stir, `${FIRST_EPOCH} === '${epoch}'`);
+  };
+  const results = [
+    await measure('first paint of the hosts', 1000, () => load('hosts')),
+    await measure('first paint of the VMs', 1000, () => load('vms')),
+    await measure('a change of every VM until painted', 500, event),
+  ];
+  const tabs: string[] = [];
+  while (tabs.length < TABS) tabs.push(await browser.openTab(`${link.origin}/vms`));
+  for (const tab of tabs) {
+    browser.use(tab);
+    await browser.textWith('VMs');
+  }
+  const nextTab = (): Promise<number> => {
+    epoch += 1;
+    stage.stir();
+    return timed(() => browser.show(tabs[epoch % TABS] ?? ''), `${FIRST_EPOCH} === '${epoch}'`);
+  };
+  return [...results, await measure(`one of ${TABS} tabs, shown until fresh`, 2000, nextTab)];
+}
