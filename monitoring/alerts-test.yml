@@ -150,6 +150,65 @@ tests:
             exp_annotations:
               summary: The roll-out of encoding-v3 is rolledBack.
               description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
+  - interval: 30s
+    input_series:
+      - { series: 'dwcp_host_convicted{job="dwcp",instance="a",host="c"}', values: '0 1x20' }
+      - { series: 'dwcp_group_convicted_voters{job="dwcp",instance="a"}', values: '1 2x20' }
+      - { series: 'dwcp_group_tolerated_liars{job="dwcp",instance="a"}', values: '1x20' }
+      - { series: 'dwcp_host_suspicion{job="dwcp",instance="a",host="b"}', values: '3x20' }
+      - { series: 'dwcp_group_stuck{job="dwcp",instance="a"}', values: '1x20' }
+      - { series: 'dwcp_plan_left_vms{job="dwcp",instance="a",plan="p1",goal="evacuate"}', values: '_ 2x130' }
+      - { series: 'dwcp_link_forecast_bytes_per_second{job="dwcp",instance="a",peer="b",estimate="expected"}', values: '100x59 40x40' }
+    alert_rule_test:
+      - { eval_time: 0s, alertname: DwcpHostConvicted }
+      - eval_time: 30s
+        alertname: DwcpHostConvicted
+        exp_alerts:
+          - exp_labels: { severity: critical, host: c }
+            exp_annotations:
+              summary: 'c provably lied to the group.'
+              description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
+      - { eval_time: 0s, alertname: DwcpTooManyLiars }
+      - eval_time: 30s
+        alertname: DwcpTooManyLiars
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: 'More voters are convicted than the group tolerates, so its log cannot be trusted.'
+              description: 'Run "dwcp evidence list". Move no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+      - { eval_time: 4m30s, alertname: DwcpHostSuspected }
+      - eval_time: 5m
+        alertname: DwcpHostSuspected
+        exp_alerts:
+          - exp_labels: { severity: warning, host: b }
+            exp_annotations:
+              summary: 'b is suspected again and again. Nothing is proven.'
+              description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
+      - { eval_time: 30s, alertname: DwcpGroupStuck }
+      - eval_time: 1m
+        alertname: DwcpGroupStuck
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: 'Every voter was primary in turn, and no command ran.'
+              description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+      - { eval_time: 0s, alertname: DwcpPlanLeftVms }
+      - { eval_time: 61m, alertname: DwcpPlanLeftVms }
+      - eval_time: 30s
+        alertname: DwcpPlanLeftVms
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, plan: p1, goal: evacuate }
+            exp_annotations:
+              summary: 'Plan p1 (evacuate) left VMs behind within the last hour.'
+              description: 'Run "dwcp plan list --json" at a for the reasons. See docs/placement.md.'
+      - { eval_time: 44m30s, alertname: DwcpForecastFell }
+      - eval_time: 45m
+        alertname: DwcpForecastFell
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b, estimate: expected }
+            exp_annotations:
+              summary: 'The link from a to b is forecast at under half of its usual rate.'
+              description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/placement.md.'
   # A healthy group of two, with a move that catches up.
   - interval: 30s
     input_series:
@@ -168,5 +227,12 @@ tests:
       - { series: 'dwcp_link_forged_frames{job="dwcp",instance="a",peer="b"}', values: '0x40' }
       - { series: 'dwcp_anomalies_total{job="dwcp",instance="a",peer="b",signal="stopped_ms",direction="better"}', values: '0+1x40' }
       - { series: 'dwcp_flag_on{job="dwcp",instance="a",flag="encoding-v3",rollout="soaking"}', values: '1x40' }
+      - { series: 'dwcp_host_convicted{job="dwcp",instance="a",host="c"}', values: '0x40' }
+      - { series: 'dwcp_group_convicted_voters{job="dwcp",instance="a"}', values: '0x40' }
+      - { series: 'dwcp_group_tolerated_liars{job="dwcp",instance="a"}', values: '1x40' }
+      - { series: 'dwcp_host_suspicion{job="dwcp",instance="a",host="b"}', values: '1x40' }
+      - { series: 'dwcp_group_stuck{job="dwcp",instance="a"}', values: '0x40' }
+      - { series: 'dwcp_plan_left_vms{job="dwcp",instance="a",plan="p1",goal="evacuate"}', values: '0x40' }
+      - { series: 'dwcp_link_forecast_bytes_per_second{job="dwcp",instance="a",peer="b",estimate="expected"}', values: '100-1x40' }
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 20m }

@@ -85,3 +85,42 @@ groups:
         annotations:
           summary: 'The roll-out of {{ $labels.flag }} is {{ $labels.rollout }}.'
           description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
+      - alert: DwcpHostConvicted
+        expr: max by (host) (dwcp_host_convicted{job="dwcp"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.host }} provably lied to the group.'
+          description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
+      - alert: DwcpTooManyLiars
+        expr: count(dwcp_group_convicted_voters{job="dwcp"} > dwcp_group_tolerated_liars{job="dwcp"})
+        labels: { severity: critical }
+        annotations:
+          summary: 'More voters are convicted than the group tolerates, so its log cannot be trusted.'
+          description: 'Run "dwcp evidence list". Move no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+      - alert: DwcpHostSuspected
+        expr: max by (host) (dwcp_host_suspicion{job="dwcp"}) >= 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.host }} is suspected again and again. Nothing is proven.'
+          description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
+      - alert: DwcpGroupStuck
+        expr: max(dwcp_group_stuck{job="dwcp"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Every voter was primary in turn, and no command ran.'
+          description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+      - alert: DwcpPlanLeftVms
+        expr: dwcp_plan_left_vms{job="dwcp"} > 0 unless dwcp_plan_left_vms{job="dwcp"} offset 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'Plan {{ $labels.plan }} ({{ $labels.goal }}) left VMs behind within the last hour.'
+          description: 'Run "dwcp plan list --json" at {{ $labels.instance }} for the reasons. See docs/placement.md.'
+      - alert: DwcpForecastFell
+        expr: dwcp_link_forecast_bytes_per_second{job="dwcp",estimate="expected"} < 0.5 * quantile_over_time(0.5, dwcp_link_forecast_bytes_per_second{job="dwcp",estimate="expected"}[1d])
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The link from {{ $labels.instance }} to {{ $labels.peer }} is forecast at under half of its usual rate.'
+          description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/placement.md.'

@@ -97,6 +97,72 @@ const BOARDS = {
       ],
     ],
   },
+  trust: {
+    title: 'dwcp: trust',
+    panels: [
+      [
+        'Further liars that the group tolerates',
+        'short',
+        'Below zero no guarantee holds. Raft tolerates none.',
+        `min(${now('dwcp_group_tolerated_liars')} - ${now('dwcp_group_convicted_voters')})`,
+        'voters',
+      ],
+      [
+        'Stuck',
+        'short',
+        'Every voter was primary in turn, and nothing ran.',
+        now('dwcp_group_stuck'),
+        '{{instance}}',
+      ],
+      [
+        'Convicted hosts',
+        'short',
+        '"dwcp evidence list" shows the proofs.',
+        `max by (host) (${now('dwcp_host_convicted')})`,
+        '{{host}}',
+      ],
+      [
+        'Suspicion',
+        'short',
+        'The highest score at any host. A score proves nothing.',
+        `max by (host) (${now('dwcp_host_suspicion')})`,
+        '{{host}}',
+      ],
+      [
+        'Quarantine',
+        'short',
+        'Agents that move no VM to the host.',
+        `sum by (host) (${now('dwcp_host_quarantined')})`,
+        '{{host}}',
+      ],
+    ],
+  },
+  plans: {
+    title: 'dwcp: plans and forecasts',
+    panels: [
+      [
+        'Moves of plans under way',
+        'short',
+        'By state.',
+        now('dwcp_plan_moves'),
+        '{{plan}} {{state}}',
+      ],
+      [
+        'VMs that plans left behind',
+        'short',
+        'The move failed, or no host may take the VM.',
+        now('dwcp_plan_left_vms'),
+        '{{goal}} {{plan}}',
+      ],
+      [
+        'Forecasts of links',
+        'Bps',
+        'With the 80 % interval. Only a link that was full has a forecast.',
+        now('dwcp_link_forecast_bytes_per_second'),
+        '{{instance}} to {{peer}}: {{estimate}}',
+      ],
+    ],
+  },
   moves: {
     title: 'dwcp: moves',
     panels: [

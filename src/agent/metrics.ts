@@ -4,12 +4,15 @@
  */
 
 import type { Logger } from 'pino';
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
+import { gauge } from './telemetry/gauge.ts';
+import { addPlacementSeries } from './telemetry/placement.ts';
 import { addTotals } from './telemetry/totals.ts';
+import { addTrustSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
 const FINAL_PHASES: ReadonlySet<string> = new Set([
@@ -34,6 +37,8 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addPeerSeries(registry, node);
   addGroupSeries(registry, node);
   addFleetSeries(registry, node);
+  addTrustSeries(registry, node);
+  addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
   addRunningSeries(registry, node);
   addFlagSeries(registry, node);
@@ -327,25 +332,5 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
       finished.inc({ side: status.side, outcome: status.phase });
       if (status.receipt !== null) stopped.observe(status.receipt.stoppedMs / 1000);
     }
-  });
-}
-
-function gauge<L extends string>(
-  registry: Registry,
-  name: string,
-  help: string,
-  labelNames: readonly L[],
-  collect: (series: Gauge<L>) => void,
-): void {
-  const series: Gauge<L> = new Gauge<L>({
-    name,
-    help,
-    labelNames,
-    registers: [registry],
-    collect: () => {
-      // Guests and peers that are gone must not linger as stale series.
-      series.reset();
-      collect(series);
-    },
   });
 }

@@ -1,6 +1,6 @@
 /** Two real agents, a real guest that moves slowly enough to be watched, and everything scraped meanwhile. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -44,16 +44,31 @@ const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_link_replayed_frames',
   'dwcp_anomalies',
 ]);
+/** These need PBFT, a plan, a full link or a warm cache; `metrics.test.ts` raises them. */
+const ELSEWHERE =
+  /^dwcp_(?:group_(?:stuck|tolerated|convicted)|host_(?:convicted|suspicion|quarantined)|plan_|link_forecast_|content_cache_)/;
+/** Details for the inspection of a single agent, as are the series of RDMA. */
+const NOT_SHOWN = [
+  ...['dwcp_guest_operations', 'dwcp_link_encryption', 'dwcp_link_mode_pinned'],
+  ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total'],
+  ...[
+    'dwcp_link_mode_changes_total',
+    'dwcp_content_cache_pages',
+    'dwcp_content_cache_evicted_pages_total',
+  ],
+];
 
 before(async () => {
   const authority = await createAuthority();
+  const secretFile = join(directory, 'secret');
+  writeFileSync(secretFile, 'ab'.repeat(32), { mode: 0o600 });
   const start = async (id: string, peer: AgentConfig['peers'][number]) => {
     const identity = saveNode(join(directory, id), await issueNode(authority, id));
     const config: AgentConfig = {
       id,
       listen: LOOPBACK,
       peers: [peer],
-      group: { voters: [], join: false, electionMs: 150 },
+      group: { voters: [], join: false, electionMs: 1000 },
       dataDir: join(directory, id, 'data'),
       labels: {},
       identity,
@@ -81,7 +96,7 @@ before(async () => {
         maxCpuPercent: 0,
         maxBandwidth: 0,
       },
-      cache: null,
+      cache: id === 'a' ? { dir: join(directory, 'cache'), maxBytes: 2 ** 20, secretFile } : null,
       qemu: { binary: 'qemu-system-x86_64', args: [], env: {} },
       log: { level: 'fatal' },
     };
@@ -148,6 +163,7 @@ test('the series of a link say what it carries', async () => {
 
 test('the series of a migration follow it while it runs, on both sides', async () => {
   const { node } = agent('a');
+  await lookUntil(({ a }) => a.series.get('dwcp_group_has_leader') === 1, 'a leader');
   const options = { memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: DIRTY_BYTES_PER_SEC };
   const guest = await node.adopt(memoryGuest({ name: 'vm', ...options }));
   await lookUntil(
@@ -209,6 +225,29 @@ test('the series of a migration follow it while it runs, on both sides', async (
   );
 });
 
+test('alerts and dashboards name the series of a scrape during the move, and leave none out unsaid', () => {
+  const during = seen.find(({ a }) => a.series.get('dwcp_migrations_running{side="source"}') === 1);
+  assert.ok(during !== undefined);
+  const { declared } = during.a;
+  const folder = new URL('../../../monitoring/', import.meta.url);
+  const boards = readdirSync(new URL('dashboards', folder)).map((name) => `dashboards/${name}`);
+  const texts = ['alerts.yml', ...boards].map((name) =>
+    readFileSync(new URL(name, folder), 'utf8'),
+  );
+  const named = new Set(
+    texts
+      .join('\n')
+      .replaceAll('_bucket{', '{')
+      .match(/\bdwcp_\w+/g),
+  );
+  const unknown = [...named].filter((name) => !declared.has(name));
+  assert.deepEqual(unknown, [], 'no agent has these');
+  const unshown = [...declared]
+    .filter((name) => !named.has(name) && !name.startsWith('dwcp_link_rdma_'))
+    .filter((name) => !declared.has(`${name}_total`));
+  assert.deepEqual(unshown.sort(), NOT_SHOWN.toSorted(), 'nobody shows these');
+});
+
 test('a change of the mode of a link is counted on both sides', async () => {
   await agent('a').node.setLinkMode('b', 'internet');
   const changes = (peer: string) =>
@@ -262,7 +301,7 @@ test('every series that is declared was produced by all this', () => {
   }
   assert.ok(declared.size >= 19, `${declared.size} series`);
   assert.deepEqual(
-    [...declared].filter((name) => !produced.has(name)),
+    [...declared].filter((name) => !produced.has(name) && !ELSEWHERE.test(name)),
     [],
   );
 });

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { pbftStatus } from '../../src/actors/pbft/status.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
+import type { PbftStatus } from '../../src/protocols/pbft/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { FakeNode, MODE_CHANGE, RECEIPT, STATUS } from './fake-node.ts';
+import { CONSENSUS, FakeNode, MODE_CHANGE, PLAN, RECEIPT, STATUS } from './fake-node.ts';
 import { scrape } from './scrape.ts';
 
 /** Every series that this agent may export, with the value its producer was given below. */
@@ -50,6 +52,13 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_group_term', 4],
   ['dwcp_group_commit_index', 90],
   ['dwcp_group_applied_index', 89],
+  ['dwcp_group_stuck', 0],
+  ['dwcp_group_tolerated_liars', 0],
+  ['dwcp_group_convicted_voters', 0],
+  ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="expected"}', 1e6],
+  ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="low"}', 9e5],
+  ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="high"}', 2e6],
+  ['dwcp_plan_left_vms{plan="p1",goal="evacuate"}', 2],
   ['dwcp_vms_owned{owner="a"}', 1],
   ['dwcp_content_cache_pages', 12],
   ['dwcp_content_cache_bytes', 5e4],
@@ -69,7 +78,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_migrations_finished_total{side="source",outcome="completed"}', 1],
   ['dwcp_migration_stopped_seconds_sum', 0.0415],
   ['dwcp_migration_stopped_seconds_count', 1],
-  ['dwcp_link_changes_total{peer="b",change="peerUp"}', 1],
+  ['dwcp_link_changes_total{peer="b",change="peerUp"}', 2],
   ['dwcp_faults_total{code="ERR_DWCP_CORRUPT"}', 2],
   ['dwcp_flag_on{flag="encoding-v3",rollout="none"}', 1],
   ['dwcp_flag_on{flag="direct-memory",rollout="none"}', 1],
@@ -158,4 +167,37 @@ test('health names the node and its peers, and a taken port is a coded error', a
   } finally {
     await server.close();
   }
+});
+
+test('liars, suspects, a stuck group and a plan under way have their series', async (t) => {
+  const node = new FakeNode();
+  const voters = [...'abcdefg'];
+  // The series goes by the words of the problem, so the engine has to write them here.
+  const { problem } = pbftStatus({
+    group: 'owners',
+    self: 'a',
+    voters,
+    status: { stuck: 'no primary' } as PbftStatus,
+    missing: [],
+    waiting: { count: 1, bytes: 1 },
+    isOutside: false,
+    haltedBy: null,
+  });
+  node.groupView = { ...node.groupView, voters, consensus: CONSENSUS, problem };
+  node.placement.plans = () => [{ ...PLAN, state: 'running' }];
+  const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
+  t.after(() => server.close());
+  const { series } = await scrape(server.port);
+  const expected = {
+    dwcp_group_stuck: 1,
+    dwcp_group_tolerated_liars: 2,
+    dwcp_group_convicted_voters: 1,
+    'dwcp_host_convicted{host="b"}': 0,
+    'dwcp_host_convicted{host="c"}': 1,
+    'dwcp_host_suspicion{host="b"}': 1.5,
+    'dwcp_host_quarantined{host="c"}': 1,
+    'dwcp_plan_moves{plan="p1",state="moved"}': 1,
+    'dwcp_plan_left_vms{plan="p1",goal="evacuate"}': undefined,
+  };
+  for (const [name, value] of Object.entries(expected)) assert.equal(series.get(name), value, name);
 });

@@ -1,0 +1,44 @@
+/** Series of this agent's plans, and of the forecasts that plans count on. */
+import type { Registry } from 'prom-client';
+import type { Placement } from '../../api.ts';
+import { gauge } from './gauge.ts';
+
+const ENDED_PLANS_MAX = 10;
+
+export function addPlacementSeries(
+  registry: Registry,
+  placement: Pick<Placement, 'forecasts' | 'plans'>,
+): void {
+  gauge(
+    registry,
+    'dwcp_link_forecast_bytes_per_second',
+    'Rate of a full link in the next 30 s; low and high bound the 80 % interval.',
+    ['peer', 'estimate'],
+    (series) => {
+      for (const { peer, forecast } of placement.forecasts()) {
+        if (forecast === null) continue;
+        const rates = { expected: forecast.bytesPerSec, ...forecast.within80 };
+        for (const [estimate, rate] of Object.entries(rates)) series.set({ peer, estimate }, rate);
+      }
+    },
+  );
+  gauge(registry, 'dwcp_plan_moves', 'Moves of plans under way.', ['plan', 'state'], (series) => {
+    for (const { id, state, moves } of placement.plans()) {
+      if (state === 'proposed' || state === 'ended') continue;
+      for (const move of moves) series.inc({ plan: id, state: move.state });
+    }
+  });
+  gauge(
+    registry,
+    'dwcp_plan_left_vms',
+    'VMs whose move failed or that no host may take, for the latest ended plans.',
+    ['plan', 'goal'],
+    (series) => {
+      const ended = placement.plans().filter(({ state }) => state === 'ended');
+      for (const { id, goal, moves, stays } of ended.slice(-ENDED_PLANS_MAX)) {
+        const left = [...moves.filter(({ state }) => state === 'failed'), ...stays];
+        series.set({ plan: id, goal: goal.type }, new Set(left.map(({ vm }) => vm)).size);
+      }
+    },
+  );
+}

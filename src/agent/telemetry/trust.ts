@@ -1,0 +1,34 @@
+/** Series of a group whose hosts may lie. Only a host under suspicion or conviction has series of its own. */
+import type { Registry } from 'prom-client';
+import type { DwcpNode, GroupView } from '../../api.ts';
+import type { HostRepute } from '../../ports/group/group.ts';
+import { faultyMax } from '../../protocols/pbft/quorum.ts';
+import { gauge } from './gauge.ts';
+
+export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
+  const ofGroup = (name: string, help: string, value: (group: GroupView) => number) =>
+    gauge(registry, name, help, [], (series) => series.set(value(node.group())));
+  ofGroup('dwcp_group_stuck', '1 while every voter was primary and nothing ran.', ({ problem }) =>
+    problem?.includes('the group is stuck') ? 1 : 0,
+  );
+  ofGroup('dwcp_group_tolerated_liars', 'Voters that may lie; 0 under Raft.', (group) =>
+    group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0,
+  );
+  ofGroup('dwcp_group_convicted_voters', 'Voters that provably lied.', ({ voters, consensus }) => {
+    const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
+    return convicted.filter(({ host }) => voters.includes(host)).length;
+  });
+  const perHost = (name: string, help: string, value: (repute: HostRepute) => number) =>
+    gauge(registry, name, help, ['host'], (series) => {
+      for (const repute of node.group().consensus?.reputes ?? []) {
+        series.set({ host: repute.host }, value(repute));
+      }
+    });
+  perHost('dwcp_host_convicted', '1 for a host that provably lied.', ({ convictedOf }) =>
+    Number(convictedOf !== null),
+  );
+  perHost('dwcp_host_suspicion', 'Suspicions, halved every ten minutes.', (each) => each.suspicion);
+  perHost('dwcp_host_quarantined', '1 while this host moves no VM there.', ({ isQuarantined }) =>
+    Number(isQuarantined),
+  );
+}
