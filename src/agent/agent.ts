@@ -93,7 +93,7 @@ function followIdentity(node: DwcpNode, credentials: Credentials, logger: Logger
   });
 }
 
-function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
+export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptions {
   const { mode, modeRules, streams, chunkBytes, windowBytes, congestionControl, maxBandwidth } =
     config.link;
   return {

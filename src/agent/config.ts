@@ -109,6 +109,13 @@ function applyEnvironment(document: Record<string, unknown>, environment: NodeJS
   }
 }
 
+/** The names of the variables in `environment` that override a key. */
+export function overridesIn(environment: NodeJS.ProcessEnv): readonly string[] {
+  return leafPaths()
+    .map(variableName)
+    .filter((name) => environment[name] !== undefined);
+}
+
 export function variableName(keys: readonly string[]): string {
   const words = keys.map((key) => key.replaceAll(/[A-Z]/g, (letter) => `_${letter}`));
   return `DWCP_${words.join('_').toUpperCase()}`;

@@ -6,6 +6,7 @@ import { DwcpError } from '../util/errors.ts';
 import { addAgentCommand } from './commands/agent.ts';
 import { addBenchCommand } from './commands/bench.ts';
 import { addCancelCommand } from './commands/cancel.ts';
+import { addConfigCommands } from './commands/config.ts';
 import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
@@ -58,6 +59,7 @@ export function buildProgram(): Command {
     .configureOutput({ outputError: () => {} });
   addDemoCommand(program);
   addAgentCommand(program);
+  addConfigCommands(program);
   addStatusCommand(program);
   addUiCommand(program);
   addRolloutCommands(program);

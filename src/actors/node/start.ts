@@ -210,7 +210,10 @@ interface OpenedNode {
 }
 
 /** Its peers would refuse it, and nobody would hear why. */
-function refuseOtherNode({ id, identity }: StartNodeOptions, credentials: Credentials): void {
+export function refuseOtherNode(
+  { id, identity }: StartNodeOptions,
+  credentials: Credentials,
+): void {
   const { nodeId } = credentials.identity;
   if (nodeId === id) return;
   const what = `${identity.certFile} is the certificate of "${nodeId}", not "${id}"`;

@@ -1,0 +1,22 @@
+/** The checks of an agent's start that need no port and no data directory, and so may run beside the agent. */
+import { pino } from 'pino';
+import { acceptNodeOptions } from '../actors/node/limits.ts';
+import { refuseOtherNode } from '../actors/node/start.ts';
+import { acceptRules } from '../actors/rollout/forms.ts';
+import { Credentials } from '../identity/credentials.ts';
+import { expiringSoon } from '../identity/expiry.ts';
+import { nodeOptions } from './agent.ts';
+import type { AgentConfig } from './config.ts';
+import { followFlagsFile } from './rollout/flags-file.ts';
+
+/** Returns warnings. Throws the `DwcpError` that the start would throw. */
+export function checkConfig(config: AgentConfig): readonly string[] {
+  const logger = pino({ level: 'silent' });
+  const credentials = Credentials.load(config.identity);
+  refuseOtherNode(acceptNodeOptions(nodeOptions(config, logger)), credentials);
+  if (config.flagsFile !== undefined) {
+    const stopFollowing = followFlagsFile(config.flagsFile, { setRules: acceptRules }, logger);
+    stopFollowing();
+  }
+  return expiringSoon(credentials);
+}

@@ -1,0 +1,44 @@
+/** `dwcp config`: check an agent's configuration, or show the values in effect. No agent is asked or started. */
+import type { Command } from 'commander';
+import { addCommand, type JsonOption, printResult } from '../output.ts';
+
+export function addConfigCommands(program: Command): void {
+  const config = program.command('config').description("check or show an agent's configuration");
+  config.addHelpText('after', '\nExample:\n  dwcp config check agent.yaml');
+  addCommand(
+    config,
+    'check <file>',
+    'check the keys, the certificates and the flags file',
+    'dwcp config check agent.yaml',
+  ).action(check);
+  addCommand(
+    config,
+    'show <file>',
+    'print the values in effect, with defaults and DWCP_ variables',
+    'dwcp config show agent.yaml',
+  ).action(show);
+}
+
+async function check(file: string, options: JsonOption): Promise<void> {
+  const { config, overrides } = await load(file);
+  const { checkConfig } = await import('../../agent/config-check.ts');
+  const warnings = checkConfig(config);
+  const lines = [
+    `${file} is a valid configuration of ${config.id}`,
+    ...overrides.map((name) => `${name} overrides the file`),
+    ...warnings.map((warning) => `warning: ${warning}`),
+  ];
+  printResult(options, { file, node: config.id, overrides, warnings }, lines.join('\n'));
+}
+
+async function show(file: string, options: JsonOption): Promise<void> {
+  const { config, overrides } = await load(file);
+  const { stringify } = await import('yaml');
+  const notes = overrides.map((name) => `# ${name} overrides the file`);
+  printResult(options, config, [...notes, stringify(config).trimEnd()].join('\n'));
+}
+
+async function load(file: string) {
+  const { loadAgentConfig, overridesIn } = await import('../../agent/config.ts');
+  return { config: loadAgentConfig(file), overrides: overridesIn(process.env) };
+}

@@ -1,0 +1,44 @@
+/** `dwcp config` on files that no agent runs with. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { loadAgentConfig, parseAgentConfig } from '../../src/agent/config.ts';
+import { checkConfig } from '../../src/agent/config-check.ts';
+import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { saveNode } from '../../src/identity/files.ts';
+
+const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const env = { DWCP_NO_SETUP: '1', DWCP_LINK_STREAMS: '8' };
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-config-'));
+const file = join(directory, 'agent.yaml');
+const identity = saveNode(directory, await issueNode(await createAuthority(), 'a'));
+writeFileSync(file, JSON.stringify({ id: 'a', listen: '127.0.0.1:0', dataDir: 'data', identity }));
+after(() => rmSync(directory, { recursive: true }));
+
+function config(...words: readonly string[]): string {
+  return execFileSync(process.execPath, [BIN, 'config', ...words], { encoding: 'utf8', env });
+}
+
+test('check names the overrides of a sound file, and makes no data directory', () => {
+  const expected = { file, node: 'a', overrides: ['DWCP_LINK_STREAMS'], warnings: [] };
+  assert.deepEqual(JSON.parse(config('check', file, '--json')), expected);
+  assert.equal(existsSync(join(directory, 'data')), false);
+});
+
+test("check refuses another host's certificate and an unknown flag", () => {
+  const sound = loadAgentConfig(file, {});
+  assert.throws(() => checkConfig({ ...sound, id: 'b' }), { code: 'ERR_DWCP_IDENTITY' });
+  const flagsFile = join(directory, 'flags.yaml');
+  writeFileSync(flagsFile, 'warp: { percent: 5 }');
+  assert.throws(() => checkConfig({ ...sound, flagsFile }), { code: 'ERR_DWCP_CONFIG' });
+});
+
+test('show prints defaults and overrides as a configuration that means the same', () => {
+  const shown = config('show', file);
+  assert.match(shown, /^# DWCP_LINK_STREAMS overrides.*electionMs: \d+.*streams: 8/s);
+  assert.deepEqual(parseAgentConfig(shown, {}, 'shown'), loadAgentConfig(file, env));
+});
