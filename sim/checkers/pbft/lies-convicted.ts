@@ -69,7 +69,7 @@ export class LiesConvicted implements Observer {
       sequence <= stable + this.#court.window &&
       isSound(member, body, this.#court);
     if (!isHeeded) return;
-    const place = `${member} ${body.type} ${view} ${sequence}`;
+    const place = `${member} ${view} ${sequence}`;
     const first = this.#firstVotes.get(place);
     if (first === undefined) this.#firstVotes.set(place, signed);
     else this.#judge([first, signed]);

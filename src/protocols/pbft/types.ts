@@ -175,6 +175,8 @@ export type Offence =
   | 'two prepares'
   | 'two commits'
   | 'two checkpoints'
+  /** Of different phases, such as a PREPARE for one batch and a COMMIT for another. */
+  | 'two votes'
   | 'forgotten commit'
   | 'invalid view change'
   | 'invalid new view'

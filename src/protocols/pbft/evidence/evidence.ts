@@ -2,8 +2,8 @@
  * Who is guilty of what: a pure function of signed statements, so that anybody with the members' keys
  * comes to the same verdict. Silence, slowness and a wrong-looking state are no proof of anything.
  *
- *   two different votes of one kind for one place                       who gave them
- *   COMMIT (v, n), then a VIEW-CHANGE that does not know n from v on    who forgot it
+ *   votes for two digests at one place of one view                      who gave them
+ *   COMMIT (v, n), then a VIEW-CHANGE with neither it nor a later n     who forgot it
  *   VIEW-CHANGE or NEW-VIEW that no honest member says                  who said it
  *   PRE-PREPARE other than what the own NEW-VIEW gives                  that primary
  */
@@ -50,7 +50,9 @@ function offenceOf(court: Court, member: number, body: Body): Offence | null {
 
 function offenceBetween(court: Court, a: Body, b: Body): Offence | null {
   if ('vote' in a && 'vote' in b) {
-    return a.type === b.type && isContradiction(a.vote, b.vote) ? DOUBLE[a.type] : null;
+    if (!isContradiction(a.vote, b.vote)) return null;
+    // An honest member commits only the batch that it accepted. A checkpoint is of no view, so it meets no other vote.
+    return a.type === b.type ? DOUBLE[a.type] : 'two votes';
   }
   return offenceAgainst(court, a, b) ?? offenceAgainst(court, b, a);
 }
@@ -78,5 +80,7 @@ export function isForgotten(
 ): boolean {
   if (view <= commit.view || commit.sequence <= (stable?.vote.sequence ?? 0)) return false;
   const known = prepared.find(({ vote }) => vote.sequence === commit.sequence);
-  return known === undefined || known.vote.view < commit.view;
+  return (
+    known === undefined || known.vote.view < commit.view || isContradiction(known.vote, commit)
+  );
 }

@@ -1,15 +1,18 @@
 /**
- * After the worst: two honest members ran different batches at one place. That takes more liars than the
- * group was made for, and the certificates that both of them hold name enough of them. Within a view
- * these are the members that committed both batches; across views those whose VIEW-CHANGE forgot the
- * first one, so that another could take its place.
+ * A fork: two honest members ran different batches at one place. A fork takes more liars than the group was made for,
+ * and what honest members hold names that many. The quorum that committed the older batch shares them with a quorum that
+ *
+ *   committed another batch in the same view,
+ *   or prepared another batch in the same view, whose certificate a later view took over,
+ *   or founded a later view without the committed batch.
  */
-import { viewChangesIn } from '../certificate.ts';
-import { decodeStatement, voteStatement } from '../statement.ts';
-import type { Certificate, Conviction, MemberSignature, Signed } from '../types.ts';
-import { type Court, judge } from './evidence.ts';
+import type { SignatureCheck } from '../../../ports/group/signatures.ts';
+import { certificateChecks, checkOf, viewChangesIn } from '../certificate.ts';
+import { decodeStatement } from '../statement.ts';
+import type { Certificate, Conviction, Signed, Vote } from '../types.ts';
+import { type Court, isContradiction, judge } from './evidence.ts';
 
-/** `newViews`: all that anybody honest has seen. */
+/** `first` and `second` are certificates of COMMITs. `newViews` are all that honest members have entered. */
 export function culprits(
   court: Court,
   first: Certificate,
@@ -17,30 +20,26 @@ export function culprits(
   newViews: readonly Signed[],
 ): readonly Conviction[] {
   const [older, newer] = first.vote.view <= second.vote.view ? [first, second] : [second, first];
-  const commitBy = ({ member, signature }: MemberSignature, { vote }: Certificate): Signed => {
-    return { statement: voteStatement(court.domain, member, 'commit', vote), signature };
-  };
-  const pairs: (readonly Signed[])[] = [];
-  for (const signer of older.signatures) {
-    const commit = commitBy(signer, older);
-    const again = newer.signatures.find(({ member }) => member === signer.member);
-    if (again !== undefined) pairs.push([commit, commitBy(again, newer)]);
-    for (const viewChange of viewChangesOf(court, signer.member, newViews)) {
-      pairs.push([commit, viewChange]);
-    }
-  }
-  return pairs.map((pair) => judge(court, pair)).filter((conviction) => conviction !== null);
+  const words = [
+    ...certificateChecks(court, newer, 'commit'),
+    ...newViews.flatMap((newView) => wordsAgainst(court, older.vote, newView)),
+  ];
+  return certificateChecks(court, older, 'commit').flatMap((commit) =>
+    words
+      .filter(({ member }) => member === commit.member)
+      .flatMap((word) => judge(court, [commit, word]) ?? []),
+  );
 }
 
-function viewChangesOf(
-  court: Court,
-  member: number,
-  newViews: readonly Signed[],
-): readonly Signed[] {
-  return newViews.flatMap(({ statement }) => {
-    const body = decodeStatement(court.domain, statement)?.body;
-    if (body?.type !== 'newView') return [];
-    const all = viewChangesIn(body.view, body.viewChanges, court) ?? [];
-    return all.filter((each) => each.member === member).map(({ signed }) => signed);
-  });
+/** The VIEW-CHANGEs of a later view, and the votes in them for a rival of `committed`. */
+function wordsAgainst(court: Court, committed: Vote, newView: Signed): readonly SignatureCheck[] {
+  const body = decodeStatement(court.domain, newView.statement)?.body;
+  if (body?.type !== 'newView' || body.view <= committed.view) return [];
+  const viewChanges = viewChangesIn(body.view, body.viewChanges, court) ?? [];
+  return viewChanges.flatMap(({ member, signed, viewChange }) => [
+    checkOf(member, signed),
+    ...viewChange.prepared
+      .filter(({ vote }) => isContradiction(vote, committed))
+      .flatMap((rival) => certificateChecks(court, rival, 'prepare')),
+  ]);
 }

@@ -70,7 +70,7 @@ export class Witness {
     }
   }
 
-  /** Keeps the first vote of its kind in a view. Returns that vote where `given` names another digest. */
+  /** Keeps the first vote of its kind in a view. Returns a kept vote that `given` contradicts, of the same kind if any. */
   #contradicted(member: MemberId, given: Kept): Kept | null {
     const votes = this.#votesOf(member, given.vote.sequence);
     const first = votes.find(
@@ -78,7 +78,7 @@ export class Witness {
     );
     if (first !== undefined) return isContradiction(first.vote, given.vote) ? first : null;
     if (votes.push(given) > VOTES_MAX) votes.shift();
-    return null;
+    return votes.find(({ vote }) => isContradiction(vote, given.vote)) ?? null;
   }
 
   #votesOf(member: MemberId, sequence: number): Kept[] {
