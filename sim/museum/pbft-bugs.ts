@@ -81,6 +81,14 @@ export const pbftBugs: readonly Bug[] = [
     checkers: ['views', 'patience', 'progress'],
   },
   {
+    id: 'low-mark-of-matching-subset',
+    story:
+      'A new view takes its low mark only from VIEW-CHANGEs that match, not from all of them, and orders places anew that are long closed.',
+    source: 'https://github.com/hyperledger-archives/fabric/issues/1111',
+    scenario: 'byzantine',
+    checkers: ['views', 'progress', 'agreement'],
+  },
+  {
     id: 'idle-primary-replaced',
     story:
       'The time-out of a request runs on after the answer, so a group under light load changes its view again and again.',
@@ -119,11 +127,34 @@ export const pbftBugs: readonly Bug[] = [
     checkers: ['progress'],
   },
   {
+    id: 'later-view-ignored',
+    story:
+      'A member ignores what comes from a later view than its own, and complains instead of catching up.',
+    source: 'https://github.com/hyperledger-labs/SmartBFT/issues/369',
+    scenario: 'byzantine',
+    checkers: ['catching-up', 'progress'],
+  },
+  {
+    id: 'view-taken-from-last-reply',
+    story:
+      'After a state transfer a member takes the view from the host that answered last, and compares it with nobody.',
+    source: 'https://github.com/bft-smart/library/issues/62',
+    scenario: 'byzantine',
+    checkers: ['views', 'patience', 'progress', 'promises-kept'],
+  },
+  {
     id: 'restarted-members-await-each-other',
     story:
       'A member that starts again needs an answer of every other, which only running members give, so two of four that restart at once never resume.',
     source: 'https://github.com/bft-smart/fabric-orderingservice/issues/7',
     scenario: 'byzantine',
     checkers: ['progress'],
+  },
+  {
+    id: 'endless-views-unreported',
+    story: 'View after view runs nothing, and no member says so.',
+    source: 'https://github.com/cometbft/cometbft/issues/1172',
+    scenario: 'byzantine',
+    checkers: ['patience'],
   },
 ];

@@ -16,6 +16,7 @@ import type { World } from '../world/world.ts';
 import { kvAnswer, kvCommand } from './kv.ts';
 import { LIES, type Lie } from './lies.ts';
 import { PbftMember } from './member.ts';
+import { Outages } from './outages.ts';
 import { PbftStore } from './store.ts';
 
 export interface PbftClusterOptions {
@@ -44,12 +45,14 @@ export class PbftCluster {
   readonly timing: Partial<PbftTiming> = { requestUs: 300_000, statusUs: 100_000 };
   readonly limits: Partial<PbftLimits>;
   readonly #world: World;
+  readonly #outages: Outages;
   readonly #stores = new Map<string, PbftStore>();
   #healed: { readonly answered: number; readonly sequence: number } | null = null;
   #hasProgressed = false;
 
   constructor(world: World, options: PbftClusterOptions) {
     this.#world = world;
+    this.#outages = new Outages(world);
     this.members = world.hosts.length;
     this.mutate = options.mutate;
     const random = world.random('pbft/variation');
@@ -100,6 +103,7 @@ export class PbftCluster {
     };
     const deliver = (): void => {
       for (const each of told.messages) {
+        if (this.#healed === null && this.#outages.loses(from.id, to, each)) continue;
         const carried: Carried = { from: from.id, side: from.side, message: each };
         host.send(`host-${to - 1}/pbft`, carried);
       }

@@ -10,7 +10,7 @@ export const enoughCulprits: PbftChecker = {
     const other = otherRun(facts, certificate);
     if (other === null) return null;
     const { members, liars, newViews } = facts;
-    const convictions = culprits(courtOf(members), certificate, other, newViews);
+    const convictions = culprits(courtOf(members), certificate, other, [...newViews]);
     const guilty = new Set(convictions.map(({ accused }) => accused));
     const wronged = [...guilty].find((member) => !liars.has(member));
     if (wronged !== undefined) return `honest member ${wronged} is found guilty of a fork`;

@@ -15,8 +15,8 @@ export interface PbftFacts {
   readonly liars: ReadonlySet<MemberId>;
   /** By sequence number, what honest members hold for it. */
   readonly ran: ReadonlyMap<number, readonly Certificate[]>;
-  /** Every NEW-VIEW that an honest member has heard. */
-  readonly newViews: readonly Signed[];
+  /** Every NEW-VIEW that an honest member has entered, its own too. */
+  readonly newViews: ReadonlySet<Signed>;
   /** By view, the honest members that signed a VIEW-CHANGE to it. */
   readonly changedTo: ReadonlyMap<number, ReadonlySet<MemberId>>;
 }

@@ -1,28 +1,47 @@
 import { quorumOf } from '../../../src/protocols/pbft/quorum.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
-import type { Body, Effect, Signed, Vote } from '../../../src/protocols/pbft/types.ts';
+import type {
+  Body,
+  Effect,
+  Pbft,
+  Signed,
+  ViewChange,
+  Vote,
+} from '../../../src/protocols/pbft/types.ts';
 import { DOMAIN } from '../../pbft/group.ts';
 import { isBearable, type Observer, type PbftFacts } from './facts.ts';
 
-/** A view is founded once, by a quorum, and overrules nothing that may have run. A fork needs much more to go wrong. */
+/**
+ * A view is founded once, by a quorum, is entered by its NEW-VIEW alone, and overrules nothing that may have run.
+ * A fork needs much more to go wrong.
+ */
 export class Views implements Observer {
   readonly name = 'views';
   readonly #facts: PbftFacts;
+  readonly #pbft: Pbft;
+  /** By view, the VIEW-CHANGEs in the NEW-VIEW that the member wrote down; none for the view that this life began in. */
+  readonly #entered = new Map<number, readonly ViewChange[]>();
   #founded = 0;
-  /** The prepared votes in the NEW-VIEW that the member entered last, those of the highest view first. */
-  #carried: readonly Vote[] = [];
 
-  constructor(facts: PbftFacts) {
+  constructor(facts: PbftFacts, pbft: Pbft) {
     this.#facts = facts;
+    this.#pbft = pbft;
+    const { view, active } = pbft.status();
+    if (active) this.#entered.set(view, []);
   }
 
-  effect(effect: Effect): null {
+  effect(effect: Effect): string | null {
     if (effect.type !== 'persist') return null;
     for (const record of effect.records) {
-      if (record.type === 'entered')
-        this.#carried = preparedIn(record.newView).sort((a, b) => b.view - a.view);
+      const body = record.type === 'entered' ? bodyOf(record.newView) : undefined;
+      if (body?.type !== 'newView') continue;
+      const viewChanges = body.viewChanges
+        .map(bodyOf)
+        .filter((each) => each?.type === 'viewChange');
+      this.#entered.set(body.view, viewChanges);
     }
-    return null;
+    const { view, active } = this.#pbft.status();
+    return active && !this.#entered.has(view) ? `works in view ${view} without its NEW-VIEW` : null;
   }
 
   signs(body: Body): string | null {
@@ -38,10 +57,10 @@ export class Views implements Observer {
     if (view === 1 || !isBearable(this.#facts)) return null;
     if ((changedTo.get(view)?.size ?? 0) + liars.size < quorumOf(members))
       return `votes in view ${view}, to which no quorum has changed`;
-    const bound = [
-      ran.get(sequence)?.[0]?.vote,
-      this.#carried.find((vote) => vote.sequence === sequence),
-    ];
+    const viewChanges = this.#entered.get(view) ?? [];
+    if (viewChanges.some(({ stable }) => sequence <= (stable?.vote.sequence ?? 0)))
+      return `votes at ${sequence}, which a checkpoint closed before view ${view}`;
+    const bound = [ran.get(sequence)?.[0]?.vote, newestPrepared(viewChanges, sequence)];
     const overruled = bound.find((vote) => vote && vote.view < view && vote.digest !== digest);
     return overruled
       ? `overrules in view ${view} what view ${overruled.view} had at ${sequence}`
@@ -49,8 +68,12 @@ export class Views implements Observer {
   }
 }
 
-function preparedIn({ statement }: Signed): Vote[] {
-  const body = decodeStatement(DOMAIN, statement)?.body;
-  if (body?.type === 'newView') return body.viewChanges.flatMap(preparedIn);
-  return body?.type === 'viewChange' ? body.prepared.map(({ vote }) => vote) : [];
+function bodyOf({ statement }: Signed): Body | undefined {
+  return decodeStatement(DOMAIN, statement)?.body;
+}
+
+function newestPrepared(viewChanges: readonly ViewChange[], sequence: number): Vote | undefined {
+  return viewChanges
+    .flatMap(({ prepared }) => prepared.find(({ vote }) => vote.sequence === sequence)?.vote ?? [])
+    .sort((a, b) => b.view - a.view)[0];
 }

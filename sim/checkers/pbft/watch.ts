@@ -6,11 +6,13 @@ import type {
   Effect,
   MemberId,
   Pbft,
+  PbftRecord,
   Signed,
 } from '../../../src/protocols/pbft/types.ts';
 import { DOMAIN } from '../../pbft/group.ts';
 import type { World } from '../../world/world.ts';
 import { agreement } from './agreement.ts';
+import { CatchingUp } from './catching-up.ts';
 import { enoughCulprits } from './enough-culprits.ts';
 import type { Observer, PbftChecker, PbftFacts } from './facts.ts';
 import { LiesConvicted } from './lies-convicted.ts';
@@ -18,21 +20,20 @@ import { nobodyHonestAccused } from './nobody-honest-accused.ts';
 import { Patience } from './patience.ts';
 import { Views } from './views.ts';
 
-/** It has a quorum of signatures in it. */
-const NEW_VIEW_BYTES_MIN = 3 * 64;
+type Findings = Pick<World, 'violate' | 'sometimes'>;
 
 export class PbftWatch {
-  readonly #world: World;
+  readonly #world: Findings;
   readonly #facts: PbftFacts & {
     readonly ran: Map<number, readonly Certificate[]>;
-    readonly newViews: Signed[];
+    readonly newViews: Set<Signed>;
     readonly changedTo: Map<number, Set<MemberId>>;
   };
   readonly #checkers: readonly PbftChecker[] = [agreement, enoughCulprits, nobodyHonestAccused];
 
-  constructor(world: World, members: number, liars: ReadonlySet<MemberId>) {
+  constructor(world: Findings, members: number, liars: ReadonlySet<MemberId>) {
     this.#world = world;
-    this.#facts = { members, liars, ran: new Map(), newViews: [], changedTo: new Map() };
+    this.#facts = { members, liars, ran: new Map(), newViews: new Set(), changedTo: new Map() };
   }
 
   /** The highest sequence number that an honest member has run. */
@@ -45,15 +46,14 @@ export class PbftWatch {
     const facts = this.#facts;
     if (facts.liars.has(member)) return pbft;
     const observers: readonly Observer[] = [
-      new Views(facts),
+      new Views(facts, pbft),
+      new CatchingUp(facts, pbft),
       new Patience(facts, pbft),
       new LiesConvicted(facts, pbft),
     ];
     return {
       status: pbft.status,
       step: (input, nowUs) => {
-        if (input.type === 'message' && input.message.type === 'said')
-          this.#heard(input.message.signed);
         for (const each of observers) this.#blame(member, each.name, each.input?.(input, nowUs));
         const effects = pbft.step(input, nowUs);
         for (const effect of effects)
@@ -64,6 +64,7 @@ export class PbftWatch {
   }
 
   #did(member: MemberId, effect: Effect, observers: readonly Observer[]): void {
+    if (effect.type === 'persist') this.#wrote(effect.records);
     if (effect.type === 'executed') this.#executed(member, effect.certificate);
     if (effect.type === 'convicted') this.#convicted(member, effect.conviction);
     // No disk of the scenario goes back.
@@ -94,12 +95,9 @@ export class PbftWatch {
     this.#tell((checker) => checker.convicted?.(this.#facts, by, conviction) ?? null);
   }
 
-  /** By an honest member, from anybody. */
-  #heard(signed: Signed): void {
-    const { newViews } = this.#facts;
-    if (signed.statement.length < NEW_VIEW_BYTES_MIN) return;
-    if (newViews.at(-1)?.statement === signed.statement) return;
-    if (decodeStatement(DOMAIN, signed.statement)?.body.type === 'newView') newViews.push(signed);
+  #wrote(records: readonly PbftRecord[]): void {
+    for (const record of records)
+      if (record.type === 'entered') this.#facts.newViews.add(record.newView);
   }
 
   #tell(look: (checker: PbftChecker) => string | null): void {

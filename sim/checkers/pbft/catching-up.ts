@@ -1,0 +1,54 @@
+import { checkOf } from '../../../src/protocols/pbft/certificate.ts';
+import { type Court, judge } from '../../../src/protocols/pbft/evidence/evidence.ts';
+import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
+import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
+import type { Effect, Input, Pbft, Signed } from '../../../src/protocols/pbft/types.ts';
+import { courtOf } from './court.ts';
+import type { Observer, PbftFacts } from './facts.ts';
+
+/**
+ * A member that hears a valid NEW-VIEW of a later view follows as soon as its checks are done. `progress` misses a member
+ * that stays behind, because the next checkpoint takes the member along.
+ */
+export class CatchingUp implements Observer {
+  readonly name = 'catching-up';
+  readonly #court: Court;
+  readonly #pbft: Pbft;
+  /** Zero while the member owes no change of view. */
+  #provenView = 0;
+  #checking = 0;
+
+  constructor({ members }: PbftFacts, pbft: Pbft) {
+    this.#court = courtOf(members);
+    this.#pbft = pbft;
+  }
+
+  input(input: Input): string | null {
+    if (this.#provenView > 0 && this.#checking === 0) {
+      const { view, halted } = this.#pbft.status();
+      if (halted === null && view < this.#provenView)
+        return `has proof of view ${this.#provenView}, and stays in view ${view}`;
+      this.#provenView = 0;
+    }
+    if (input.type === 'verified') this.#checking -= 1;
+    if (input.type === 'message' && input.message.type === 'said')
+      this.#hears(input.message.signed);
+    return null;
+  }
+
+  effect(effect: Effect): null {
+    if (effect.type === 'verify') this.#checking += 1;
+    return null;
+  }
+
+  #hears(signed: Signed): void {
+    const court = this.#court;
+    const { member = 0, body } = decodeStatement(court.domain, signed.statement) ?? {};
+    if (body?.type !== 'newView') return;
+    const { view, isRecollecting } = this.#pbft.status();
+    const isDeaf = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    if (isDeaf || body.view <= Math.max(view, this.#provenView)) return;
+    const isValid = court.isSigned(checkOf(member, signed)) && judge(court, [signed]) === null;
+    if (isValid) this.#provenView = body.view;
+  }
+}

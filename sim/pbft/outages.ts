@@ -1,0 +1,57 @@
+/**
+ * Outages of one phase: for seconds the network loses one kind of message and carries all others. Partitions seldom
+ * fall between two phases, so they seldom leave members with different certificates or fail view after view.
+ */
+import { decodeStatement } from '../../src/protocols/pbft/statement.ts';
+import type { Body, MemberId, Message } from '../../src/protocols/pbft/types.ts';
+import type { World } from '../world/world.ts';
+import { DOMAIN } from './group.ts';
+
+const PHASES = ['prePrepare', 'prepare', 'commit', 'checkpoint', 'newView'] as const;
+const CALM_US = 1_000_000;
+const OUTAGE_MAX_US = 8_000_000;
+
+export class Outages {
+  readonly #world: World;
+  /** By view, the one member that the lost phase still reaches. */
+  readonly #spared = new Map<number, MemberId>();
+  #phase: Body['type'] | null = null;
+  #untilUs = CALM_US;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  loses(from: MemberId, to: MemberId, message: Message): boolean {
+    if (this.#world.nowUs >= this.#untilUs) this.#drawNext();
+    if (this.#phase === null) return false;
+    // A certificate would make up for the lost votes.
+    if (message.type === 'stable') return this.#phase === 'checkpoint';
+    if (message.type !== 'said') return false;
+    const body = decodeStatement(DOMAIN, message.signed.statement)?.body;
+    if (body === undefined || body.type === 'request') return false;
+    const { view } = 'vote' in body ? body.vote : body;
+    // Every other view is founded without what the spared member alone knows.
+    if (body.type === 'viewChange') return view % 2 === 0 && from === this.#spared.get(view - 1);
+    return body.type === this.#phase && to !== this.#sparedIn(view);
+  }
+
+  #drawNext(): void {
+    const world = this.#world;
+    const begins = (phase: string): boolean => world.buggify(`the network loses each ${phase}`);
+    this.#phase = this.#phase === null ? (PHASES.find(begins) ?? null) : null;
+    this.#spared.clear();
+    const forUs = this.#phase === null ? CALM_US : this.#below(OUTAGE_MAX_US);
+    this.#untilUs = world.nowUs + forUs;
+  }
+
+  #sparedIn(view: number): MemberId {
+    const member = this.#spared.get(view) ?? 1 + this.#below(this.#world.hosts.length);
+    this.#spared.set(view, member);
+    return member;
+  }
+
+  #below(bound: number): number {
+    return this.#world.random('pbft/outages').below(bound);
+  }
+}
