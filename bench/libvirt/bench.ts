@@ -106,6 +106,7 @@ async function takeTurns(
   for (let run = 1; run <= runs; run += 1) {
     await lab.startRelays();
     for (const way of ['relay', 'direct'] as const) {
+      await lab.restoreHoles();
       const move = await moveWithin(lab, way === 'relay' ? 'sockets' : way, patienceMs);
       const end = move.error === null ? `downtime ${Math.round(move.downtimeMs)} ms` : 'given up';
       say(

@@ -136,6 +136,13 @@ export class LibvirtLab {
     return bad;
   }
 
+  /** A move fills the image's holes, and the next move would have to send them as zeros. */
+  async restoreHoles(): Promise<void> {
+    await this.source.virsh('suspend', VM);
+    await this.source.run('fallocate', '--dig-holes', imageOf(this.source));
+    await this.source.virsh('resume', VM);
+  }
+
   async linkBytes(): Promise<number> {
     const { ab, ba } = await this.wan.stats();
     return ab.bytes + ba.bytes;
