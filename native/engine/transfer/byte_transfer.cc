@@ -79,9 +79,11 @@ void ByteSender::OnLocal(uint32_t events) {
 
 bool ByteSender::Build(Buffer* buffer, Stream* stream) {
   DWCP_CHECK(!ended_, "no byte follows the end of a stream");
+  // Bytes are delivered in order, so a long chunk on a slow stream holds up all other streams.
+  const size_t most = link_->stream_share().ChunkBytes(link_->chunk_bytes());
   size_t got = 0;
-  while (got < link_->chunk_bytes()) {
-    const ssize_t count = recv(local_->fd(), buffer->payload + got, link_->chunk_bytes() - got, 0);
+  while (got < most) {
+    const ssize_t count = recv(local_->fd(), buffer->payload + got, most - got, 0);
     if (count > 0) {
       got += static_cast<size_t>(count);
       continue;
