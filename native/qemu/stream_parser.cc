@@ -154,7 +154,8 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
   if (!in->complete()) return 0;
   // Post-copy changes who reads what, and may add fields to the list of blocks.
   const bool known = token.value == kCommandOpenReturnPath || token.value == kCommandPing ||
-                     token.value == kCommandSwitchoverStart;
+                     token.value == kCommandSwitchoverStart ||
+                     (token.value == kCommandPostcopyAdvise && reads_until_postcopy_);
   if (!known) return BecomeOpaque("a command that changes the stream");
   return Become(State::kSection, token, *in);
 }

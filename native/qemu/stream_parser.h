@@ -24,6 +24,9 @@ struct RamBlock {
 class StreamParser final : public TokenReader {
  public:
   using TokenReader::TokenReader;
+  // Reads on when post-copy is announced, until post-copy begins. Only for a caller that passes
+  // every byte on as it came.
+  void ReadUntilPostcopy() { reads_until_postcopy_ = true; }
   const std::vector<RamBlock>& blocks() const { return blocks_; }
   uint32_t ram_section() const { return ram_section_; }
   // All of RAM was said, and its section closed.
@@ -65,6 +68,7 @@ class StreamParser final : public TokenReader {
 
   State state_ = State::kHeader;
   uint32_t capabilities_left_ = 0;
+  bool reads_until_postcopy_ = false;
   bool shares_memory_ = false;
   bool ram_started_ = false;
   bool ram_ending_ = false;
