@@ -35,13 +35,13 @@ class TranscoderWrap : public Napi::ObjectWrap<TranscoderWrap> {
                         InstanceMethod<&TranscoderWrap::Close>("close")});
   }
 
-  // (programFd, cache or null, onBroken)
+  // (readFd, writeFd, cache or null, onBroken)
   explicit TranscoderWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-    const int fd = info[0].As<Napi::Number>().Int32Value();
+    const int read_fd = info[0].As<Napi::Number>(), write_fd = info[1].As<Napi::Number>();
     const auto cache =
-        info[1].IsNull() ? nullptr : PageCacheWrap::Unwrap(info[1].As<Napi::Object>())->cache;
+        info[2].IsNull() ? nullptr : PageCacheWrap::Unwrap(info[2].As<Napi::Object>())->cache;
     // The finalizer also runs when Node ends, and the thread must not outlive what it calls.
-    notify_ = Napi::ThreadSafeFunction::New(info.Env(), info[2].As<Napi::Function>(), "dwcp relay",
+    notify_ = Napi::ThreadSafeFunction::New(info.Env(), info[3].As<Napi::Function>(), "dwcp relay",
                                             0, 1, [pump = pump_](Napi::Env) { pump->reset(); });
     notify_.Unref(info.Env());
     const auto on_broken = [notify = notify_](const std::string& reason) {
@@ -50,7 +50,7 @@ class TranscoderWrap : public Napi::ObjectWrap<TranscoderWrap> {
       });
     };
     try {
-      pump_->emplace(fd, cache, on_broken);
+      pump_->emplace(read_fd, write_fd, cache, on_broken);
     } catch (const std::system_error& error) {
       notify_.Release();
       throw NativeError(info.Env(), error);
@@ -85,9 +85,17 @@ class TranscoderWrap : public Napi::ObjectWrap<TranscoderWrap> {
   Napi::ThreadSafeFunction notify_;
 };
 
+Napi::Value SocketPair(const Napi::CallbackInfo& info) {
+  const auto pair = WithNativeErrors(info.Env(), [] { return relay::SocketPair(); });
+  Napi::Array out = Napi::Array::New(info.Env());
+  for (uint32_t end = 0; end < pair.size(); end++) out.Set(end, pair[end]);
+  return out;
+}
+
 }  // namespace
 
 void RegisterRelay(Napi::Env env, Napi::Object exports) {
+  exports.Set("socketPair", Napi::Function::New(env, SocketPair));
   exports.Set("PageCache", PageCacheWrap::Define(env));
   exports.Set("Transcoder", TranscoderWrap::Define(env));
 }

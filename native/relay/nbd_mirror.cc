@@ -49,6 +49,13 @@ bool NbdMirror::TakeRequest() {
   Require(magic == kRequestMagic && request.type <= kWriteZeroes && request.offset <= INT64_MAX,
           "the NBD client sent a request that the handshake does not allow");
   ways_.from_client->Drop(in.used());
+  // A mirror flushes when its first copy is complete.
+  ways_.to_server->pace().SetTraffic(flushed_cookie_ ? Traffic::kUrgent : Traffic::kBulk);
+  if (request.type == kFlush && flushed_cookie_ == last_cookie_) {
+    // Nothing was sent since the server flushed. QEMU repeats its FLUSH while the guest stands.
+    Answer(request, 0);
+    return true;
+  }
   if (request.type == kWrite) write_ = request;
   if (write_.bytes > 0 && write_.is_early()) return true;
   if (request.type != kRead) ledger_.Forget(request.offset, request.bytes);
@@ -142,6 +149,7 @@ bool NbdMirror::TakeReply() {
                  std::generic_category().message(static_cast<int>(error)));
   }
   if (cookie > barrier_cookie_ && request.bytes > 0) busy_.erase(request.offset);
+  if (request.type == kFlush) flushed_cookie_ = cookie;
   if (!request.is_early()) Answer(request, error);
   if (request.type == kRead) read_left_ = request.bytes;
   return true;

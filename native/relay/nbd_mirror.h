@@ -6,6 +6,7 @@
 // A failed write ends the connection. Its reply comes before any later FLUSH reaches the server.
 #pragma once
 #include <map>
+#include <optional>
 
 #include "relay/disk_ledger.h"
 #include "relay/nbd_handshake.h"
@@ -52,6 +53,7 @@ class NbdMirror {
   uint32_t read_left_ = 0;
   // Requests get cookies of ours, since a client reuses a cookie once it has the answer.
   uint64_t last_cookie_ = 0, barrier_cookie_ = 0;
+  std::optional<uint64_t> flushed_cookie_;  // of the last FLUSH that succeeded
   std::map<uint64_t, Request> unanswered_;
   // Begin and end of the unanswered requests since the last barrier. No two overlap.
   std::map<uint64_t, uint64_t> busy_;

@@ -8,18 +8,28 @@
 
 namespace dwcp::relay {
 
+enum class Traffic {
+  kUrgent,  // a stopped guest may soon wait behind these bytes
+  kBulk,    // a disk's first copy, or most of memory's first round
+  kBraked,  // urgent, and too thin to say anything about the path
+};
+
 class Pace {
  public:
   CodecChooser& chooser() { return chooser_; }
+  void SetTraffic(Traffic traffic) { traffic_ = traffic; }
+  // A mean, since deliveries come in bursts. The window follows the peaks.
+  double link_bytes_per_us() const { return AtLeastMin(mean_bytes_per_us_); }
   // In bytes on the link.
   double window_bytes() const {
-    return std::max(kWindowBytesMin, bytes_per_us_ * (kRoundTrips * round_trip_us_ + kSlackUs));
+    const double bulk_bytes = traffic_ == Traffic::kBulk ? link_bytes_per_us() * kBulkSlackUs : 0;
+    return AtLeastMin(bytes_per_us_) * span_us() + bulk_bytes;
   }
 
   // `was_full`: the window kept the program waiting.
   void Delivered(uint64_t wire_bytes, uint64_t sent_us, uint64_t now_us, bool was_full) {
     round_trip_us_ = std::min(round_trip_us_, static_cast<double>(now_us - sent_us));
-    if (interval_.began_us == 0) interval_.began_us = now_us;
+    if (interval_.began_us == 0 || traffic_ == Traffic::kBraked) interval_ = {now_us, 0, 0, 0};
     interval_.bytes += wire_bytes;
     interval_.batches++;
     interval_.full_batches += was_full;
@@ -28,25 +38,34 @@ class Pace {
     const double rate = static_cast<double>(interval_.bytes) / static_cast<double>(took_us);
     const bool grows = rate > bytes_per_us_ * kGrowth;
     const bool starved = interval_.full_batches * 4 < interval_.batches;
-    chooser_.Acknowledged(interval_.bytes, took_us, grows || starved);
+    chooser_.Acknowledged(kCodecHeadroom * interval_.bytes, took_us, grows || starved);
     bytes_per_us_ = std::max(rate, bytes_per_us_ * kRateKept);
+    mean_bytes_per_us_ += kMeanWeight * (rate - mean_bytes_per_us_);
     interval_ = {now_us, 0, 0, 0};
   }
 
  private:
+  double span_us() const { return kRoundTrips * round_trip_us_ + kSlackUs; }
+  double AtLeastMin(double rate) const { return std::max(rate, kWindowBytesMin / span_us()); }
+
   static constexpr double kWindowBytesMin = 512 * 1024;
   // A lost packet holds back all behind it for a second round trip. The third lets the rate grow.
   static constexpr double kRoundTrips = 3;
   // Threads of both hosts wait for their turns.
-  static constexpr double kSlackUs = 20e3;
+  static constexpr double kSlackUs = 20e3, kBulkSlackUs = 200e3;
+  // One thread compresses and feeds the link. A codec that only just keeps up would slow the link,
+  // and a slower link would be given a still slower codec.
+  static constexpr uint64_t kCodecHeadroom = 2;
   static constexpr double kIntervalUs = 200e3;
   static constexpr double kGrowth = 1.25;
   // A pause of the program is not a slower path.
   static constexpr double kRateKept = 0.9;
+  static constexpr double kMeanWeight = 0.2;
 
   CodecChooser chooser_{1};
   double round_trip_us_ = 1e6;  // the shortest so far
-  double bytes_per_us_ = 0;
+  double bytes_per_us_ = 0, mean_bytes_per_us_ = 0;
+  Traffic traffic_ = Traffic::kUrgent;
   struct {
     uint64_t began_us, bytes, batches, full_batches;
   } interval_{};

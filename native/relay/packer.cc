@@ -13,6 +13,7 @@ namespace {
 // Fewer pages are a guest's fresh writes, which no cache holds and somebody waits for.
 constexpr size_t kOfferPagesMin = 8;
 constexpr size_t kCompressBytesMin = 256;
+constexpr size_t kUnwrittenBytesMax = 64 * 1024;
 // A run of known pages may end at any time, and then all that waits has to cross the link.
 constexpr double kWireShareMin = 0.25;
 constexpr double kWireShareWeight = 0.125;
@@ -27,7 +28,7 @@ bool Packer::HasRoom() const {
   const uint64_t unsent_bytes = waiting_bytes_ + open_.bytes.size();
   const double wire_bytes = sent_wire_bytes_ + unsent_bytes * std::max(kWireShareMin, wire_share_);
   // An offered batch travels twice: as hashes, then as bytes.
-  const double trips = !waiting_.empty() && waiting_.front().unanswered > 0 ? 2 : 1;
+  const double trips = offers_ ? 2 : 1;
   return greeted_ && wire_bytes < trips * pace_.window_bytes() &&
          sent_raw_bytes_ + unsent_bytes < kUndeliveredBytesMax &&
          sent_.size() + waiting_.size() < kUndeliveredBatchesMax;
@@ -66,6 +67,7 @@ void Packer::End() { ended_ = true; }
 void Packer::CloseBatch() {
   if (open_.bytes.empty()) return;
   if (open_.unanswered > 0) Offer(&open_);
+  offers_ = open_.unanswered > 0;
   waiting_bytes_ += open_.bytes.size();
   waiting_.push_back(std::exchange(open_, {}));
 }
@@ -91,6 +93,7 @@ void Packer::Flush(uint64_t now_us) {
   if (!greeted_) return;
   CloseBatch();
   for (; !waiting_.empty() && waiting_.front().unanswered == 0; waiting_.pop_front()) {
+    if (to_peer_->size() >= kUnwrittenBytesMax) break;
     waiting_bytes_ -= waiting_.front().bytes.size();
     Send(waiting_.front(), now_us);
   }

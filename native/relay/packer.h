@@ -14,6 +14,7 @@ class Packer {
  public:
   Packer(ByteQueue* to_peer, Savings* savings);
 
+  Pace& pace() { return pace_; }
   // Whoever adds asks first, and then adds about a batch at most.
   bool HasRoom() const;
   void AddBytes(const uint8_t* bytes, size_t count);
@@ -22,7 +23,8 @@ class Packer {
   // What is added next waits until the peer's program has written so many bytes in all.
   void AddBarrier(uint64_t written_bytes);
   void End();
-  // Sends all that was added and needs no answer of the peer.
+  // Sends what was added and needs no answer of the peer. Stops early while `to_peer` is long, so
+  // that the link carries one batch while the next is compressed.
   void Flush(uint64_t now_us);
   // The peer's program has everything, and the end.
   bool done() const { return end_sent_ && sent_.empty(); }
@@ -65,6 +67,7 @@ class Packer {
   uint64_t waiting_bytes_ = 0, sent_raw_bytes_ = 0, sent_wire_bytes_ = 0;
   double wire_share_ = 1;  // of the raw bytes of the last batches
   bool greeted_ = false, peer_caches_ = false, was_full_ = false;
+  bool offers_ = false;  // the last batch was offered
   bool ended_ = false, end_sent_ = false;
 };
 

@@ -7,17 +7,20 @@
 #include "qemu/multifd_parser.h"
 #include "qemu/stream_format.h"
 #include "qemu/stream_parser.h"
+#include "relay/brake.h"
 #include "relay/packer.h"
 
 namespace dwcp::relay {
 
 class PageFinder final : qemu::TokenSink {
  public:
-  PageFinder(uint8_t first_byte, Packer* packer) : packer_(packer) {
+  PageFinder(uint8_t first_byte, Packer* packer, Brake* brake) : packer_(packer), brake_(brake) {
     if (first_byte == qemu::kMultifdMagic >> 24) {
       parser_.reset(new qemu::MultifdParser(this));
     } else {
-      parser_.reset(new qemu::StreamParser(this));
+      auto* parser = new qemu::StreamParser(this);
+      parser_.reset(parser);
+      parser->ReadUntilPostcopy();
     }
   }
 
@@ -39,8 +42,13 @@ class PageFinder final : qemu::TokenSink {
     in_pages_ = token.kind == Kind::kPage || (token.kind == Kind::kMultifdPacket &&
                                               token.payload_bytes == token.normal_pages * kPage);
     if (token.kind == Kind::kRamSize) first_round_pages_ = token.value / kPage;
-    if (token.kind == Kind::kSectionEnd) first_round_pages_ = 0;
-    if (token.kind == Kind::kPage || token.kind == Kind::kZero) pages_++;
+    if (token.kind == Kind::kSectionEnd || token.kind == Kind::kOpaque) {
+      first_round_pages_ = 0;
+      brake_->Release();
+    }
+    if (token.kind != Kind::kPage && token.kind != Kind::kZero) return;
+    if (++pages_ > first_round_pages_) return;
+    brake_->FirstRoundHasLeft((first_round_pages_ - pages_) * kPage);
   }
 
   void OnBytes(const uint8_t* bytes, size_t count) override {
@@ -59,6 +67,7 @@ class PageFinder final : qemu::TokenSink {
   }
 
   Packer* packer_;
+  Brake* brake_;
   std::unique_ptr<qemu::TokenReader> parser_;
   const uint8_t* unpassed_ = nullptr;  // within what is being fed
   ByteQueue page_;

@@ -14,6 +14,7 @@ namespace {
 
 // The kernel would let a TCP socket's buffer grow to megabytes, which count into the downtime.
 constexpr int kSocketBufferBytes = kBatchBytesMax;
+constexpr int kBrakedWaitMs = 2;
 
 int Checked(int result, const char* what) {
   if (result < 0) throw std::system_error(errno, std::generic_category(), what);
@@ -38,7 +39,7 @@ struct Exchanged {
 
 Exchanged Exchange(const pollfd& ready, size_t room, ByteQueue* in, ByteQueue* out) {
   Exchanged done;
-  if ((ready.revents & ~POLLIN) != 0 && !out->empty()) {
+  if ((ready.revents & ~POLLIN) != 0 && (ready.events & POLLOUT) != 0) {
     done.written_bytes =
         Moved(send(ready.fd, out->data(), out->size(), MSG_NOSIGNAL | MSG_DONTWAIT));
     out->Drop(done.written_bytes);
@@ -58,15 +59,21 @@ uint64_t NowUs() {
 
 }  // namespace
 
-Pump::Pump(int program_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken)
-    : cache_(std::move(cache)), on_broken_(std::move(on_broken)), transcoder_(cache_.get()) {
-  program_.fd = Checked(fcntl(program_fd, F_DUPFD_CLOEXEC, 3), "dup");
-  stop_.fd = Checked(eventfd(0, EFD_CLOEXEC), "eventfd");
+std::array<int, 2> SocketPair() {
   int pair[2];
   Checked(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair), "socketpair");
+  return {pair[0], pair[1]};
+}
+
+Pump::Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken)
+    : cache_(std::move(cache)), on_broken_(std::move(on_broken)), transcoder_(cache_.get()) {
+  from_program_.fd = Checked(fcntl(read_fd, F_DUPFD_CLOEXEC, 3), "dup");
+  to_program_.fd = Checked(fcntl(write_fd, F_DUPFD_CLOEXEC, 3), "dup");
+  stop_.fd = Checked(eventfd(0, EFD_CLOEXEC), "eventfd");
+  const std::array<int, 2> pair = SocketPair();
   peer_.fd = pair[0];
   carried_.fd = pair[1];
-  setsockopt(program_.fd, SOL_SOCKET, SO_RCVBUF, &kSocketBufferBytes, sizeof(int));
+  setsockopt(from_program_.fd, SOL_SOCKET, SO_RCVBUF, &kSocketBufferBytes, sizeof(int));
   for (const int fd : pair) setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &kSocketBufferBytes, sizeof(int));
   thread_ = std::thread([this] { Run(); });
 }
@@ -95,22 +102,28 @@ void Pump::Run() {
 bool Pump::Turn() {
   Transcoder& ours = transcoder_;
   const size_t program_room = ours.program_room(), peer_room = peer_ended_ ? 0 : ours.peer_room();
-  pollfd ready[] = {Interest(program_.fd, program_room, ours.to_program),
+  pollfd ready[] = {Interest(from_program_.fd, program_room, {}),
+                    Interest(to_program_.fd, 0, ours.to_program),
                     Interest(peer_.fd, peer_room, ours.to_peer),
                     {stop_.fd, POLLIN, 0}};
-  Require(ready[0].fd >= 0 || ready[1].fd >= 0, "the peer ended within the stream");
-  if (poll(ready, 3, -1) < 0 && errno != EINTR) Checked(-1, "poll");
-  if (ready[2].revents != 0) return false;
+  Require(ready[0].fd >= 0 || ready[1].fd >= 0 || ready[2].fd >= 0,
+          "the peer ended within the stream");
+  const int wait_ms = ours.awaits_time() ? kBrakedWaitMs : -1;
+  if (poll(ready, 4, wait_ms) < 0 && errno != EINTR) Checked(-1, "poll");
+  if (ready[3].revents != 0) return false;
 
-  const Exchanged program = Exchange(ready[0], program_room, &ours.from_program, &ours.to_program);
+  const size_t written_bytes = Exchange(ready[1], 0, nullptr, &ours.to_program).written_bytes;
+  const Exchanged program = Exchange(ready[0], program_room, &ours.from_program, nullptr);
   if (program.ended) ours.ProgramEnded();
-  peer_ended_ |= Exchange(ready[1], peer_room, &ours.from_peer, &ours.to_peer).ended;
+  peer_ended_ |= Exchange(ready[2], peer_room, &ours.from_peer, &ours.to_peer).ended;
   ours.Step(NowUs());
-  if (ours.delivered_all() && !std::exchange(program_shut_, true)) shutdown(program_.fd, SHUT_WR);
+  if (ours.delivered_all() && !std::exchange(program_shut_, true)) {
+    shutdown(to_program_.fd, SHUT_WR);
+  }
 
   std::lock_guard<std::mutex> lock(mutex_);
   counters_ = {ours.stage(), counters_.read_bytes + program.read_bytes,
-               counters_.written_bytes + program.written_bytes, ours.savings()};
+               counters_.written_bytes + written_bytes, ours.savings()};
   return true;
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 #include <unistd.h>
 
+#include <array>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -19,13 +20,16 @@ struct PumpCounters {
   Savings savings;
 };
 
+// Two connected sockets that do not block. Throws std::system_error.
+std::array<int, 2> SocketPair();
+
 class Pump {
  public:
   using OnBroken = std::function<void(const std::string& reason)>;
 
-  // Duplicates `program_fd`. `on_broken` runs on the thread, once at most. Throws
-  // std::system_error.
-  Pump(int program_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken);
+  // Duplicates the descriptors by which the program is read and written. `on_broken` runs on the
+  // thread, once at most. Throws std::system_error.
+  Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken);
   ~Pump();
 
   // What the link reads and writes in place of the program's socket.
@@ -47,7 +51,7 @@ class Pump {
   std::shared_ptr<PageCache> cache_;
   OnBroken on_broken_;
   Transcoder transcoder_;
-  Descriptor program_, peer_, carried_, stop_;
+  Descriptor from_program_, to_program_, peer_, carried_, stop_;
   bool peer_ended_ = false, program_shut_ = false;
   std::mutex mutex_;
   PumpCounters counters_;

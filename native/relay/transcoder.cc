@@ -13,6 +13,7 @@ size_t Transcoder::peer_room() const {
 
 void Transcoder::Step(uint64_t now_us) {
   while (TakeFrame(now_us)) continue;
+  brake_.Advance(now_us, packer_.pace().link_bytes_per_us());
   // Compression makes room in the window, so a flush may let more through.
   do {
     while (Translate() || Deliver()) continue;
@@ -116,11 +117,14 @@ bool Transcoder::PassStream() {
     if (finder_) finder_->Finish();
     packer_.End();
   }
-  if (from_program.empty() || !packer_.HasRoom()) return false;
-  if (!finder_) finder_.emplace(*from_program.data(), &packer_);
-  finder_->Feed(from_program.data(), from_program.size());
-  passed_bytes_ += from_program.size();
-  from_program.Clear();
+  if (from_program.empty() || !packer_.HasRoom() || brake_.blocks()) return false;
+  if (!finder_) finder_.emplace(*from_program.data(), &packer_, &brake_);
+  const size_t count = brake_.Take(from_program.size());
+  finder_->Feed(from_program.data(), count);
+  passed_bytes_ += count;
+  from_program.Drop(count);
+  const Traffic before_stop = brake_.is_far() ? Traffic::kBulk : Traffic::kBraked;
+  packer_.pace().SetTraffic(brake_.is_on() ? before_stop : Traffic::kUrgent);
   return true;
 }
 

@@ -35,6 +35,8 @@ class Transcoder {
   // The program has all that the peer's program wrote before it ended its stream.
   bool delivered_all() const { return unpacker_.done() && to_program.empty() && unpacked_.empty(); }
   bool done() const { return delivered_all() && packer_.done() && to_peer.empty(); }
+  // The driver has to step again soon, even if no queue changes.
+  bool awaits_time() const { return brake_.blocks(); }
   Stage stage() const { return stage_; }
   const Savings& savings() const { return savings_; }
 
@@ -50,6 +52,7 @@ class Transcoder {
   bool program_lags() const { return to_program.size() >= kBatchBytesMax; }
 
   Savings savings_;
+  Brake brake_;
   Packer packer_;
   Unpacker unpacker_;
   ByteQueue unpacked_;

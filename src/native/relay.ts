@@ -10,10 +10,17 @@ export interface NativePageCache {
 export interface RelayAddon {
   readonly PageCache: new (directory: string, bytesMax: number) => NativePageCache;
   readonly Transcoder: new (
-    programFd: number,
+    readFd: number,
+    writeFd: number,
     cache: NativePageCache | null,
     onBroken: (reason: string) => void,
   ) => Transcoder;
+  socketPair(): [number, number];
+}
+
+/** The descriptors of two connected sockets, which the caller closes. Throws `ERR_DWCP_NATIVE` with an errno. */
+export function socketPair(): [number, number] {
+  return coded(() => addon.socketPair());
 }
 
 /** Throws `ERR_DWCP_NATIVE` with an errno. */
@@ -21,11 +28,12 @@ export function openPageCache(directory: string, bytesMax: number): NativePageCa
   return coded(() => new addon.PageCache(directory, bytesMax));
 }
 
-/** Duplicates `programFd` and starts a thread. Throws `ERR_DWCP_NATIVE` when the host has none of either left. */
+/** Duplicates the program's descriptors and starts a thread. Throws `ERR_DWCP_NATIVE` when the host has none of either left. */
 export function startTranscoder(
-  programFd: number,
+  readFd: number,
+  writeFd: number,
   cache: NativePageCache | null,
   onBroken: (reason: string) => void,
 ): Transcoder {
-  return coded(() => new addon.Transcoder(programFd, cache, onBroken));
+  return coded(() => new addon.Transcoder(readFd, writeFd, cache, onBroken));
 }

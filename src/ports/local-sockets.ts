@@ -1,14 +1,27 @@
-/** Connections to and from programs of this host whose bytes JavaScript never reads. */
+/** Connections to and from programs of this host. JavaScript reads no byte but the answers that pass a tap. */
 import type { Completion } from '../util/errors.ts';
 
 /** A unix socket's path, or a TCP port of this host. */
 export type Place = { readonly path: string } | { readonly host: string; readonly port: number };
 
+/** The piece waits until `pass` is called: with null to go on, or with the reason that breaks the connection. */
+export type Look = (piece: Uint8Array, pass: (objection: string | null) => void) => void;
+
 export interface LocalConnection {
-  /** The descriptor is valid until `close`. A transfer takes its own duplicate. */
+  /** -1 once the connection is closed or broken. A transfer takes its own duplicate. */
   readonly fd: number;
-  /** From here on only the transcoder's `fd` may be carried. `onBroken` is called once at most. */
-  transcode(onBroken: (reason: string) => void): Transcoder;
+  /** Has to see all that the program writes, before the peer does. */
+  readonly gate?: Look;
+  /**
+   * Leads one direction past `look`, and returns the descriptor that replaces `fd` for that direction.
+   * `onEnd` gets null once the direction's end was passed on, and a reason when the direction breaks.
+   */
+  tap(way: 'fromProgram' | 'toProgram', look: Look, onEnd: (reason: string | null) => void): number;
+  /**
+   * Reads the program from `readFd`: `fd` or a tap. From here on only the transcoder's `fd` may be carried.
+   * `onBroken` is called once at most.
+   */
+  transcode(readFd: number, onBroken: (reason: string) => void): Transcoder;
   close(): void;
 }
 

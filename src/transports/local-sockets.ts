@@ -1,9 +1,10 @@
-/** The real twin of `LocalSockets`: Node accepts and connects, and never reads. */
+/** The real twin of `LocalSockets`: Node accepts and connects, and leaves the guests' bytes in the kernel. */
 import { lchownSync, statSync, unlinkSync } from 'node:fs';
-import { connect, createServer, type Server, type Socket } from 'node:net';
-import { type NativePageCache, startTranscoder } from '../native.ts';
-import type { LocalConnection, LocalSockets, Place } from '../ports/local-sockets.ts';
+import { connect, createServer, type Server } from 'node:net';
+import type { NativePageCache } from '../native.ts';
+import type { LocalSockets, Place } from '../ports/local-sockets.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { connectionOf } from './local-connection.ts';
 import { uidBehind } from './socket-owners.ts';
 
 const OWNER_ONLY_UMASK = 0o177;
@@ -43,18 +44,6 @@ export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
         done(succeeded(connectionOf(socket, cache)));
       });
     },
-  };
-}
-
-function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
-  socket.on('error', () => {});
-  // Node has no public name for the descriptor of a socket.
-  const { _handle: handle } = socket as unknown as { _handle: { fd: number } | null };
-  const fd = handle?.fd ?? -1;
-  return {
-    fd,
-    transcode: (onBroken) => startTranscoder(fd, cache, onBroken),
-    close: () => socket.destroy(),
   };
 }
 

@@ -31,8 +31,14 @@ export function uidBehind(fd: number): number | null {
   return null;
 }
 
-/** The `-name` of each QEMU that listens on this path, or on this port of any address. */
-export function vmsListeningOn(place: Place): readonly string[] {
+export interface ListeningVm {
+  readonly name: string;
+  /** QEMU has `-S`, as under libvirt: a guest that has arrived does not run by itself. */
+  readonly startsPaused: boolean;
+}
+
+/** Each QEMU with a `-name` that listens on this path, or on this port of any address. */
+export function vmsListeningOn(place: Place): readonly ListeningVm[] {
   const sockets = new Set(listeners(place).map((inode) => `socket:[${inode}]`));
   const listens = (pid: string): boolean =>
     orElse([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
@@ -41,8 +47,11 @@ export function vmsListeningOn(place: Place): readonly string[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
-      const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(textOf(`/proc/${pid}/cmdline`))?.[1];
-      return name !== undefined && listens(pid) ? [name] : [];
+      const command = textOf(`/proc/${pid}/cmdline`);
+      const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(command)?.[1];
+      return name !== undefined && listens(pid)
+        ? [{ name, startsPaused: command.includes('\0-S\0') }]
+        : [];
     });
 }
 

@@ -1,13 +1,34 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { type AskAgent, gated } from '../../src/actors/relay/gate.ts';
-import type { LocalConnection } from '../../src/ports/local-sockets.ts';
+import type { LocalConnection, Place } from '../../src/ports/local-sockets.ts';
 import { createLocalSockets } from '../../src/transports/local-sockets.ts';
 import { promised } from '../../src/util/promised.ts';
+import { all, startPair } from './pair.ts';
 
-const LISTEN = `const server = net.createServer().listen(0, '127.0.0.1', () => console.log('%s', server.address().port))`;
+const LISTEN = `const server = net.createServer((socket) => socket.on('error', () => {}).pipe(socket)).listen(0, '127.0.0.1', () => console.log('%s', server.address().port))`;
+
+const [LOADED, OPENING_PONG, POSTCOPY_PONG] = [
+  '0001000400000000',
+  '0002000400000001',
+  '0002000400000002',
+];
+
+/** A process with QEMU's arguments, which answers with what it is told. */
+async function startQemu(t: TestContext, ...flags: readonly string[]): Promise<Place> {
+  const qemu = spawn(process.execPath, [
+    '-e',
+    LISTEN,
+    '--',
+    '-name',
+    'guest=vm1,debug-threads=on',
+    ...flags,
+  ]);
+  t.after(() => qemu.kill());
+  return { host: '127.0.0.1', port: Number(`${await once(qemu.stdout, 'data')}`) };
+}
 
 const agent =
   (vm: string, owner: string, problem: string | null = null): AskAgent =>
@@ -15,9 +36,7 @@ const agent =
     Promise.resolve({ node: 'here', group: { problem }, owners: [{ vm, owner }] });
 
 test('the gate is shut for a VM of another host, and whenever the log cannot be asked', async (t) => {
-  const qemu = spawn(process.execPath, ['-e', LISTEN, '--', '-name', 'guest=vm1,debug-threads=on']);
-  t.after(() => qemu.kill());
-  const place = { host: '127.0.0.1', port: Number(`${await once(qemu.stdout, 'data')}`) };
+  const place = await startQemu(t);
   const sockets = createLocalSockets({ cache: null, uid: null, onStranger: () => {} });
   const dial = async (ask: AskAgent): Promise<void> =>
     (await promised<LocalConnection>((done) => gated(sockets, ask).dial(place, done))).close();
@@ -31,3 +50,30 @@ test('the gate is shut for a VM of another host, and whenever the log cannot be 
     /gate is shut: no agent/,
   );
 });
+
+for (const [encode, flags] of [
+  ['always', ['-S']],
+  ['never', ['-S']],
+  ['never', []],
+] as const) {
+  test(`the gate asks again at the commit only where a refusal is harmless: ${encode} ${flags}`, async (t) => {
+    let owners: string[] = [];
+    const gate: AskAgent = () => agent('vm1', owners.shift() ?? '')();
+    const pair = await startPair(
+      t,
+      () => {},
+      { encode },
+      { gate, qemu: await startQemu(t, ...flags) },
+    );
+    const commits = async (pong: string, ownerAtCommit: string): Promise<boolean> => {
+      owners = ['here', ownerAtCommit];
+      const heard = await all(pair.dial().end(pong + LOADED, 'hex'));
+      const isLoaded = heard.toString('hex').endsWith(LOADED);
+      assert.match(`${(await pair.ended()).reason}`, isLoaded ? /^null$/ : /gives vm1 to there/);
+      return isLoaded;
+    };
+    assert.equal(await commits(OPENING_PONG, 'here'), true);
+    assert.equal(await commits(OPENING_PONG, 'there'), flags.length === 0);
+    assert.equal(await commits(POSTCOPY_PONG, 'there'), true);
+  });
+}

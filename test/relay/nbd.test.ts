@@ -17,6 +17,7 @@ function words(...numbers: readonly number[]): Buffer {
   return bytes;
 }
 
+const greeting = Buffer.from('NBDMAGICIHAVEOPT\x00\x03');
 const option = (which: number): Buffer => words(0x49484156, 0x454f5054, which, 0);
 const optionReply = (...rest: number[]): Buffer => words(0x3e889, 0x045565a9, ...rest);
 const request = (command: number, cookie: number, offset = 0, bytes = 0): Buffer =>
@@ -63,7 +64,6 @@ async function shakeHands(
   const client = new Speaker(pair.dial());
   await until('the server is dialled', () => served.length > 0);
   const server = new Speaker(served[0] as Socket);
-  const greeting = Buffer.from('NBDMAGICIHAVEOPT\x00\x03');
   server.says(greeting);
   await client.hears(greeting);
   client.says(words(3), option(EXTENDED_HEADERS));
@@ -89,6 +89,44 @@ describe('a disk behind two relays', () => {
     await client.hears(reply(70));
     server.says(reply(2));
     await client.hears(reply(71));
+  });
+
+  test('has a FLUSH repeated at the server only after another write', async (t) => {
+    const { client, server } = await shakeHands(t);
+    client.says(request(FLUSH, 70));
+    await server.hears(request(FLUSH, 1));
+    server.says(reply(1));
+    await client.hears(reply(70));
+    client.says(request(FLUSH, 71), write(72, 0, block), request(FLUSH, 73));
+    await server.hears(write(2, 0, block));
+    server.says(reply(2));
+    await server.hears(request(FLUSH, 3));
+    await client.hears(reply(71), reply(72));
+  });
+
+  for (const encode of ['always', 'never'] as const) {
+    test(`that ${encode} encode is given up when its server greets and falls silent`, async (t) => {
+      const pair = await startPair(t, (socket) => socket.write(greeting), {
+        encode,
+        handshakeTimeoutMs: 200,
+      });
+      pair.dial().once('data', function (this: Socket) {
+        this.write(Buffer.concat([words(3), option(GO)]));
+      });
+      assert.match(`${(await pair.ended()).reason}`, /did not answer in time/);
+    });
+  }
+
+  test('that never encode is past its handshake once GO is acknowledged', async (t) => {
+    const before = [greeting, optionReply(EXTENDED_HEADERS, 1, 0), optionReply(GO, 3, 4, 0)];
+    const answers = [before, [...before, optionReply(GO, 1, 0)]];
+    const pair = await startPair(t, (socket) => socket.end(Buffer.concat(answers.shift() ?? [])), {
+      encode: 'never',
+    });
+    for (const stage of ['handshake', 'disk']) {
+      pair.dial().end();
+      assert.equal((await pair.ended()).stage, stage);
+    }
   });
 
   test('never has a FLUSH answered after a write that failed', async (t) => {

@@ -6,8 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type RelayLine, until } from '../../bench/libvirt/hosts.ts';
+import type { AskAgent } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import type { Place } from '../../src/ports/local-sockets.ts';
 import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
 
 export interface Pair {
@@ -27,6 +29,7 @@ export async function startPair(
   t: TestContext,
   serve: (socket: Socket) => unknown,
   settings: Partial<RelaySettings> = {},
+  gated?: { readonly gate: AskAgent; readonly qemu: Place },
 ): Promise<Pair> {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-relay-'));
   const [here, there, refused] = [
@@ -42,6 +45,7 @@ export async function startPair(
   const server = createServer({ allowHalfOpen: true }, (socket) => serve(kept(socket)));
   await once(server.listen(there), 'listening');
   const listen = { host: '127.0.0.1', port: 0 };
+  const target = gated?.qemu ?? { path: there };
   const ends: unknown[] = [];
   let links = 0;
   const count = (_: unknown, message: string): void => {
@@ -53,7 +57,8 @@ export async function startPair(
     listen,
     forwards: [],
     log: count,
-    accept: [{ path: there }],
+    accept: [target],
+    gate: gated?.gate ?? null,
     cache: { dir: join(folder, 'cache'), maxBytes: 2 ** 26 },
     peers: [{ id: 'a', address: { ...listen, port: 1 } }],
   });
@@ -66,7 +71,7 @@ export async function startPair(
     settings: { encode: 'always', handshakeTimeoutMs: 120_000, ...settings },
     peers: [{ id: 'b', address: { ...listen, port: second.ports.controlPort } }],
     forwards: [
-      { from: { path: here }, peer: 'b', to: { path: there } },
+      { from: { path: here }, peer: 'b', to: target },
       { from: { path: refused }, peer: 'b', to: { path: join(folder, 'elsewhere') } },
     ],
   });

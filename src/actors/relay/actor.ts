@@ -4,7 +4,11 @@ import type { RandomStream } from '../../ports/random.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { parsePlace } from '../../protocols/relay/place.ts';
 import { keyOf, RelayCore } from '../../protocols/relay/relay.ts';
-import { type RelaySettings, shouldEncode } from '../../protocols/relay/settings.ts';
+import {
+  handshakeTimeoutUs,
+  type RelaySettings,
+  shouldEncode,
+} from '../../protocols/relay/settings.ts';
 import type { Carried, RelayEffect, RelayInput } from '../../protocols/relay/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
@@ -119,9 +123,10 @@ export class Relay {
     const { random, settings } = this.#options;
     const carried = { peer, connection: 1 + random.below(NUMBER_MAX) };
     this.#hold(carried, local, true, context);
-    const dueUs = context.nowUs() + settings.handshakeTimeoutMs * 1000;
+    const path = this.#links.get(peer)?.pathFacts() ?? null;
+    const dueUs = context.nowUs() + handshakeTimeoutUs(settings, path);
     context.setTimer(keyOf(carried), dueUs, { type: 'handshakeDue', ...carried });
-    const isEncoded = shouldEncode(settings, this.#links.get(peer)?.pathFacts() ?? null);
+    const isEncoded = shouldEncode(settings, path);
     this.#step({ type: 'accepted', ...carried, target, isEncoded }, context);
   }
 

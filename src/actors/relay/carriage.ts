@@ -1,6 +1,13 @@
 /** All that one carried connection holds on this host: the program's socket, a transcoder, and a transfer each way. */
-import type { CarriedCounters, LocalConnection, Transcoder } from '../../ports/local-sockets.ts';
+import type {
+  CarriedCounters,
+  LocalConnection,
+  Look,
+  Stage,
+  Transcoder,
+} from '../../ports/local-sockets.ts';
 import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
+import { follow, stageAfterHandshake } from '../../protocols/relay/answers.ts';
 
 /** Both hosts name a connection's two directions alike: forth is away from the host where the program connected. */
 const FORTH = 1;
@@ -27,6 +34,11 @@ export class Carriage {
   #transcoder: Transcoder | null = null;
   #receiver: ByteReceiver | null = null;
   #sender: ByteSender | null = null;
+  #gateFd: number | null = null;
+  /** What the answers on a connection without a transcoder have shown; null before the first answer. */
+  #answered: Stage | null = null;
+  /** The sender, and a tap whose last answers a `close` would drop. */
+  #unfinished = 1;
 
   constructor(options: CarriageOptions) {
     this.#options = options;
@@ -35,19 +47,26 @@ export class Carriage {
   /** Comes before `send`. Both throw a `DwcpError` when the link or the host is full. */
   receive(link: BulkLink, isEncoded: boolean): void {
     const { local, transferId, beganHere, onBroken } = this.#options;
-    if (isEncoded) this.#transcoder = local.transcode(onBroken);
+    if (local.gate !== undefined) {
+      this.#gateFd = local.tap('fromProgram', local.gate, (reason) => {
+        if (reason !== null) onBroken(reason);
+      });
+    }
+    if (isEncoded) this.#transcoder = local.transcode(this.#gateFd ?? local.fd, onBroken);
+    const fd = this.#transcoder?.fd ?? (beganHere ? this.#tapAnswers() : local.fd);
     const name = { transferId, epoch: beganHere ? BACK : FORTH, windowBytes: WINDOW_BYTES };
-    this.#receiver = link.receiveBytes({ ...name, connectPath: this.#fd() }, (event) => {
+    this.#receiver = link.receiveBytes({ ...name, connectPath: fd }, (event) => {
       if (event.type === 'failed') onBroken(event.error.message);
     });
   }
 
   send(link: BulkLink): void {
-    if (this.#receiver === null) return;
-    const { transferId, beganHere, onBroken, onSentAll } = this.#options;
+    const { local, transferId, beganHere, onBroken } = this.#options;
+    const fd = this.#transcoder?.fd ?? this.#gateFd ?? local.fd;
+    if (this.#receiver === null || fd < 0) return;
     const name = { transferId, epoch: beganHere ? FORTH : BACK, windowBytes: WINDOW_BYTES };
-    this.#sender = link.sendBytes({ ...name, listenPath: this.#fd() }, (event) => {
-      if (event.type === 'drained') onSentAll();
+    this.#sender = link.sendBytes({ ...name, listenPath: fd }, (event) => {
+      if (event.type === 'drained') this.#finishOne();
       if (event.type === 'failed') onBroken(event.error.message);
     });
   }
@@ -59,7 +78,9 @@ export class Carriage {
       return { encoded: true, wireBytes, ...this.#transcoder.counters() };
     }
     const receivedBytes = this.#receiver?.counters().localBytes ?? 0;
-    const stage = sentBytes + receivedBytes === 0 ? 'silent' : 'stream';
+    // Bytes that wait before the tap may be a greeting.
+    const streamedBytes = this.#options.beganHere ? 0 : receivedBytes;
+    const stage = this.#answered ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
     return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...NO_SAVINGS };
   }
 
@@ -70,7 +91,21 @@ export class Carriage {
     this.#options.local.close();
   }
 
-  #fd(): number {
-    return (this.#transcoder ?? this.#options.local).fd;
+  #tapAnswers(): number {
+    const { local, onBroken } = this.#options;
+    const stageAfter = follow(stageAfterHandshake());
+    const look: Look = (piece, pass) => {
+      this.#answered = stageAfter(piece) ?? this.#answered ?? 'handshake';
+      pass(null);
+    };
+    this.#unfinished += 1;
+    return local.tap('toProgram', look, (reason) =>
+      reason === null ? this.#finishOne() : onBroken(reason),
+    );
+  }
+
+  #finishOne(): void {
+    this.#unfinished -= 1;
+    if (this.#unfinished === 0) this.#options.onSentAll();
   }
 }

@@ -1,12 +1,14 @@
 /**
- * The gate: no connection reaches a QEMU whose VM the group's log gives to another host. The gate only refuses, and only
- * before a connection's first byte, which never harms a guest. It writes nothing into the log.
+ * The gate: no VM arrives here that the group's log gives to another host. The log is asked before a connection's first
+ * byte, and again before the source learns that the guest is loaded. The gate writes nothing into the log.
  */
+import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupView, VmOwner } from '../../api.ts';
-import type { LocalSockets, Place } from '../../ports/local-sockets.ts';
+import type { LocalSockets, Look } from '../../ports/local-sockets.ts';
+import { follow, reachesCommit } from '../../protocols/relay/answers.ts';
 import { placeName } from '../../protocols/relay/place.ts';
-import { vmsListeningOn } from '../../transports/socket-owners.ts';
-import { DwcpError, failed } from '../../util/errors.ts';
+import { type ListeningVm, vmsListeningOn } from '../../transports/socket-owners.ts';
+import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 
 /** Asks the agent of this host what it has applied of the log. */
 export type AskAgent = () => Promise<{
@@ -15,25 +17,54 @@ export type AskAgent = () => Promise<{
   readonly owners: readonly Pick<VmOwner, 'vm' | 'owner'>[];
 }>;
 
+/** The guest stands still while the agent is asked. */
+const PATIENCE_MS = 2_000;
+
 export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
   return {
     ...sockets,
     dial: (place, done) => {
       const refuse = (why: string): void =>
-        done(failed(new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the gate is shut: ${why}`)));
-      objection(place, askAgent).then(
-        (why) => (why === null ? sockets.dial(place, done) : refuse(why)),
-        (error: Error) => refuse(error.message),
-      );
+        done(failed(new DwcpError('ERR_DWCP_PEER_UNREACHABLE', why)));
+      const vms = vmsListeningOn(place);
+      if (vms.length === 0)
+        return refuse(shut(`no QEMU with a -name is seen to listen on ${placeName(place)}`));
+      void objection(vms, askAgent).then((why) => {
+        if (why !== null) return refuse(why);
+        sockets.dial(place, (outcome) => {
+          // A guest that starts by itself would run on both hosts after a late refusal.
+          if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
+          done(succeeded(Object.assign(outcome.value, { gate: commitGate(vms, askAgent) })));
+        });
+      });
     },
   };
 }
 
-async function objection(place: Place, askAgent: AskAgent): Promise<string | null> {
-  const { node, group, owners } = await askAgent();
-  if (group.problem !== null) return group.problem;
-  const vms = vmsListeningOn(place);
-  if (vms.length === 0) return `no QEMU with a -name is seen to listen on ${placeName(place)}`;
-  const foreign = owners.find(({ vm, owner }) => vms.includes(vm) && owner !== node);
-  return foreign === undefined ? null : `the group's log gives ${foreign.vm} to ${foreign.owner}`;
+function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): Look {
+  const commits = follow(reachesCommit());
+  return (piece, pass) => {
+    if (commits(piece)) void objection(vms, askAgent).then(pass);
+    else pass(null);
+  };
 }
+
+/** Never rejects. */
+async function objection(vms: readonly ListeningVm[], askAgent: AskAgent): Promise<string | null> {
+  try {
+    const status = await Promise.race([askAgent(), delay(PATIENCE_MS, null, { ref: false })]);
+    if (status === null) return shut('the agent did not answer in time');
+    const { node, group, owners } = status;
+    if (group.problem !== null) return shut(group.problem);
+    const foreign = owners.find(
+      ({ vm, owner }) => owner !== node && vms.some(({ name }) => name === vm),
+    );
+    return foreign === undefined
+      ? null
+      : shut(`the group's log gives ${foreign.vm} to ${foreign.owner}`);
+  } catch (error) {
+    return shut((error as Error).message);
+  }
+}
+
+const shut = (why: string): string => `the gate is shut: ${why}`;

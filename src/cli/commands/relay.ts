@@ -65,8 +65,8 @@ export function addRelayCommand(program: Command): void {
     )
     .option(
       '--handshake-timeout <seconds>',
-      "how long a guest may wait for a disk's server",
-      `${RELAY_DEFAULTS.handshakeTimeoutMs / 1000}`,
+      "how long a guest may wait for a disk's server; auto: 1 s and 15 round trips",
+      'auto',
     )
     .option(
       '--max-cut <seconds>',
@@ -131,7 +131,10 @@ async function wishesOf(
     settings: {
       encode: options.encode,
       maxBytesPerSec: parseBytes(options.maxBandwidth),
-      handshakeTimeoutMs: millisecondsOf(options.handshakeTimeout, 'handshake-timeout'),
+      handshakeTimeoutMs:
+        options.handshakeTimeout === 'auto'
+          ? 'auto'
+          : millisecondsOf(options.handshakeTimeout, 'handshake-timeout'),
       maxCutMs: millisecondsOf(options.maxCut, 'max-cut'),
     },
   };

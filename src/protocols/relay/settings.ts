@@ -9,7 +9,7 @@ export interface RelaySettings {
   /** Of all that is sent to one peer, after encoding; 0 for no limit. */
   readonly maxBytesPerSec: number;
   /** How long a program may wait for a disk's server. The guest stands still meanwhile. */
-  readonly handshakeTimeoutMs: number;
+  readonly handshakeTimeoutMs: number | 'auto';
   /** How long connections wait for a link that is down. */
   readonly maxCutMs: number;
 }
@@ -17,9 +17,21 @@ export interface RelaySettings {
 export const RELAY_DEFAULTS: RelaySettings = {
   encode: 'auto',
   maxBytesPerSec: 0,
-  handshakeTimeoutMs: 5_000,
+  handshakeTimeoutMs: 'auto',
   maxCutMs: 300_000,
 };
+
+/** A handshake takes two round trips encoded and five plain. The rest is for lost packets and busy hosts. */
+const HANDSHAKE = { roundTrips: 15, slackUs: 1_000_000, maxUs: 5_000_000 };
+
+export function handshakeTimeoutUs(
+  { handshakeTimeoutMs }: RelaySettings,
+  path: Pick<BulkPathFacts, 'rttMinUs'> | null,
+): number {
+  if (handshakeTimeoutMs !== 'auto') return handshakeTimeoutMs * 1000;
+  const { roundTrips, slackUs, maxUs } = HANDSHAKE;
+  return Math.min(maxUs, slackUs + roundTrips * (path?.rttMinUs ?? 0));
+}
 
 /** A way that is shorter lies within one building, where wires are mostly faster than a codec. */
 const NEAR_US = 1_000;

@@ -40,10 +40,14 @@ test('a VM of libvirt', (t) =>
       await destination.linked();
     });
 
-    await t.test('moves by post-copy', async () => {
+    await t.test('moves by post-copy, and its pages are found', async () => {
+      const { relayLog } = lab.source;
       assert.equal(
         (await lab.move('sockets', ['--postcopy', '--postcopy-after-precopy'])).error,
         null,
+      );
+      await until('memory has ended with known pages', () =>
+        relayLog.some(({ stage, knownPages = 0 }) => stage === 'stream' && knownPages > 0),
       );
     });
 

@@ -1,0 +1,63 @@
+// How fast QEMU's memory is read. QEMU stops its guest once the rest would take 300 ms at the rate
+// of the last 100 ms. Bursts, compression and known pages flatter that rate, and the rest may then
+// take seconds. So the rate falls towards the end of the first round, to a part of the link's rate.
+// The brake then holds for a bounded time, since a busy guest needs the whole rate.
+#pragma once
+#include <algorithm>
+#include <cstdint>
+
+namespace dwcp::relay {
+
+class Brake {
+ public:
+  void FirstRoundHasLeft(uint64_t bytes) {
+    left_bytes_ = static_cast<double>(bytes);
+    if (state_ != State::kUnused) return;
+    state_ = State::kFalling;
+    began_us_ = now_us_;
+  }
+  void Release() { state_ = State::kReleased; }
+
+  void Advance(uint64_t now_us, double link_bytes_per_us) {
+    const double lowest = kLinkShare * link_bytes_per_us, falling = left_bytes_ / kRestUs;
+    const double rate = std::max(lowest, falling);
+    credit_bytes_ = std::min(credit_bytes_ + rate * (now_us - now_us_), rate * kBurstUs);
+    now_us_ = now_us;
+    is_far_ = left_bytes_ > kFarUs * link_bytes_per_us;
+    if (state_ == State::kFalling && falling <= lowest) {
+      state_ = State::kHolding;
+      ends_us_ = now_us + (now_us - began_us_) / 2;
+    }
+    if (state_ == State::kHolding && now_us >= ends_us_) Release();
+  }
+
+  // How many of `wanted` bytes may be read now, unless the brake blocks.
+  size_t Take(size_t wanted) {
+    if (!is_on()) return wanted;
+    const size_t taken = std::min(wanted, static_cast<size_t>(credit_bytes_) + kStepBytes);
+    credit_bytes_ -= static_cast<double>(taken);
+    return taken;
+  }
+
+  bool is_on() const { return state_ == State::kFalling || state_ == State::kHolding; }
+  // Only time lets more be read.
+  bool blocks() const { return is_on() && credit_bytes_ < 0; }
+  // Queues have time to empty before the guest stops.
+  bool is_far() const { return is_far_; }
+
+ private:
+  enum class State { kUnused, kFalling, kHolding, kReleased };
+  // Together these let a quarter of the rest through in 100 ms; QEMU would stop at a third.
+  static constexpr double kRestUs = 500e3, kBurstUs = 25e3;
+  static constexpr double kLinkShare = 0.35;
+  static constexpr double kFarUs = 1e6;
+  // Taken on credit, since smaller batches compress badly.
+  static constexpr size_t kStepBytes = 64 * 1024;
+
+  State state_ = State::kUnused;
+  double left_bytes_ = 0, credit_bytes_ = 0;
+  uint64_t now_us_ = 0, began_us_ = 0, ends_us_ = 0;
+  bool is_far_ = false;
+};
+
+}  // namespace dwcp::relay

@@ -1,0 +1,51 @@
+/** The real twin of `LocalConnection`: a paused socket, and the taps on that socket. */
+import { closeSync } from 'node:fs';
+import { Socket } from 'node:net';
+import { Transform } from 'node:stream';
+import { type NativePageCache, socketPair, startTranscoder } from '../native.ts';
+import type { LocalConnection, Look } from '../ports/local-sockets.ts';
+
+export function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
+  socket.on('error', () => {});
+  const taps: { inner: Socket; outerFd: number }[] = [];
+  return {
+    get fd() {
+      return descriptorOf(socket);
+    },
+    tap: (way, look, onEnd) => {
+      const [innerFd, outerFd] = socketPair();
+      const inner = new Socket({ fd: innerFd, allowHalfOpen: true });
+      taps.push({ inner, outerFd });
+      if (way === 'fromProgram') lead(socket, inner, look, onEnd);
+      else lead(inner, socket, look, onEnd);
+      return outerFd;
+    },
+    transcode: (readFd, onBroken) => startTranscoder(readFd, descriptorOf(socket), cache, onBroken),
+    close: () => {
+      socket.destroy();
+      for (const { inner, outerFd } of taps.splice(0)) {
+        inner.destroy();
+        closeSync(outerFd);
+      }
+    },
+  };
+}
+
+function lead(from: Socket, to: Socket, look: Look, onEnd: (reason: string | null) => void): void {
+  const looking = new Transform({
+    transform: (piece: Buffer, _, done) =>
+      look(piece, (objection) => done(objection === null ? null : new Error(objection), piece)),
+  });
+  for (const stream of [from, looking, to])
+    stream.on('error', (error: Error) => onEnd(error.message));
+  from
+    .pipe(looking)
+    .pipe(to)
+    .once('finish', () => onEnd(null));
+}
+
+/** Node has no public name for the descriptor of a socket. */
+function descriptorOf(socket: Socket): number {
+  const { _handle: handle } = socket as unknown as { _handle: { fd: number } | null };
+  return handle?.fd ?? -1;
+}
