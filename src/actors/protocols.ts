@@ -49,6 +49,8 @@ export interface ProtocolGroup {
   readonly neighboursAre: (hosts: readonly string[]) => void;
   /** The link to `peer` is opened, or stays for some seconds longer. */
   readonly needLink: (peer: string) => void;
+  /** Lowers the reputation of `host` here, and accuses nobody. */
+  readonly suspect: (host: string, reason: string) => void;
 }
 
 export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];

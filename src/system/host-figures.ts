@@ -21,7 +21,8 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
     processors: availableParallelism(),
     load: loadavg()[0] ?? 0,
     memoryBytes: totalmem(),
-    roomBytes: recentRoomBytes(),
+    // Huge pages on demand are counted in the pool and in free memory alike.
+    roomBytes: Math.min(recentRoomBytes(), totalmem()),
     versions,
   });
 }

@@ -171,6 +171,8 @@ function spawnActors(
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
       needLink: (peer: string) => void reach.use(peer),
+      suspect: (peer: string, reason: string) =>
+        void steward.tell({ type: 'suspected', host: peer, reason }),
       neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };

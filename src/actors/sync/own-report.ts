@@ -20,3 +20,8 @@ export function isNews(before: HostReport, now: HostReport): boolean {
     Math.abs(before.load - now.load) > LOAD_SHARE * now.processors
   );
 }
+
+/** A host could draw VMs to itself with such figures. */
+export function looksWrong({ roomBytes, memoryBytes, load }: HostReport): boolean {
+  return roomBytes > memoryBytes || load < 0;
+}

@@ -6,7 +6,7 @@ import type { ActorContext } from '../host/system.ts';
 import { type HostsNews, spawnRoom } from '../membership/room.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
-import { isNews, ownReport } from './own-report.ts';
+import { isNews, looksWrong, ownReport } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
 
 type RecordNews = PeerNews | HostsNews | { readonly type: 'round' };
@@ -45,6 +45,13 @@ class RecordRoom {
       if (effect.type === 'forged') this.#name(effect.from, effect.host);
       else context.effect(() => this.#parts.send(effect.to, encodeRecords(effect.message)));
     }
+    if (input.type === 'heard') this.#judge(input.from, context);
+  }
+
+  #judge(peer: string, context: Context): void {
+    const record = this.#recordOf(peer, context.nowUs());
+    if (record === null || !looksWrong(record)) return;
+    context.effect(() => this.#parts.group.suspect(peer, 'impossible room or load'));
   }
 
   #inputOf(news: RecordNews, context: Context): RecordInput | null {

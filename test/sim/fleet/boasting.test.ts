@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { PROTOCOLS, type Protocol } from '../../../src/actors/protocols.ts';
+import { Group } from '../agent-group.ts';
+
+const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ prefix, spawn }) => ({
+  prefix,
+  spawn: (host, parts) =>
+    spawn(host, { ...parts, figures: () => ({ ...parts.figures(), roomBytes: 2 ** 50 }) }),
+}));
+
+test('a host that reports more room than memory is suspected, and not convicted', () => {
+  const names = ['a', 'b', 'c'];
+  const group = new Group(names, names, [], {
+    protocols: ({ name }) => (name === 'c' ? BOASTING : PROTOCOLS),
+  });
+  group.world.run(group.world.nowUs + 20e6);
+  const { reputes } = group.node('a').ownership.group().consensus ?? assert.fail();
+  assert.deepEqual(
+    reputes.map(({ host, suspectedOf, convictedOf }) => [host, suspectedOf, convictedOf]),
+    [['c', 'impossible room or load', null]],
+  );
+});
