@@ -7,12 +7,12 @@ import { assert } from '../util/assert.ts';
 import type { ActorRef, TellResult } from './host/system.ts';
 import type { LinkCommand, LinkReport } from './link/reports.ts';
 
-/** What a protocol hears of its peers: their envelopes, and whether a link to them stands. */
+/** A protocol's news of its peers: their envelopes, and links that come up or go down. */
 export type PeerNews = Extract<LinkReport, { type: 'envelope' | 'linkUp' | 'linkDown' }>;
 
 /**
- * What an envelope costs when its actor is full. `lose`: the envelope, as on a wire, since the protocol sends again.
- * `wait`: time, since the link stops reading from that peer until the actor has room.
+ * The policy for a full mailbox. `lose` drops the envelope, since the protocol sends again. `wait`
+ * stops the link from reading from that peer until the actor has room.
  */
 export type WhenFull = 'lose' | 'wait';
 

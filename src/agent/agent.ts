@@ -80,7 +80,7 @@ function haltOf(node: DwcpNode): Promise<DwcpError> {
   });
 }
 
-/** What counts for the links counts for operators. */
+/** The admin service reloads its identity with the links, so operators meet the same checks. */
 function followIdentity(node: DwcpNode, credentials: Credentials, logger: Logger): void {
   node.events$.subscribe((event) => {
     if (event.type !== 'identity') return;

@@ -1,4 +1,4 @@
-/** What an agent's configuration may say; every refusal carries the sentence of what is allowed. */
+/** The schema of an agent's configuration. Every refusal names the allowed values. */
 import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
 import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
@@ -31,7 +31,7 @@ export interface AgentConfig {
     readonly quarantineAt?: number;
   };
   readonly dataDir: string;
-  /** What VMs may ask of their host. */
+  /** Labels that VMs may require of their host. */
   readonly labels: Readonly<Record<string, string>>;
   readonly placement?: HostLimits;
   readonly fencing?: Fencing;
@@ -54,22 +54,22 @@ export interface AgentConfig {
 export interface PeerConfig {
   readonly id: string;
   readonly address: HostPort;
-  /** Of the network between here and there; absent: what `link.encryption` says. */
+  /** Whether the network to this peer is trusted; when absent, `link.encryption` decides. */
   readonly trustedNetwork?: boolean | undefined;
 }
 
 export interface LinkConfig {
-  /** Of every link that nobody forced. */
+  /** The mode of every link whose mode was not forced. */
   readonly mode: LinkMode | 'auto';
   readonly modeRules: LinkModeRules;
-  /** Of memory under way, to peers of whose network nothing is said. `off` trusts all of it. */
+  /** Encryption of memory to peers without `trustedNetwork`. `off` trusts their networks. */
   readonly encryption: 'on' | 'off';
   readonly cipher: Cipher;
   readonly streams: number | 'auto';
   readonly chunkBytes: number | 'auto';
   readonly windowBytes: number;
   readonly congestionControl: CongestionControl | 'auto';
-  /** What carries memory; `auto` takes RDMA where both hosts have it. */
+  /** The transport for memory; `auto` takes RDMA where both hosts have it. */
   readonly transport: 'auto' | 'tcp' | 'rdma';
   /** With `rdma`: refuse instead of falling back to TCP. */
   readonly requireTransport: boolean;
@@ -84,7 +84,7 @@ export interface MigrationsConfig {
   /** QEMU guests that do not converge may run at the destination early: losing either host then loses them. */
   readonly allowPostcopy: boolean;
   readonly directUnderKvm: boolean;
-  /** Of one core; 0 is unlimited. */
+  /** Percent of one core; 0 is unlimited. */
   readonly maxCpuPercent: number;
   /** Bytes per second of a migration that names no limit; 0 is unlimited. */
   readonly maxBandwidth: number;
@@ -173,7 +173,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     certFile: of(path),
     keyFile: of(path),
     caFile: of(path),
-    /** Who is refused although our authority signed for it; read again on SIGHUP, as all of these. */
+    /** Peers to refuse despite our authority's signature. SIGHUP rereads all identity files. */
     revokedFile: of(path).optional(),
     /** The same by the authority: its signed list, which the agent also reads again when it changes. */
     crlFile: of(path).optional(),
@@ -252,7 +252,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
 });
 
-/** What the library takes, the configuration takes. */
+/** A schema from a form of the library, so that both accept the same values. */
 function of<T>(form: Form<T>): z.ZodType<T> {
   return z.unknown().transform((value, context): T => {
     const read = form.read(value);

@@ -98,7 +98,7 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
   return [`${vm} stays: no host is left by ${conflict.join(' and ')}`, ...lines];
 }
 
-/** What became of a move, or null while nothing did since it looked like `before`. */
+/** The change in a move since `before`, or null without a change. */
 export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
   if ((before?.state ?? 'waiting') === now.state && (before ?? now).to === now.to) return null;
   const { vm, from, to, state, problem } = now;

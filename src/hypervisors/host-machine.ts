@@ -1,9 +1,9 @@
-/** What machines this host can run, as far as that can be known before one comes. */
+/** The machines that this host can run, as far as that can be known before a guest arrives. */
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import type { QemuBinary } from '../ports/hypervisor.ts';
 
-/** By the names that guests' descriptions use; what is absent is not known. */
+/** The keys are those of guests' descriptions. An absent key means unknown. */
 export type HostMachine = Readonly<Record<string, readonly string[]>>;
 
 const HELP_WITHIN_MS = 30_000;

@@ -1,6 +1,6 @@
 /**
- * Sending a region that its guest goes on writing to: what was written is found and protected, then read, so that a
- * write is in what is sent or in what the next scan finds.
+ * Rounds send a region while its guest writes to it. Written pages are found and protected before
+ * they are read, so every write is either in the sent pages or in the next scan.
  */
 
 import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
@@ -24,8 +24,8 @@ export interface WrittenMemory {
   readonly region: Region;
   readonly tracker: DirtyTracker;
   /**
-   * Done once all has landed that devices were writing when it was called. They write by pins that the kernel took
-   * before a page was protected, of which no later scan tells. Absent where only the guest itself writes.
+   * Completes when the device writes under way at the call have landed. No scan sees such writes:
+   * the kernel pinned their pages before the protection. Absent where only the guest writes.
    */
   readonly settle?: (done: Completion<void>) => void;
   /** Lists the pages that nobody touched. Reading those pages would make them take memory. */
@@ -57,7 +57,7 @@ export class PageRounds {
   #dirtyBytesPerSec = 0;
   #skippedPages = 0;
   #firstHoles: PageSet | null = null;
-  /** Of the guest that stands still for its comparison. */
+  /** The holes of the stopped guest, read once for the comparison of digests. */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
   #isClosed = false;
@@ -87,7 +87,7 @@ export class PageRounds {
     return this.#isClosed;
   }
 
-  /** What is written behind the comparison is in the next scan. */
+  /** A page that is written after the comparison shows in the next scan. */
   held(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
     const compare = (): void => {
       const compared = attempt(() => {
@@ -112,7 +112,7 @@ export class PageRounds {
     this.#begin(done, false);
   }
 
-  /** Of a guest that stands still, and whose devices do. */
+  /** The guest and its devices must stand still. */
   lastRound(done: Completion<RoundReport>): void {
     this.#begin(done, true);
   }

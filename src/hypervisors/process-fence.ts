@@ -16,8 +16,8 @@ const EXIT_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
 
 /**
- * Null when there is no such process, or only its unreaped remains. Its first thread may end before the
- * others, which still run the guest and hold its memory and devices: it is there until all have ended.
+ * Null when the process is gone or a zombie. A process counts until all its threads have ended:
+ * threads that outlive the first still run the guest and hold its memory and devices.
  */
 export function readStartTicks(pid: number): number | null {
   const stat = readStat(`/proc/${pid}/stat`);

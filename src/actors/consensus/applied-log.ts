@@ -1,6 +1,6 @@
 /**
- * What this host has applied of its group's log, whoever applies it. A host that gets a vote has two for a while: it
- * goes on with what it follows until its new replica has come as far, and nobody here sees the state go back.
+ * The applied log is this host's state of its group. A host that gets a vote has two states for a
+ * while. The follower's state serves until the new replica catches up, so reads never go back.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
@@ -8,7 +8,7 @@ import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
 import type { ReplicaStatus } from './messages.ts';
 
-/** What a replica, or a follower, is to call in its own turns. */
+/** The callbacks that a replica or a follower calls in its own turns. */
 export interface ReplicaHooks {
   readonly application: Application;
   readonly onStatus: (status: ReplicaStatus) => void;
@@ -21,12 +21,12 @@ export interface AppliedHooks extends ReplicaHooks {
 
 export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
-/** What the log of an era is applied to. */
+/** The state from which the log of an era starts. */
 export interface Beginning {
   readonly founders: readonly string[];
-  /** Of the first era; default `raft`. */
+  /** The engine of the first era; default `raft`. */
   readonly engine?: EngineName;
-  /** Of the era before; absent in the first. */
+  /** The final state of the era before; absent in the first era. */
   readonly lastState?: Uint8Array;
 }
 
@@ -71,12 +71,12 @@ export class AppliedLog {
     return this.#reading;
   }
 
-  /** For the first one that applies the log. */
+  /** Hooks for the first replica or follower that applies the log. */
   hooks(): AppliedHooks {
     return this.#hooksOf(this.#now, () => {});
   }
 
-  /** For one that takes over when `mayTakeOver` says so and it has come as far. */
+  /** Hooks for a replica that takes over once it has caught up and `mayTakeOver` agrees. */
   successor(
     founders: readonly string[],
     mayTakeOver: (machine: OwnershipMachine) => boolean,

@@ -1,6 +1,6 @@
 /**
- * What an operator asks of the group itself, one change at a time: refused where it would cost the majority or a VM,
- * else said to the log. The leader brings about what the log says; here it is watched until the group votes so.
+ * An operator's changes to the group run one at a time. A change that would cost the majority or a
+ * VM is refused. The leader carries out a logged change; this host watches until it is in force.
  *
  *   idle -> asked (the log has not answered) -> watching -> idle
  */
@@ -239,7 +239,7 @@ class Changes {
     context.effect(() => done?.(outcome));
   }
 
-  /** As far as this host knows; the log and the leader look again. */
+  /** The check uses only this host's view; the log and the leader check again. */
   #refusal(change: SeatChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();

@@ -1,6 +1,6 @@
 /**
- * An engine orders the commands of one era: Raft or PBFT. Whatever stands above this interface, from the owner to the
- * migrations, knows neither of them.
+ * An engine orders the commands of one era: Raft or PBFT. The layers above this interface, from the
+ * owner to the migrations, know neither protocol.
  */
 import type { dwcp } from '#wire';
 import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
@@ -29,7 +29,7 @@ export interface OpenedEngine {
 export type OpenRaftLog = (
   era: number,
   identity: RaftLogIdentity,
-  /** What an empty log starts from. */
+  /** The state from which an empty log starts. */
   founding: Restored,
   done: Completion<OpenedRaftLog>,
 ) => void;
@@ -59,7 +59,7 @@ export interface EraPlace {
 }
 
 export interface EngineWiring {
-  /** Whatever is spawned here stops with the era. */
+  /** Actors that are spawned here stop with the era. */
   readonly actors: Pick<ActorHost, 'spawn' | 'stop'>;
   readonly log: AppliedLog;
   readonly electionMs: number;
@@ -71,7 +71,7 @@ export interface EngineWiring {
   readonly onHalt: (error: DwcpError) => void;
 }
 
-/** Of the digest that names a group. */
+/** The length of the digest in a group's name. */
 const GROUP_DIGITS = 16;
 
 /** A group is named by its founders: two lists that differ are two groups, whose members do not hear each other. */

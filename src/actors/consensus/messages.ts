@@ -1,6 +1,6 @@
 /**
- * What others say to a replica, and how it is made. It is told by hosts' names; the numbers that the
- * core knows them by stay inside.
+ * The messages of a replica. Messages identify hosts by name; the core's numbers for hosts stay
+ * inside the replica.
  */
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/group/raft-log.ts';
@@ -8,8 +8,8 @@ import type { Input, ReadGuarantee, Role, Snapshot, TimerId } from '../../protoc
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 
 /**
- * On `full` the sender treats a proposal or a read as `ERR_DWCP_LIMIT` and an envelope as lost. What a
- * replica that is stopped had not taken yet is a dead letter: who asked watches it, too.
+ * On `full` the sender treats a proposal or a read as `ERR_DWCP_LIMIT` and an envelope as lost. A
+ * stopped replica's unread messages are dead letters, so the sender also watches the replica.
  */
 export type ReplicaMessage = ReplicaCommand | ReplicaInternal;
 
@@ -48,14 +48,14 @@ export type ReplicaCommand =
 /** The application has applied at least `index`. */
 export interface ReadPoint {
   readonly index: number;
-  /** What it really rests on: where a lease does not hold the read is linearizable. */
+  /** The guarantee that the read got: without a valid lease the read is linearizable. */
   readonly guarantee: ReadGuarantee['kind'];
 }
 
 export interface ReplicaStatus {
   readonly group: string;
   readonly self: string;
-  /** Until the application is restored nothing is said and nothing is answered. */
+  /** The replica sends and answers nothing until the application is restored. */
   readonly phase: 'loading' | 'running' | 'halted';
   readonly role: Role;
   readonly term: number;
@@ -72,13 +72,13 @@ export interface ReplicaStatus {
   readonly problem: string | null;
 }
 
-/** What the replica asked for and hears of again. */
+/** The timers and completions that a replica asked for. */
 export type ReplicaInternal =
   /** All messages that were here when it was asked for have been taken: propose them together, tell what is left to tell. */
   | { readonly type: 'flush' }
   | { readonly type: 'tick' }
   | { readonly type: 'timer'; readonly id: TimerId }
-  /** Who is to vote may not be who votes. */
+  /** The leader checks the seats, since the wanted voters may differ from the present voters. */
   | { readonly type: 'seats' }
   | {
       readonly type: 'written';
@@ -92,10 +92,10 @@ export type ReplicaInternal =
       readonly snapshot: Snapshot;
       readonly outcome: Outcome<Uint8Array>;
     }
-  /** Whatever else the core asked to be done is done. */
+  /** The completion of any other effect of the core. */
   | { readonly type: 'input'; readonly input: Input };
 
-/** Patience is over: who is missing, or who did not get it done. */
+/** The error for a request that timed out. The message names the missing hosts or the leader. */
 export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
   const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} not heard`;
   const why = problem ?? `its leader ${leader} did not get it done in time${silent}`;

@@ -1,6 +1,6 @@
 /**
- * What a host remembers of its place in the group: who founded it, whether it joined later and has a seat, and which
- * life of its data directory this is.
+ * A host's records of its place in the group: the founders, whether the host joined later and has a
+ * seat, and the present life of its data directory.
  */
 import type { Random } from '../../ports/random.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
@@ -18,7 +18,7 @@ export interface OwnerPlace {
   readonly founders: readonly string[] | null;
   /** A founder, or the log has it as a host of the group. */
   readonly isJoined: boolean;
-  /** Of a host that got one later: the log of its replica is kept under this number. */
+  /** The seat of a host that got its vote later. The replica's log is kept under its number. */
   readonly seat: OwnerSeat | null;
 }
 
@@ -41,7 +41,7 @@ export interface OwnerRecordsOptions {
   readonly storage: Storage;
   readonly random: Random;
   readonly host: string;
-  /** Found a group, sorted, unless this host remembers one; null joins one that exists. */
+  /** The sorted founders of a new group, unless this host remembers a group; null joins a group. */
   readonly voters: readonly string[] | null;
 }
 

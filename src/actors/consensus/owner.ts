@@ -18,7 +18,7 @@ export interface OwnerOptions {
   readonly isJoined: boolean;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
-  /** This host must not go on: its data directory is a copy of one that lives elsewhere. */
+  /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
 }
 
@@ -37,7 +37,7 @@ export type OwnerMessage =
     }
   /** The log could not take the proposal yet. */
   | { readonly type: 'again'; readonly proposal: Proposal }
-  /** Patience is over for one that still waits for `begin`. */
+  /** The proposal timed out while it waited for `begin`. */
   | { readonly type: 'expired'; readonly proposal: Proposal }
   /** The log has a later life of this host than this one. */
   | { readonly type: 'superseded' }

@@ -39,7 +39,7 @@ export class Shelf<T> {
     return this.#parts.applied.machine.documents.byKey.get(this.#kind.prefix + name);
   }
 
-  /** As far as this host has applied the log; see {@link Shelf.catchUp}. */
+  /** The value is only as new as this host's applied log; see {@link Shelf.catchUp}. */
   get(name: string): T | null {
     const document = this.document(name);
     if (document === undefined) return null;

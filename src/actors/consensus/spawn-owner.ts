@@ -23,7 +23,7 @@ import { dismissed, keepDismissed, type OwnerLife } from './owner-records.ts';
 
 export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly host: string;
-  /** Those who founded the group; empty from a host that has not heard of it yet. */
+  /** The founders of the group; empty on a host that has not heard of its group yet. */
   readonly voters: readonly string[];
   readonly dataDir: string;
   readonly life: OwnerLife;

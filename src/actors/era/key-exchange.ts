@@ -1,6 +1,6 @@
 /**
- * The key exchange collects the cards that a motion carries, and shows this host's card to others. It is the dry run of a
- * change: a host that answers runs, is connected, and has a version that knows eras.
+ * The key exchange collects a motion's cards and shows this host's card to others. The exchange is
+ * the dry run of a change: a host that answers runs, is connected, and knows eras.
  */
 import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';

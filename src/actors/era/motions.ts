@@ -1,4 +1,4 @@
-/** Motions for operators: what a change asks of the next era, what speaks against it, and how the motion is named. */
+/** Motions for operators: a change's terms for the next era, its obstacles, and its name. */
 import type { GroupChange } from '../../ports/group/group.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';

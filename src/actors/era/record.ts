@@ -1,4 +1,4 @@
-/** What a host keeps of its era, from the second on. The record is durable before the era's engine says a word. */
+/** A host's record of each era after the first. The record is durable before the engine sends. */
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
 import { chainFromWire, chainToWire } from '../../protocols/consensus/hand-over.ts';

@@ -1,6 +1,6 @@
 /**
- * The steward gives this host's consent to a new era: when an operator asks, or when the rule over trust and evidence
- * wants PBFT. It also keeps the reputation of the other hosts.
+ * The steward gives this host's consent to a new era when an operator asks, or when the rule over
+ * trust and evidence wants PBFT. The steward also keeps the reputation of the other hosts.
  *
  *   idle -> collects keys -> proposes its consent -> (enough consents) watches the new era begin -> idle
  */
@@ -94,7 +94,7 @@ class Steward {
   readonly #options: StewardOptions;
   readonly #reputation: Reputation;
   #underWay: UnderWay | null = null;
-  /** What kept the rule from its change last: said once. */
+  /** The last obstacle to the rule's change, kept so that it is reported only once. */
   #obstacle = '';
 
   constructor(options: StewardOptions, context: Context) {

@@ -1,6 +1,6 @@
 /**
- * The switch stands where the owner and the router expect a replica, and passes everything to the engine of the present
- * era. It is no actor, so a commit pays for no further hop.
+ * The switch stands where the owner and the router expect a replica, and passes everything to the
+ * engine of the present era. The switch is no actor, so a commit pays for no further hop.
  */
 import { encodeAnswer } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';

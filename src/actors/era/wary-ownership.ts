@@ -31,7 +31,7 @@ export class WaryOwnership implements Ownership {
   readonly #log: AppliedLog;
   /** Migrations whose fence is not proposed. Raft needs none, but the engine may change before the commit. */
   #fences: readonly string[] = [];
-  /** At most one for each migration that this host receives. */
+  /** The set holds at most one commit for each migration that this host receives. */
   readonly #commits = new Set<WaitingCommit>();
 
   constructor(self: string, inner: Ownership, log: AppliedLog, runWords?: RunWords) {

@@ -28,7 +28,7 @@ export interface KeeperParts extends LinkNeedsParts {
 
 type Context = ActorContext<KeeperNews>;
 
-/** An envelope under this path says that its sender wants the link. It is empty, or carries a referral. */
+/** An envelope under this path asks to keep the link. The body is empty or a referral. */
 export const KEEP = 'keep';
 const LOOK_EVERY_US = 1_000_000;
 const SURVEY_LOOK_US = 100_000;

@@ -15,7 +15,7 @@ export interface LinkNeedsParts {
 
 /** Links that a host opens for moves, plans and shared state together. */
 const IN_USE_MAX = 256;
-/** Whoever goes on needing a link asks again within this time. */
+/** A user that still needs a link asks again within this time. */
 const USE_LASTS_US = 2_000_000;
 const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 

@@ -27,7 +27,7 @@ export class LogGate implements ActorRef<PeerNews> {
     return 'accepted';
   }
 
-  /** To be called when `mayPass` may have changed its mind. */
+  /** The caller runs this whenever the answer of `mayPass` may have changed. */
   reconsider(): void {
     for (const [peer, news] of this.#held) {
       if (this.#mayPass(peer) && this.#speaker.tell(news) === 'accepted') this.#held.delete(peer);

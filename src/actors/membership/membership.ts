@@ -1,4 +1,4 @@
-/** The actor of membership: who of the group's hosts is there, as far as this one can tell. */
+/** The membership actor tracks which hosts of the group are alive, as seen from this host. */
 import { INCARNATIONS_PER_LIFE } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';
 import { Rings } from '../../protocols/membership/rings.ts';

@@ -1,6 +1,6 @@
 /**
- * Whom this host can have links to: the peers in its configuration, and the hosts of its group by the addresses that they
- * gave the log. What was learnt is kept: a host that follows a voter has to find one before it can hear the log.
+ * The peer book lists the configured peers and the group's hosts, at their addresses in the log.
+ * Learnt addresses are stored, because a follower must find a voter before it can hear the log.
  */
 import type { PeerAddress } from '../../api.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -24,7 +24,7 @@ interface MetPeer extends PeerAddress {
 export interface PeerBookOptions {
   readonly self: string;
   readonly configured: readonly PeerAddress[];
-  /** Of an earlier life; see {@link readPeers}. */
+  /** The peers that an earlier life of this host met; see {@link readPeers}. */
   readonly met: readonly MetPeer[];
   /** In the place of {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
   readonly meshHostsMax?: number | undefined;
@@ -102,7 +102,7 @@ export class PeerBook {
     this.#links?.transport.tell({ type: 'part', peer: id });
   }
 
-  /** Of two hosts only the lower name dials. The higher name asks for that by a call. */
+  /** The host with the lower name dials. The other host asks for that by a call. */
   knock(id: string): void {
     const address = this.list().find((peer) => peer.id === id);
     const links = this.#links;
@@ -118,14 +118,14 @@ export class PeerBook {
     return peer === undefined ? null : this.#options.linkTo(peer);
   }
 
-  /** A host says where it listens, or an operator does. Its link is opened. */
+  /** Notes the address that a host or an operator gave, and opens the link to that host. */
   met(id: string, address: HostPort): void {
     if (this.#note({ ...this.#met.get(id), id, host: address.host, port: address.port }))
       this.#keep();
     this.open(id);
   }
 
-  /** What the log says of the group's hosts. */
+  /** Takes the group's hosts from the log. */
   hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
     const changed = hosts.filter(({ host: id, address, seat }) => {
       // The address is empty where the host has not said.
@@ -206,7 +206,7 @@ function isPeer(value: unknown): value is PeerAddress {
   return typeof id === 'string' && typeof host === 'string' && Number.isInteger(port);
 }
 
-/** What listens on every address of a host names none. */
+/** A wildcard address gives peers no address to dial. */
 export function isAnyAddress(host: string): boolean {
   return host === '0.0.0.0' || host === '::' || host === '';
 }

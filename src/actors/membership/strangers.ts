@@ -6,7 +6,7 @@ const PATIENCE_US = 60_000_000;
 
 export class Strangers {
   readonly #parts: LinkNeedsParts;
-  /** Since when each stranger has had no link. */
+  /** The time since which each stranger has had no link. */
   #silentUs = new Map<string, number>();
 
   constructor(parts: LinkNeedsParts) {

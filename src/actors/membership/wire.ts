@@ -1,4 +1,4 @@
-/** What hosts say of who is there, as bytes; what a peer sends is checked here, once. */
+/** Membership messages as bytes. A peer's message is checked here, once. */
 import { dwcp } from '#wire';
 import type { Health, MembershipMessage, Statement } from '../../protocols/membership/types.ts';
 import { nodeId } from '../../util/input/name.ts';

@@ -22,7 +22,7 @@ export interface EvidenceDocument {
   readonly accused: string;
   readonly offence: string;
   readonly genesis: Genesis;
-  /** In base64. `says` is for people; what counts are the bytes. */
+  /** Statements and signatures are base64. Only those bytes count; `says` is for people. */
   readonly proof: readonly {
     readonly says: string;
     readonly statement: string;
@@ -78,7 +78,7 @@ export function keepEvidence(storage: Storage, evidence: Evidence, done: Complet
   storage.put(key, new TextEncoder().encode(text), done);
 }
 
-/** Whom the kept evidence convicts. The keys of the records tell, since this host judged before it kept them. */
+/** Convictions are read from the records' keys alone: the evidence was judged before storing. */
 export function readConvictions(
   storage: Storage,
   done: Completion<readonly Pick<Evidence, 'accused' | 'offence'>[]>,

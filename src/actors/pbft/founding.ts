@@ -9,7 +9,7 @@ import type { Genesis } from './options.ts';
 
 export interface FoundingOptions {
   readonly group: string;
-  /** By name. */
+  /** The members' names. */
   readonly members: readonly string[];
   readonly problemOf: (card: VoterCard) => string | null;
 }
@@ -41,7 +41,7 @@ export class Founding {
     return encodeCards(this.#options.group, [...this.#cards.values()]);
   }
 
-  /** What is wrong with them, or null. */
+  /** Returns the first problem with the cards, or null. */
   take(cards: readonly VoterCard[]): string | null {
     for (const card of cards) {
       const { group, members, problemOf } = this.#options;

@@ -13,7 +13,7 @@ export interface PbftReplicaOptions {
   readonly self: string;
   /** The hosts that vote; the same set everywhere. */
   readonly members: readonly string[];
-  /** From the second era on the log says whose key is whose. `cards` beyond those of `members` are hosts without a vote. */
+  /** The log gives the keys after the first era. `cards` also covers hosts without a vote. */
   readonly era?: Pick<Era, 'number' | 'cards'>;
   /** Above that of every earlier start on this data directory. */
   readonly life: number;
@@ -23,7 +23,7 @@ export interface PbftReplicaOptions {
   readonly digest: (data: Uint8Array) => string;
   /** Executed in this actor's turns, and empty when it is given. */
   readonly application: AuthoredApplication;
-  /** To a peer of the group; lost while there is no link. */
+  /** Sends to a peer of the group. The body is lost while there is no link. */
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;
@@ -36,7 +36,7 @@ export interface PbftReplicaOptions {
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** What PBFT, and the change to it, needs of a host. */
+/** The parts of a host that PBFT and the change to PBFT need. */
 export interface PbftParts {
   /** The same keys at every call. The first call on a data directory makes them, under the name `group`. */
   readonly openKeys: (group: string, done: Completion<OpenedKeys>) => void;
@@ -46,7 +46,7 @@ export interface PbftParts {
 }
 
 export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'life'> {
-  /** What leaves for `peer` in place of `body`: `body` itself, unless a liar is demonstrated. */
+  /** The bodies that are sent to `peer`: `body` itself, unless a liar is demonstrated. */
   readonly tampered: (peer: string, body: Uint8Array) => readonly Uint8Array[];
 }
 
@@ -62,7 +62,7 @@ export interface Keyring extends Signer {
   signatures(cards: readonly VoterCard[]): Signatures;
 }
 
-/** What an era began with: the group's name, everybody's keys, and what members hold each other to. */
+/** The fixed terms of an era: the group's name, all keys, and the rules that members enforce. */
 export interface Genesis {
   readonly group: string;
   readonly era: number;

@@ -1,4 +1,4 @@
-/** Who on this host waits for which answer, and until when. */
+/** This host's proposals that wait for an answer, with their deadlines. */
 
 import type { Command } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';

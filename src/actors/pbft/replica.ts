@@ -1,6 +1,6 @@
 /**
- * One host's member of a group whose hosts do not trust each other. It carries inputs to the core and the
- * core's effects to the ports.
+ * One host's member of a group whose hosts do not trust each other. The member carries inputs to
+ * the core and the core's effects to the ports.
  *
  *   founding (not everybody's key is known) -> running -> halted (the disk failed)
  */
@@ -142,7 +142,7 @@ class PbftReplica {
 
   #takeCards(peer: string, cards: readonly VoterCard[], context: Context): void {
     if (this.#running !== null) {
-      // Whoever asks has not begun yet, or has lost what it knew.
+      // A peer that lacks cards has not begun yet, or has lost its state.
       const { founders } = this.#running.genesis;
       const isComplete = cards.length === founders.length;
       if (!isComplete) this.#options.send(peer, encodeCards(this.#options.group, founders));

@@ -16,7 +16,7 @@ type Passed = 'group' | 'application' | 'timing' | 'limits' | 'onStatus' | 'onAp
 export interface StartPbftOptions
   extends StandaloneOptions,
     Pick<PbftReplicaOptions, Passed | 'onEvidence'> {
-  /** For demonstrations of members that lie. */
+  /** A hook for demonstrations of members that lie. */
   readonly tamper?: Tamper;
 }
 

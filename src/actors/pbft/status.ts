@@ -1,4 +1,4 @@
-/** What a member tells about itself, in the words that all engines share: its view is the term. */
+/** A member's status in the form that all engines share. The PBFT view is reported as the term. */
 import { MEMBERS_MIN, primaryOf, quorumOf } from '../../protocols/pbft/quorum.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,4 +1,4 @@
-/** What an embedder and the agent's admin service hold of placement. */
+/** The placement API for embedders and the agent's admin service. */
 import type {
   GroupMoves,
   HostVerdict,

@@ -1,9 +1,9 @@
-/** The reader of hosts: what each of the group says of itself, asked for when somebody plans. */
+/** The reader of hosts asks each host of the group for its facts when a plan is made. */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 
 export interface HostReader {
-  /** Asks all of them anew; what they say arrives by and by. */
+  /** Asks every host again. The answers arrive later. */
   ask(): void;
   /** Every host that can be reached has answered the last question. */
   isComplete(): boolean;

@@ -1,4 +1,4 @@
-/** The moves that left this host since its agent started: who asked for each, and what each measured. */
+/** The moves that left this host since its agent started, with requesters and measurements. */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import type { GroupMove } from '../../ports/placement.ts';
 import { MoveMeter } from '../../protocols/forecast/move-meter.ts';

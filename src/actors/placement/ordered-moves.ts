@@ -1,6 +1,6 @@
 /**
- * Moves that plans asked of this host, the source of each. An order may come twice: one that is known is only reported,
- * and after a restart the guest and the log tell what became of it.
+ * Moves that plans asked of this host, their source. An order may come twice, so a known order is
+ * only reported. After a restart the guest and the log tell the outcome of an order.
  */
 import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -18,7 +18,7 @@ import type { OrderedMove } from './wire.ts';
 export interface MoveEnded {
   readonly type: 'moveEnded';
   readonly move: OrderedMove;
-  /** Who runs the plan. */
+  /** The host that runs the plan. */
   readonly planner: string;
   readonly outcome: Outcome<MigrationReceipt>;
 }

@@ -1,4 +1,4 @@
-/** What this host says of itself to those who plan. */
+/** The facts that this host reports to planners. */
 import type { GuestStatus } from '../../api.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
@@ -68,7 +68,7 @@ function vmFacts(
   };
 }
 
-/** What a guest of this description needs of a host, in the words in which hosts describe themselves. */
+/** A guest's needs of a host, in the terms in which hosts describe themselves. */
 export function machineNeeds(
   { cpu = '', machine, ...rest }: Readonly<Record<string, string>>,
   host: HostCapacity['machine'],

@@ -64,12 +64,12 @@ export type PlacementNews =
 
 export interface PlacementOptions extends OrderedMovesParts {
   readonly storage: Storage;
-  /** Of the configuration. */
+  /** The configured peers. */
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
   /** Lost while no link to `peer` stands. */
   readonly send: (peer: string, body: Uint8Array) => void;
-  /** Of this host; read by others, changed here. */
+  /** This host's plans. Only this actor changes the table. */
   readonly plans: PlanTable;
   readonly rules: () => Cluster['rules'];
 }
@@ -106,7 +106,7 @@ class PlacementRoom {
   readonly #moves: OrderedMoves;
   readonly #plans: PlanTable;
   readonly #records: PlanRecords;
-  /** For the answers of hosts. */
+  /** The requests that wait for the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
   /** A solver takes a core, so plans that are asked for meanwhile do without. */

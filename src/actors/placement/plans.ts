@@ -1,4 +1,4 @@
-/** The plans of this host: proposed, and for ten minutes free to be run; one that runs asks sources for its moves. */
+/** This host's plans. A proposed plan may start for ten minutes; a run asks sources for moves. */
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
 import type { Cluster, MoveFacts, RunningPlan } from '../../protocols/placement/cluster.ts';
 import { type MoveReport, PlanRun } from '../../protocols/placement/plan-run.ts';
@@ -32,7 +32,7 @@ export class PlanTable {
     return this.list().some(({ state }) => state !== 'ended');
   }
 
-  /** For other planners: what is under way. */
+  /** The plans that have not ended, as other planners see them. */
   running(): readonly RunningPlan[] {
     const open = this.list().filter(({ state }) => state !== 'ended');
     return open.map(({ id, goal, moves }) => {
@@ -81,7 +81,7 @@ export class PlanTable {
     return succeeded(run.plan);
   }
 
-  /** Of an earlier life of this agent. */
+  /** Resumes a plan from an earlier life of this agent. */
   resume(plan: Plan): void {
     if (!this.#runs.has(plan.id)) this.#runs.set(plan.id, new PlanRun(plan));
   }

@@ -1,4 +1,4 @@
-/** Rules of a VM as JSON: what operators and the log say is checked here. */
+/** Rules of a VM as JSON. Input from operators and from the log is checked here. */
 import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
 import { readJson } from '../../util/input/json.ts';

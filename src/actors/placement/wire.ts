@@ -1,4 +1,4 @@
-/** What hosts say to each other about placement, as bytes. A peer's message is checked here, once. */
+/** Placement messages as bytes. A peer's message is checked here, once. */
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';

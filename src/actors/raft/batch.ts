@@ -1,6 +1,6 @@
 /**
- * Commands that go to the core in one step, from this host and from others, and back to whom each one
- * that it refused belongs. The core answers every command of a step, in their order.
+ * A batch holds the commands of one step of the core, from this host and from others. The core
+ * answers every command in order, so each refusal can be traced to the command's origin.
  */
 import type { dwcp } from '#wire';
 import type { Command, RejectionCode } from '../../protocols/raft/types.ts';
@@ -31,7 +31,7 @@ export class ReplicaBatch {
     this.#bytes += command.data.length;
   }
 
-  /** What the core is to be asked for in one step. */
+  /** The commands for the core's next step. */
   get commands(): readonly Command[] {
     return this.#commands;
   }
@@ -60,7 +60,7 @@ export class ReplicaBatch {
     return origin;
   }
 
-  /** After the step: what was refused, by whose it is. The batch is empty again. */
+  /** Empties the batch after the step. Returns the refused proposals by origin. */
   end(): ReadonlyMap<number, readonly RejectedProposal[]> {
     assert(this.#answered === this.#commands.length, 'the core answers every command');
     this.#commands = [];

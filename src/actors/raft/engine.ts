@@ -55,7 +55,7 @@ function following(parts: EngineParts, place: EraPlace, log: OpenedRaftLog | nul
   };
 }
 
-/** In the newest configuration of its own log. */
+/** The newest configuration in the replica's own log decides. */
 function hasVote({ snapshot, entries }: Restored, number: number): boolean {
   const newest = entries.findLast((entry) => entry.kind === 'configuration');
   const { voters, votersOutgoing }: Configuration =

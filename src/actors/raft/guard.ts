@@ -1,6 +1,6 @@
 /**
- * What only a liar says, as far as a replica's own past tells: an echo of a round that never began,
- * an entry acknowledged that is in no log, a second leader of a term. The core asserts these.
+ * The guard catches lies that the replica's own past disproves, on which the core would assert: an
+ * echo of a round never begun, an acknowledged entry in no log, a second leader of a term.
  */
 import type { Message, Persist, Restored } from '../../protocols/raft/types.ts';
 

@@ -1,6 +1,6 @@
 /**
- * What a core has for the state machine, strictly in order: entries, a snapshot to take over, a
- * snapshot to cut. Taking one over waits for the disk, and everything behind it waits too.
+ * The core's work for the state machine runs strictly in order: entries, snapshots to restore,
+ * snapshots to cut. A restore waits for the disk, and all later work waits too.
  */
 import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Application } from '../../protocols/consensus/application.ts';

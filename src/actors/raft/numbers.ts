@@ -12,7 +12,7 @@ const TOLD_MAX = 1024;
 export class ReplicaNumbers {
   readonly #members: ReadonlyMap<string, number>;
   readonly #hosts: HostTable | null;
-  /** What others told, by number. */
+  /** The host names that peers reported, by number. */
   readonly #told = new Map<number, string>();
 
   /** Without a table the members stay as they are. */
@@ -42,7 +42,7 @@ export class ReplicaNumbers {
     return host !== null && this.#hosts.get(host)?.seat !== 'none';
   }
 
-  /** From a member; what the table says itself needs no telling. */
+  /** Takes host numbers from a member. A number that the table has already is ignored. */
   told(hosts: readonly dwcp.IRaftHost[]): void {
     for (const { host, number } of hosts) {
       if (!host || !Number.isSafeInteger(number) || this.#told.size >= TOLD_MAX) continue;

@@ -1,4 +1,4 @@
-/** What a replica is given: who it is, who the others are, and the ports it lives on. */
+/** The options of a replica: its identity, its peers and its ports. */
 import type { dwcp } from '#wire';
 import type { OpenedRaftLog, SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -26,7 +26,7 @@ export interface ReplicaOptions {
   /** Executed in this actor's turns, and empty when it is given. */
   readonly application: Application;
   readonly random: Random;
-  /** To a peer of the group; lost while there is no link. Never answered inside the call. */
+  /** An envelope is lost while there is no link to `peer`. No answer comes inside the call. */
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly timing?: Partial<RaftTiming>;
   readonly limits?: Partial<RaftLimits>;
@@ -35,21 +35,21 @@ export interface ReplicaOptions {
   readonly onStatus?: (status: ReplicaStatus) => void;
   /** After the application took what was committed, or a snapshot. */
   readonly onApplied?: (appliedIndex: number) => void;
-  /** What an operator should hear of. */
+  /** Reports events that an operator should see. */
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** What may wait on one host. The first two are for each of proposals and reads. */
+/** Limits on one host's waiting requests. The first two count proposals and reads separately. */
 export interface ProposalLimits {
   readonly waiting: number;
   readonly waitingBytes: number;
   /** Sent and not yet applied; the rest waits here instead of on the way. */
   readonly inflightBytes: number;
-  /** What was sent and not heard of for so long is sent again. */
+  /** A proposal that has no answer for this long is sent again. */
   readonly retryUs: number;
 }
 
-/** What two links carry at once, one way, has to fit what a control channel lets wait. */
+/** The bytes in flight on two links, one way, must fit the queue of a control channel. */
 export const REPLICA_LIMITS: RaftLimits = {
   ...DEFAULT_LIMITS,
   messageBytes: 256 << 10,

@@ -1,6 +1,6 @@
 /**
- * What a replica says, in order. That something is committed is told at the end of the turn, because
- * the next append, which often comes in the same turn, tells it too: then it need not be said twice.
+ * The outbox sends a replica's messages in order. A commit notice waits for the end of the turn,
+ * because an append often follows in the same turn and carries the same news.
  */
 import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/types.ts';
 

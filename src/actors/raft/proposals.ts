@@ -34,7 +34,7 @@ interface Proposal {
   readonly command: Uint8Array;
   readonly deadlineUs: number | null;
   readonly done: Completion<Uint8Array>;
-  /** What goes into the log, once it has a sequence. */
+  /** The bytes for the log, once the proposal has a sequence. */
   data: Uint8Array;
   sentUs: number | null;
   /** A snapshot went past while it was under way: it may have run. */
@@ -108,7 +108,7 @@ export class ReplicaProposals {
     });
   }
 
-  /** What is to be proposed now, the oldest first. The caller sends it to whom it believes to lead. */
+  /** The commands to propose now, oldest first. The caller sends them to the presumed leader. */
   take(nowUs: number): readonly Command[] {
     const commands: Command[] = [];
     if (this.#count === 0) return commands;
@@ -150,7 +150,7 @@ export class ReplicaProposals {
       taken.push(proposal);
     }
     this.#encode(session, taken, bytes, nowUs, commands);
-    // Under steady load it is never empty: what was taken must not pile up before its head.
+    // The queue never empties under steady load, so taken proposals are dropped from its front.
     const isTaken = this.#waitingHead === this.#waiting.length;
     if (!isTaken && this.#waitingHead < TAKEN_KEPT) return;
     this.#waiting = this.#waiting.slice(this.#waitingHead);
@@ -197,7 +197,7 @@ export class ReplicaProposals {
 
   // ---- what becomes of them -----------------------------------------------------------------------
 
-  /** The request whose bytes these are, or null: another host's, or one that nobody waits for. */
+  /** The request with these bytes; null for another host's request or an abandoned request. */
   requestOf(data: Uint8Array): number | null {
     if (this.#session === null) {
       return this.#opening !== null && isEqual(data, this.#opening.data) ? OPEN_REQUEST : null;
@@ -214,7 +214,7 @@ export class ReplicaProposals {
       return;
     }
     const proposal = this.#inflight.get(requestId);
-    // It is in the log more than once, and its answer was given.
+    // The command is in the log more than once and was answered already.
     if (proposal === undefined) return;
     if (outcome.kind === 'ran') {
       this.#end(requestId, proposal);
@@ -247,7 +247,7 @@ export class ReplicaProposals {
     this.#waitingHead = 0;
   }
 
-  /** It was not appended; it is sent again when something has changed. */
+  /** The command was not appended, and is sent again when something has changed. */
   rejected(requestId: number, code: ForwardRejection): void {
     if (requestId === OPEN_REQUEST) {
       if (this.#opening !== null) this.#opening.sentUs = null;
@@ -263,12 +263,12 @@ export class ReplicaProposals {
     this.#hasUnsent = true;
   }
 
-  /** Another leader, or a link that broke: what was sent may be lost. */
+  /** Sent commands may be lost after a change of leader or a broken link. */
   sendAgain(): void {
     this.silentSince(Number.POSITIVE_INFINITY);
   }
 
-  /** What was sent before and not heard of is to be sent again. */
+  /** Unanswered commands that were sent at or before `sentUs` are to be sent again. */
   silentSince(sentUs: number): void {
     const opening = this.#opening;
     if (opening?.sentUs != null && opening.sentUs <= sentUs) opening.sentUs = null;

@@ -1,4 +1,4 @@
-/** Reads that wait for the core's word. One that it refused is asked again while patience lasts. */
+/** Reads that wait for the core's answer. A refused read is retried until its deadline. */
 import type { Input, ReadGuarantee } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ReadPoint } from '../consensus/messages.ts';
@@ -13,7 +13,7 @@ type ReadInput = Extract<Input, { readonly type: 'read' }>;
 
 export class ReplicaReads {
   readonly #waitingMax: number;
-  /** By the number under which the core knows it. */
+  /** The key is the request id that the core knows. */
   readonly #asked = new Map<number, WaitingRead>();
   #refused: WaitingRead[] = [];
   #requestId = 0;

@@ -102,7 +102,7 @@ class Replica {
   #stepping = false;
   #flushAsked = false;
   #ticking = false;
-  /** Of this turn: everything happens inside one. */
+  /** The context of the present turn. All work happens inside a turn. */
   #context: ReplicaContext | null = null;
 
   constructor(options: ReplicaOptions) {
@@ -134,7 +134,7 @@ class Replica {
       applied: (index) => this.#applied(index),
     });
     const { snapshot } = log.restored;
-    // The application starts from the snapshot; what it took after that it takes again.
+    // The application starts from the snapshot, so later entries are applied again.
     const restored = { ...log.restored, appliedIndex: snapshot.index };
     const stream = random.stream(`raft ${options.group}`);
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
@@ -177,7 +177,7 @@ class Replica {
       case 'status':
         return message.done(succeeded(this.#status(context)));
       case 'linkUp':
-        // What was sent while it was down is lost.
+        // Proposals that were sent while the link was down are lost.
         if (this.#numbers.idOf(message.peer) === this.#leader) this.#proposals.sendAgain();
         return this.#tellHosts([message.peer]);
       case 'linkDown':
@@ -280,7 +280,7 @@ class Replica {
     this.#proposeAll(id, payload.proposals, context);
   }
 
-  /** Of a host without a vote, which sends again what does not come to be applied. */
+  /** The commands come from a host without a vote, which resends them until they are applied. */
   #relay(commands: readonly Command[], context: ReplicaContext): void {
     const leader = this.#leader;
     if (leader === this.#id) this.#proposeAll(NOBODY, commands, context);
@@ -497,7 +497,7 @@ class Replica {
 
   // ---- batches, patience, the end -----------------------------------------------------------------
 
-  /** What came of this message: perhaps something to propose or tell, perhaps something to wait for. */
+  /** A message may leave work behind: a flush to propose or send, or a timer for open requests. */
   #plan(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
     if ((isReady || this.#outbox.holds || this.#feed.hasNews) && !this.#flushAsked) {
@@ -550,7 +550,7 @@ class Replica {
     const error = (): DwcpError => noQuorum(this.#status(context));
     this.#proposals.expire(nowUs, error);
     this.#reads.expire(nowUs, error);
-    // What this replica itself took into its log is there for as long as it leads.
+    // A leader resends nothing: its own entries stay in its log for as long as it leads.
     if (this.#leader !== this.#id) this.#proposals.silentSince(nowUs - this.#retryUs);
     for (const input of this.#reads.again()) this.#step(input);
   }
@@ -569,7 +569,7 @@ class Replica {
     this.#options.onStatus?.(this.#status(this.#turn));
   }
 
-  /** What is on the disk is unknown now. */
+  /** The replica halts, because the contents of the disk are now unknown. */
   #fail(error: DwcpError): void {
     this.#step({ type: 'persistFailed', reason: error.message });
   }

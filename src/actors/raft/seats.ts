@@ -5,13 +5,13 @@ import { nextSeating } from '../../protocols/ownership/seating.ts';
 import type { Input, Raft } from '../../protocols/raft/types.ts';
 import type { ReplicaProposals } from './proposals.ts';
 
-/** Of the core's answers: nobody waits for them, the next look tells. */
+/** The request id of seat changes. The core's answer is ignored: the next look shows the result. */
 export const SEATING_REQUEST = -1;
 
 /** While something is left to do. */
 const LOOK_EVERY_US = 100_000;
 const PATIENCE_US = 5_000_000;
-/** In elections: as long as a follower waits at most before it stands itself. */
+/** The longest wait of a follower before it stands for election, in election timeouts. */
 const HEARD_WITHIN_ELECTIONS = 2;
 
 export interface ReplicaSeatsOptions {
@@ -39,7 +39,7 @@ export class ReplicaSeats {
     return have;
   }
 
-  /** What the core is to be asked for, if anything, and when to look again, unless all is settled. */
+  /** Returns the core's next input, if any, and the time of the next look (null when settled). */
   look(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
     const { machine, raft, electionUs } = this.#options;
     const status = raft.status();

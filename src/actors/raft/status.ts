@@ -1,4 +1,4 @@
-/** What a replica tells about itself, by hosts' names. */
+/** The status of a replica, with hosts by name. */
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaNumbers } from './numbers.ts';

@@ -1,6 +1,6 @@
 /**
- * What a peer says in a consensus group, checked once: numbers, lengths and order, and that it speaks
- * for itself. Whatever comes, the core gets a message that an honest replica could have sent, or none.
+ * A peer's Raft messages are checked here, once: numbers, lengths, order and sender. The core gets
+ * only messages that an honest replica could have sent.
  */
 import type { dwcp } from '#wire';
 import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configuration.ts';
@@ -27,7 +27,7 @@ export type RaftPayload =
       readonly rejections: readonly RejectedProposal[];
     };
 
-/** Who is allowed to have sent it, and to whom. */
+/** The group, sender and receiver that a message must name. */
 export interface RaftAddress {
   readonly group: string;
   readonly peer: number;
@@ -84,7 +84,7 @@ function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
   const to = integer(wire.to, 'to', 1);
   check(from === address.peer, () => `a message in the name of replica ${from}`);
   check(to === address.self, () => `a message for replica ${to}`);
-  // Who has never heard of an election refuses a pre-vote in term 0.
+  // A replica that has never heard of an election refuses a pre-vote in term 0.
   const isRefusal = wire.preVoteReply != null && wire.preVoteReply.granted !== true;
   const term = integer(wire.term, 'term', isRefusal ? 0 : 1);
   return decodeBody(wire, { from, to, term });
@@ -181,7 +181,7 @@ function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: Addressed): Message
   return { type: 'readIndexReply', ...addressed, incarnation, requestId, index };
 }
 
-/** What a voter passes on to a host without a vote. */
+/** The data that a voter passes on to a host without a vote. */
 export type Followed =
   | { readonly type: 'entries'; readonly entries: readonly Entry[] }
   | {
@@ -190,7 +190,7 @@ export type Followed =
       readonly offset: number;
       readonly data: Uint8Array;
     }
-  /** To a host that did not know its group. */
+  /** The answer to a host that did not know its group. */
   | { readonly type: 'founders'; readonly founders: readonly string[] }
   | { readonly type: 'nothing' };
 

@@ -1,6 +1,6 @@
 /**
- * The conversation of a consensus group in its wire form. What comes back from a peer is checked in
- * `raft-wire-decode.ts`.
+ * The messages of a consensus group in their wire form. A peer's messages are checked in `wire-
+ * decode.ts`.
  */
 import { dwcp } from '#wire';
 import type {
@@ -13,7 +13,7 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { unreachable } from '../../util/assert.ts';
 
-/** What may happen to a command that was sent to another host's replica. */
+/** The reasons for which another host's replica may reject a forwarded command. */
 export type ForwardRejection = Extract<
   RejectionCode,
   'notLeader' | 'transferring' | 'uncommittedLimit' | 'tooLarge' | 'halted'

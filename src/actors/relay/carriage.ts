@@ -25,7 +25,7 @@ export interface CarriageOptions {
 
 export interface CarriageCounters extends CarriedCounters {
   readonly encoded: boolean;
-  /** What `sentBytes` took on the link, with frames and repetitions. */
+  /** The size of `sentBytes` on the link, with frames and repetitions. */
   readonly wireBytes: number;
 }
 
@@ -35,7 +35,7 @@ export class Carriage {
   #receiver: ByteReceiver | null = null;
   #sender: ByteSender | null = null;
   #gateFd: number | null = null;
-  /** What the answers on a connection without a transcoder have shown; null before the first answer. */
+  /** The stage that answers show on a connection without a transcoder; null before any answer. */
   #answered: Stage | null = null;
   /** The sender, and a tap whose last answers a `close` would drop. */
   #unfinished = 1;

@@ -35,14 +35,14 @@ export interface StartRelayOptions {
   readonly settings?: Partial<RelaySettings>;
   /** Keeps pages that arrive, so that peers need not send them again. */
   readonly cache?: { readonly dir: string; readonly maxBytes: number } | null;
-  /** Who may connect besides root and this process's user. */
+  /** A user who may connect besides root and this process's user. */
   readonly uid?: number | null;
   /** With it, peers reach no QEMU whose VM the group's log gives to another host. */
   readonly gate?: AskAgent | null;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** Whoever connects to `from` on this host speaks with `to` on the peer. */
+/** A client that connects to `from` on this host reaches `to` on the peer. */
 export interface Forward {
   readonly from: Place;
   readonly peer: string;

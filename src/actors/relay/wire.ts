@@ -1,4 +1,4 @@
-/** The relays' conversation between its wire form and the core's. What a peer may not say is null. */
+/** Relay messages to and from their wire form. A peer's invalid message decodes to null. */
 import { dwcp } from '#wire';
 import type { RelayMessage } from '../../protocols/relay/types.ts';
 

@@ -18,7 +18,7 @@ export class FlagChoices {
   isOn: (flag: Flag) => boolean = () => true;
   readonly #chosen = new Map<string, Map<Flag, boolean>>();
 
-  /** To be asked only where the answer decides something: the move then counts for or against the flag. */
+  /** A call counts the move for or against the flag, so ask only where the answer matters. */
   choose(flag: Flag, migrationId: string): boolean {
     const isOn = this.isOn(flag);
     this.#chosen.set(migrationId, (this.#chosen.get(migrationId) ?? new Map()).set(flag, isOn));

@@ -39,7 +39,7 @@ export class NodeFlags {
     this.#self = self;
   }
 
-  /** What an embedder holds; `calls` ends the open orders when the node stops. */
+  /** The embedder's API. `calls` ends the open orders when the node stops. */
   face(calls: OpenCalls): Flags {
     return {
       list: () => FLAGS.map((flag) => this.status(flag)),

@@ -1,4 +1,4 @@
-/** Host records as bytes. What a peer sends is checked here, once. */
+/** Host records as bytes. A peer's message is checked here, once. */
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';

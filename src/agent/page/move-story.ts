@@ -1,10 +1,10 @@
-/** What a move does, when it ends and why it does not: the sentence that operators read first. */
+/** The sentence that operators read first: a move's activity, its expected end or its obstacle. */
 import type { MigrationStatus } from '../../api.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
 
 const STILL_MS = 10_000;
-/** Of the link's rate, a guest that writes faster leaves nothing to catch up with. */
+/** A move cannot catch up with a guest that writes at this share of the link's rate or more. */
 const HOPELESS_SHARE = 0.9;
 /** Around the estimate: rates change within a round, and the last steps take their time. */
 const SOONEST = 0.6;

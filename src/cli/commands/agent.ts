@@ -1,4 +1,4 @@
-/** `dwcp agent`: a host agent in the foreground, until a signal. Its guests live on. */
+/** `dwcp agent`: a host agent in the foreground, until a signal. Guests outlive the agent. */
 import type { Command } from 'commander';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand, type JsonOption } from '../output.ts';

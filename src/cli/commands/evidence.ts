@@ -1,4 +1,4 @@
-/** `dwcp evidence`: who was proven to have lied, and whether a proof holds. */
+/** `dwcp evidence`: the hosts that were proven to have lied, and whether a proof holds. */
 import { existsSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

@@ -51,7 +51,7 @@ export interface DemoClusterOptions {
   readonly settingsOf?: (directory: string, node: string) => Readonly<Record<string, unknown>>;
   /** Default a, b and c. */
   readonly nodes?: readonly string[];
-  /** Those of `nodes` that have no peers and are nobody's peer: they join by an address. */
+  /** The `nodes` that have no peers and are nobody's peer. These nodes join by an address. */
   readonly joining?: readonly string[];
   /** The JavaScript file to run as an agent. Default: `dwcp` itself. */
   readonly program?: string | ((node: string) => string | null);

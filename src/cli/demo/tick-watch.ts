@@ -123,7 +123,7 @@ export class TickWatch {
   }
 }
 
-/** Holds the file open: what was written stays readable when the guest's folder is removed. */
+/** The reader holds the file open, so output stays readable when the guest's folder is removed. */
 class SerialReader {
   readonly #fd: number;
   readonly #watcher: FSWatcher;

@@ -1,4 +1,4 @@
-/** What TCP may use here, MPTCP, RDMA devices and the peer that benchmarks compare with. */
+/** Network checks: TCP settings, MPTCP, RDMA devices and the peer that benchmarks compare with. */
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';

@@ -1,4 +1,4 @@
-/** The definition of a VM: what it may say, what it needs of a host, and the guest that it makes. */
+/** The definition of a VM: its schema, its needs of a host, and the guest that it makes. */
 import { z } from 'zod';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import {

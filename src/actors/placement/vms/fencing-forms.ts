@@ -1,4 +1,4 @@
-/** What the options and the configuration may say about fencing. */
+/** The forms of the fencing settings, shared by the options and the configuration. */
 import type { Fencing } from '../../../ports/vms.ts';
 import type { Form } from '../../../util/input/form.ts';
 import { argument } from '../../../util/input/name.ts';

@@ -1,4 +1,4 @@
-/** What this host does for whichever agent was asked to start or stop a VM. */
+/** This host's part in starting or stopping a VM, whichever agent took the request. */
 import { z } from 'zod';
 import type { StartNodeOptions } from '../../../api.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
@@ -19,10 +19,10 @@ import { checkImages, DEFINITIONS, type Definition, guestOf } from './definition
 import { Fence } from './fence.ts';
 
 export type VmRequest =
-  /** To the host that claimed a VM which is to start elsewhere. */
+  /** The receiver claimed a VM that is to start elsewhere. */
   | { readonly type: 'giveUp'; readonly vm: string }
   | { readonly type: 'start'; readonly vm: string }
-  /** To the host that is to restart the VM of a dead host. */
+  /** The receiver is to restart the VM of a dead host. */
   | { readonly type: 'inherit'; readonly vm: string }
   /** To voters under PBFT, where the heir's claim needs their word. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }

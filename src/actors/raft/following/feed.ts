@@ -1,6 +1,6 @@
 /**
- * What a host does for those that follow it: passes on what is committed, in order, and the whole state to whoever
- * needs entries that are not at hand any more. Followers acknowledge, so that none gets more than it takes.
+ * The feed sends committed entries to followers in order, or the whole state when the entries are
+ * gone. Followers acknowledge, so that no follower gets more than it can take.
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
@@ -19,7 +19,7 @@ const SILENT_US = 5_000_000;
 
 export interface FeedOptions {
   readonly group: string;
-  /** Who founded the group. */
+  /** The founders of the group. */
   readonly members: readonly string[];
   readonly digest: SnapshotDigest;
   /** The whole state as of the last applied entry. */
@@ -52,7 +52,7 @@ export class ReplicaFeed {
   readonly #followers = new Map<string, Follower>();
   #kept: Kept[] = [];
   #keptBytes = 0;
-  /** Of the newest entry that was committed here. */
+  /** The index of the newest entry that was committed here. */
   #lastIndex: number;
   #state: State | null = null;
   #hasNews = false;
@@ -114,7 +114,7 @@ export class ReplicaFeed {
     this.#hasNews = false;
     for (const [peer, follower] of this.#followers) {
       if (this.#holdsAfter(follower.sentIndex)) this.#feed(peer, follower);
-      // It asks again, and gets the state.
+      // The follower asks again and gets the whole state.
       else follower.sentIndex = this.#lastIndex;
     }
   }

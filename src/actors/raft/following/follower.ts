@@ -1,11 +1,11 @@
 /**
- * A host without a vote in its group. It follows the log through a voter, any one that answers, and acts only on what
- * it has applied. Speaks as a replica does, so that nobody on the host has to know which of the two it has.
+ * A follower is a host without a vote, which reads the log through any voter and acts only on
+ * applied entries. A follower takes a replica's messages, so callers need not tell the two apart.
  *
  *   asks a voter -> the whole state, once -> entries as they are committed
  *
  * In a large group an older host without a vote takes the voter's place: see `protocols/membership/feeders.ts`.
- * Nothing of it is kept on disk: after a restart it hears the state anew, and starts nothing before that.
+ * A follower keeps no log on disk: after a restart it hears the state anew, and starts nothing before that.
  */
 
 import type { dwcp } from '#wire';
@@ -33,7 +33,7 @@ export interface FollowerOptions {
   readonly random: Random;
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly application: OwnershipMachine;
-  /** Who founded the group, before the application gets its first state. */
+  /** Reports the group's founders before the application gets its first state. */
   readonly onFounders: (founders: readonly string[]) => void;
   readonly onStatus: (status: ReplicaStatus) => void;
   readonly onApplied: (appliedIndex: number) => void;
@@ -71,7 +71,7 @@ class Follower {
   #machine: ReplicaMachine | null = null;
   /** Null until a younger host asks. */
   #feed: ReplicaFeed | null = null;
-  /** Whom it asks, since when, and when it last answered. */
+  /** The host that this follower asks, with the times of the request and of the last answer. */
   #feeder: string | null = null;
   #askedUs = Number.NEGATIVE_INFINITY;
   #heardUs = Number.NEGATIVE_INFINITY;
@@ -121,7 +121,7 @@ class Follower {
     }
   }
 
-  /** Whoever takes its place proposes again what had not been answered: sessions run nothing twice. */
+  /** The successor proposes unanswered commands again: sessions run nothing twice. */
   close(): void {
     const what = 'this host stopped following its group while the command was under way';
     this.#proposals.close(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what));
@@ -291,7 +291,7 @@ class Follower {
       this.#forward(this.#proposals.take(context.nowUs()));
   }
 
-  /** To the leader where a link to the leader stands. Otherwise the feeder passes the commands on. */
+  /** Commands go to the leader if a link to the leader stands, otherwise through the feeder. */
   #forward(commands: readonly Command[]): void {
     const leader = this.#header?.leader ?? null;
     if (leader === null || this.#feeder === null) return;

@@ -1,6 +1,6 @@
 /**
- * Who speaks for this host in its group: a follower until the host has a vote, its replica from then on. While the
- * replica catches up with the log both are there, and each hears what is meant for it.
+ * The member speaks for this host: a follower until the host has a vote, then a replica. Both run
+ * while the replica catches up with the log, and each gets its own messages.
  */
 
 import type { ReplicaMessage } from '../../consensus/messages.ts';

@@ -27,7 +27,7 @@ import { type StateNews, StateRoom, type StateSpace } from './room.ts';
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class StateFace implements SharedState {
-  /** To be spawned with the other protocols of the node. */
+  /** The node spawns this protocol with its other protocols. */
   readonly protocol: Protocol;
   readonly #shelf: FileShelf;
   readonly #calls = new OpenCalls();
@@ -58,7 +58,7 @@ export class StateFace implements SharedState {
     const to = acceptReceivers(options?.to, parts);
     checkBytes(name, bytes);
     if (this.#publishing.has(name)) throw busy(`"${name}" is being published`);
-    // What the embedder's listener throws must not stop the actor.
+    // An exception from the embedder's listener must not stop the actor.
     const onProgress = (progress: StateProgress): void =>
       queueMicrotask(() => options.onProgress?.(progress));
     this.#publishing.add(name);
@@ -91,7 +91,7 @@ export class StateFace implements SharedState {
     return this.#call(() => this.#shelf.clear());
   }
 
-  /** To be called after the actor has stopped. */
+  /** The actor must have stopped before this call. */
   close(): Promise<void> {
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', 'this node was stopped'));
     return this.#shelf.settled();

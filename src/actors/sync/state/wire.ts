@@ -1,4 +1,4 @@
-/** The messages of bulk state as bytes. What a peer sends is checked here, once: names and hashes become paths. */
+/** Bulk state messages as bytes. Names and hashes become paths, so they are checked here, once. */
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
 import { areChunks } from '../../../transports/state/chunk-file.ts';

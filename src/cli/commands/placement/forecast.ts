@@ -1,4 +1,4 @@
-/** `dwcp forecast`: what the links of an agent will carry. */
+/** `dwcp forecast`: the expected rates of an agent's links. */
 import type { Command } from 'commander';
 import type { PeerForecast } from '../../../ports/placement.ts';
 import { DwcpError } from '../../../util/errors.ts';

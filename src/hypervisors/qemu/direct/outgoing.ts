@@ -27,7 +27,7 @@ import type { Qmp, QmpEvent } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
 import { findRam, holesOf, type RamFile, trackRam } from './ram-files.ts';
 
-/** What is left of other memory, such as a screen's, may take so long once the guest stands still. */
+/** QEMU's downtime limit for the rest of the other memory, such as a screen's. */
 const OWN_MEMORY_MS = 20;
 const WATCH_EVERY_MS = 5_000;
 
@@ -148,7 +148,7 @@ class DirectOutgoing implements OutgoingMigration {
     }, done);
   }
 
-  /** Its devices are at the other host: a frozen QEMU could not send them any more. */
+  /** The device state must be at the other host already: a frozen QEMU cannot send it. */
   fence(done: Completion<void>): void {
     complete(async () => {
       if (await isRunning(this.#qmp)) {
@@ -196,7 +196,7 @@ class DirectOutgoing implements OutgoingMigration {
     };
   }
 
-  /** QEMU drains all of its disks for a transaction, also for one that does nothing. */
+  /** QEMU drains all of its disks for a transaction, even an empty transaction. */
   #settle(done: Completion<void>): void {
     this.#qmp.execute('transaction', { actions: [] }, (outcome) =>
       done(outcome.ok ? succeeded(undefined) : outcome),

@@ -21,7 +21,7 @@ export function isOurs(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
-/** To be called before the VM runs. */
+/** The call must come before the VM runs. */
 export async function recordSinceArrival(qmp: Qmp, disk: Tracked, epoch: number): Promise<void> {
   await qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeName(disk.name, epoch)));
 }

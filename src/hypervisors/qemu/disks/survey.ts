@@ -1,6 +1,6 @@
 /**
- * What a target holds already, told to the source as a keyed hash for each page. A survey is of the image itself, and
- * so needs no trust in what a failed move, a dead agent or a power loss left behind.
+ * A survey tells the source a keyed hash of each page that a target holds. The survey reads the
+ * image itself, so it need not trust the remains of a failed move, a dead agent or a power loss.
  *
  *   source       opens its receivers, sends the cue           ...        sees the end mark, reads its disk
  *   destination                 sees the cue, reads the target, sends hashes, then the end mark

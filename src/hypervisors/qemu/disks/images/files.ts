@@ -15,7 +15,7 @@ import { inspectFile } from '../../../../native.ts';
 
 export interface FoundImage {
   readonly isDevice: boolean;
-  /** A process has locked the image, or the kernel has mounted the device. Of a mounted device nothing else is known. */
+  /** A process has locked the image, or the device is mounted (then no other fact is known). */
   readonly isBusy: boolean;
   readonly fileBytes: number;
   readonly usedBytes: number;

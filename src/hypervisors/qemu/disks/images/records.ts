@@ -113,7 +113,7 @@ export class ImageRecords {
     syncPath(folder);
   }
 
-  /** The VM runs here with these files. Its other images stay as stale as they are. */
+  /** The VM runs here with these files. The VM's other images stay as stale as they are. */
   settle(vm: string, files: readonly string[]): void {
     for (const record of among(this.of(vm), files)) {
       if (record.state === 'here') continue;
