@@ -1,4 +1,4 @@
-/** The public face of one running node; `startNode` in `src/index.ts` makes it. */
+/** The public interface of a running node, as `startNode` in `src/index.ts` returns it. */
 import type { Logger } from 'pino';
 import type { Observable } from 'rxjs';
 import type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
@@ -40,7 +40,7 @@ export type { CallOptions } from './util/open-calls.ts';
 /** `startNode(options): Promise<DwcpNode>` rejects with a coded error; nothing is left behind then. */
 export interface StartNodeOptions {
   readonly id: string;
-  /** Port 0 lets the kernel choose; `DwcpNode.address` says what it chose. */
+  /** Port 0 lets the kernel choose; `DwcpNode.address` has the chosen port. */
   readonly listen: HostPort;
   /** Bulk streams of peers arrive here, on the host of `listen`; default 0, chosen by the kernel. */
   readonly bulkPort?: number;
@@ -48,29 +48,29 @@ export interface StartNodeOptions {
   /** Locked while the node runs; one data directory belongs to one node. */
   readonly dataDir: string;
   readonly identity: IdentityFiles;
-  /** What VMs may ask of their host, such as `site` and `rack`. */
+  /** The labels that VMs may require of their host, such as `site` and `rack`. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** What plans may use of this host; default: all that the host has. */
+  /** The resources of this host that plans may use. Default: all. */
   readonly placement?: Partial<HostLimits>;
   /** Lets this host restart the defined VMs of dead hosts; default: nothing restarts by itself. */
   readonly fencing?: Partial<Fencing>;
   /**
-   * With whom this node founds its group, whose majority decides who runs which VM: the same on each of them. Absent
-   * or empty: this node and all its peers. Peers without this node: it joins their group, and has no vote. A node that
-   * was in a group before is in that one still, see {@link DwcpNode.changeGroup}.
+   * The group whose majority decides which host runs which VM. All founders list the same `voters`; absent or empty
+   * means this node and all its peers. A node missing from `voters` joins their group without a vote. A node that
+   * already has a group stays in that group: see {@link DwcpNode.changeGroup}.
    */
   readonly group?: {
     readonly voters: readonly string[];
     /** Founds nothing, and belongs to no group until {@link DwcpNode.joinGroup} names one of its hosts. Default false. */
     readonly join?: boolean;
     /**
-     * A host that hears nothing of its leader for so long, up to twice it, stands itself; default 150. More where hosts
-     * are kept waiting for longer than that, and the same on each of them.
+     * The leader's silence after which a host stands for election, randomised up to double. Default 150. Hosts that
+     * stall for longer need a higher value. All hosts need the same value.
      */
     readonly electionMs?: number;
     /**
-     * How they agree at first: `raft`, the default, believes every host; `pbft` needs four or more and none of them has
-     * to believe another.
+     * The initial consensus engine. `raft`, the default, trusts every host. `pbft` needs four or more hosts, which need
+     * not trust each other.
      */
     readonly consensus?: 'raft' | 'pbft';
     /** With `none` this host changes its group to `pbft` as soon as it can, and consents to no way back. Default `all`. */
@@ -78,26 +78,26 @@ export interface StartNodeOptions {
     /** This host moves no VM to a host with so many fresh suspicions, or to a convicted host. Default 0: no quarantine. */
     readonly quarantineAt?: number;
   };
-  /** Of every link that nobody forced: `auto`, the default, follows what is measured, from `datacenter` on. */
+  /** The mode of links that no operator pinned. `auto`, the default, starts as `datacenter` and follows measurements. */
   readonly linkMode?: LinkMode | 'auto';
-  /** How `auto` judges a way, and how seldom it follows. */
+  /** The thresholds and rate limits for mode changes under `auto`. */
   readonly linkModeRules?: Partial<LinkModeRules>;
-  /** Bulk streams per link, 1 to 512, or `auto`, the default: as many as pay, in the bounds of its mode. */
+  /** Bulk streams per link, 1 to 512. `auto`, the default, adds streams while they help, within the mode's bounds. */
   readonly streams?: number | 'auto';
-  /** `auto`, the default, is what the link's mode asks for. */
+  /** The TCP congestion control. `auto`, the default, follows the link's mode. */
   readonly congestionControl?: CongestionControl | 'auto';
-  /** Page bytes per chunk, 16 KiB to 16 MiB, or `auto`, the default: what the link's mode asks for. */
+  /** Page bytes per chunk, 16 KiB to 16 MiB. `auto`, the default, follows the link's mode. */
   readonly chunkBytes?: number | 'auto';
   /**
-   * What carries memory: `auto`, the default, takes queue pairs where both hosts have an RDMA device; `rdma` asks for
-   * them and tells where they do not come about; `tcp` does without.
+   * The transport for memory. `auto`, the default, uses RDMA where both hosts have a device. `rdma` also reports why
+   * RDMA is unavailable. `tcp` never uses RDMA.
    */
   readonly transport?: 'auto' | 'tcp' | 'rdma';
   /** With `rdma`: refuses to start without a device, and a peer that offers none. Default false: falls back to TCP. */
   readonly requireTransport?: boolean;
   /** Unacknowledged bytes per link; default 32 MiB. */
   readonly windowBytes?: number;
-  /** Both directions together; default 4. More wait for their turn, up to 1000; then `ERR_DWCP_LIMIT`. */
+  /** The limit on incoming plus outgoing moves; default 4. Up to 1000 more wait; beyond that, `ERR_DWCP_LIMIT`. */
   readonly maxConcurrentMigrations?: number;
   /**
    * How long a move from here waits for a broken link while its guest runs, at most an hour; default 5
@@ -105,19 +105,19 @@ export interface StartNodeOptions {
    */
   readonly resumeGraceMs?: number;
   /**
-   * `off` declares the networks to all peers trusted that do not say otherwise: memory then travels as it
-   * is, under a checksum. Default `on`. What either side of a link wants is done.
+   * `off` trusts the network to every peer that does not set `trustedNetwork`: memory travels unencrypted, with a
+   * checksum. Default `on`. A link is encrypted if either side wants encryption.
    */
   readonly encryption?: 'on' | 'off';
   /** Default `aes-128-gcm`; the longer of both sides' keys is taken. */
   readonly cipher?: Cipher;
   /** Bytes per second per link, for all migrations on it; default 0, unlimited. */
   readonly maxBandwidth?: number;
-  /** Of a migration that does not say so itself; default false. See {@link MigrateOptions.allowPostcopy}. */
+  /** The default for {@link MigrateOptions.allowPostcopy}. False when absent. */
   readonly allowPostcopy?: boolean;
   /** Bytes per second of a migration that names no limit of its own; default 0, unlimited. */
   readonly migrationBandwidth?: number;
-  /** Of one core, for what this node sends; default 0, unlimited. */
+  /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
   /**
    * The memory of guests under KVM may move past QEMU's stream, which is unproven there; default false. `npm run test:kvm`
@@ -126,10 +126,10 @@ export interface StartNodeOptions {
   readonly directUnderKvm?: boolean;
   /** Runs incoming QEMU guests; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
-  /** Keeps page contents on disk, so that what this host has seen is not sent to it again; default none. */
+  /** A disk cache of pages, so that peers need not resend pages that this host has seen; default none. */
   readonly contentCache?: ContentCacheOptions;
   readonly logger?: Logger;
-  /** A bug of ours was found by an assertion; default logs it and exits with 70. */
+  /** The handler for a failed assertion, which is a bug in dwcp. The default logs the error and exits with 70. */
   readonly onFatal?: (error: unknown) => void;
 }
 
@@ -141,17 +141,17 @@ export interface LinkModeRules {
   readonly farMs: number;
   /** Default 125e6, 1 Gbit/s. */
   readonly wideBytesPerSec: number;
-  /** By this share a threshold must be passed to leave a mode; default 0.2. */
+  /** The share by which a threshold must be passed to leave a mode; default 0.2. */
   readonly hysteresis: number;
   /** Share of the samples that must agree; default 0.7. */
   readonly confidence: number;
-  /** Of which one judgement is made; default 10. */
+  /** Samples per judgement; default 10. */
   readonly samples: number;
   /** A chosen mode lasts at least so long; default 60000. */
   readonly minStayMs: number;
-  /** Nothing is changed for so long after a change, also after one that failed; default 30000. */
+  /** The pause after a change, even a failed change; default 30000. */
   readonly coolDownMs: number;
-  /** Changes that nobody forced; default 2. */
+  /** The limit on automatic changes; default 2. */
   readonly maxPerMinute: number;
 }
 
@@ -173,12 +173,12 @@ export const NODE_DEFAULTS: {
   electionMs: 150,
 };
 
-/** What `group.electionMs` may be. */
+/** The bounds of `group.electionMs`. */
 export const ELECTION_MS: { readonly min: number; readonly max: number } = { min: 50, max: 60_000 };
 
 export interface PeerAddress extends HostPort {
   readonly id: string;
-  /** True: whoever sees the wire to this peer may see the guests. Absent: what `encryption` says. */
+  /** True accepts that guest memory is readable on the wire to this peer. When absent, `encryption` decides. */
   readonly trustedNetwork?: boolean | undefined;
 }
 
@@ -199,7 +199,7 @@ export interface DwcpNode extends AsyncDisposable {
   ready(options?: CallOptions): Promise<void>;
   /** Starts managing a guest of this host; resolves with its name. */
   adopt(guest: GuestHandle, options?: CallOptions): Promise<string>;
-  /** Lets a guest go that another program is to look after: it runs on, and its name is free. */
+  /** Stops managing a guest, so that another program can. The guest keeps running, and its name becomes free. */
   release(guestName: string): Promise<void>;
   guests(): readonly GuestStatus[];
   peers(): readonly PeerStatus[];
@@ -209,33 +209,33 @@ export interface DwcpNode extends AsyncDisposable {
   /** The hosts of the group, sorted, as far as this host has applied its log. */
   groupMembers(): readonly GroupMember[];
   /**
-   * Changes who is in the group, or votes in it; resolves when the group votes so. Rejects with `ERR_DWCP_NO_QUORUM`
-   * where that would cost its majority, with `ERR_DWCP_GUEST_STATE` where a VM needs the host that is to go.
+   * Changes the group's members or voters; resolves once the change is in force. Rejects with `ERR_DWCP_NO_QUORUM` if
+   * the group would lose its majority, and with `ERR_DWCP_GUEST_STATE` if a VM needs the departing host.
    * Under `pbft` the call is this host's consent, and rejects with `ERR_DWCP_CONSENT` while more voters have to give theirs.
    */
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]>;
-  /** Of a node that was started with `group.join`: `address` is that of any host of the group, where it listens. */
+  /** Joins a group through the listening `address` of any member. The node must have been started with `group.join`. */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
-  /** What an operator has to do soon: certificates and lists that end within days. */
+  /** Warnings for the operator: certificates and revocation lists that expire within days. */
   warnings(): readonly string[];
-  /** Null where this node was started without one. */
+  /** The content cache's counters. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
-  /** Who owns which VM, of all hosts, as far as this host has applied the group's log. */
+  /** The owner of every VM in the group, as far as this host has applied the log. */
   owners(): readonly VmOwner[];
-  /** Whoever gives it up by signal or time cancels it, where that is still possible. */
+  /** Starts a move. An aborted signal or a time-out cancels the move, if that is still possible. */
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession;
   /** A dry run of `migrate`: rejects with the error that would refuse the move, and changes nothing. */
   checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck>;
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
-  /** Operator's word that the guest's owner is dead or fenced: in the log, this host owns it then. */
+  /** Makes this host the guest's owner in the log, on the operator's word that the old owner is dead or fenced. */
   claim(guestName: string, operator: string, options?: CallOptions): Promise<ClaimReceipt>;
   /** One bucket per link, for every migration on it; 0 is unlimited. */
   setMaxBandwidth(peer: string, bytesPerSec: number): void;
-  /** Pins the mode of a link, or lets it follow what is measured; durable when it resolves. */
+  /** Pins a link's mode, or lets the mode follow measurements. Resolves once the setting is durable. */
   setLinkMode(peer: string, policy: LinkMode | 'auto', options?: CallOptions): Promise<void>;
   /**
-   * Of a migration that runs from here, at once; 0 lifts it. Migrations on one link share its
+   * Limits an outgoing migration at once; 0 lifts the limit. Migrations on a link share its
    * bucket, so the lowest of their limits and the link's own counts for all of them.
    */
   setMigrationBandwidth(
@@ -251,12 +251,12 @@ export interface DwcpNode extends AsyncDisposable {
   readonly vms: Vms;
   readonly events$: Observable<NodeEvent>;
   /**
-   * Reads the identity's files again. New connections use what they say now, running ones go on, and those
-   * of a peer that is revoked now end. Throws, and changes nothing, when the files are no good. Who is revoked
-   * is also read again whenever one of its files changes; what is wrong with it then is told as a `fault`.
+   * Rereads the identity files. New connections use the new identity. Open connections continue, unless their peer
+   * is now revoked. Throws, and changes nothing, when a file is invalid. The revocation files are also reread
+   * whenever they change; an error in them is then reported as a `fault` event.
    */
   reloadIdentity(): void;
-  /** All that is open ends with `ERR_DWCP_CLOSED`. Guests live on, and a move goes on with the next start. */
+  /** Pending calls end with `ERR_DWCP_CLOSED`. Guests keep running, and moves continue at the next start. */
   stop(): Promise<void>;
 }
 
@@ -265,23 +265,23 @@ export interface MigrateOptions extends DiskWishes {
   /** Default 300. */
   readonly maxDowntimeMs?: number;
   /**
-   * As long as it may stand still where nothing else makes it converge; default `maxDowntimeMs`, never more
-   * than that then.
+   * The longest downtime allowed when nothing else makes the move converge. The default is `maxDowntimeMs`,
+   * which is then never raised.
    */
   readonly maxDowntimeCeilingMs?: number;
-  /** How much of its processor time a guest may lose so that it converges, 0 to 99; default 0: none. */
+  /** The share of CPU time that the guest may lose so that the move converges, 0 to 99; default 0. */
   readonly throttlePercentMax?: number;
   /**
-   * QEMU only, and only once all else did not make it converge: the guest runs at its destination before its
-   * memory is there. **Losing either host then loses the guest.** Nothing of it is compared, and from the
-   * first round on QEMU's stream travels as it is, unencoded. Default that of the node.
+   * Post-copy is the last resort for a QEMU move that does not converge: the guest runs at its destination before
+   * its memory is there. **Losing either host then loses the guest.** Memory is then not compared. QEMU's stream
+   * travels unencoded from the first round on. Default: the node's setting.
    */
   readonly allowPostcopy?: boolean;
   /** Bytes per second on the link, while this migration runs; default that of the node. */
   readonly maxBandwidth?: number;
   /** When memory is compared. Default `after` the resume; `strict` compares before, which costs downtime. */
   readonly verify?: 'after' | 'strict' | 'off';
-  /** How its pages travel; `v1` is the baseline that others are measured against. Default `v3`. */
+  /** The transfer profile for pages. `v1` is the baseline for measurements. Default `v3`. */
   readonly profile?: TransferProfile;
 }
 
@@ -296,14 +296,14 @@ export interface MigrationSession {
 export interface MigrationProgress extends TransferProgress {
   readonly migrationId: string;
   readonly phase: MigrationPhase;
-  /** In phase `preflight`: it begins once this host and its destination are in fewer moves than they may. */
+  /** The move waits in phase `preflight` until both hosts are below their limit of concurrent moves. */
   readonly isWaiting: boolean;
   readonly round: number;
   readonly totalBytes: number;
   readonly goodputBytesPerSec: number;
-  /** What the link lets through right now, in bytes per second; 0 is unlimited. */
+  /** The link's current limit, in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
-  /** Null when it cannot converge as things are. */
+  /** The estimated time left. Null when the move cannot converge at the current rates. */
   readonly etaMs: { readonly low: number; readonly high: number } | null;
   readonly reason: string;
 }
@@ -313,7 +313,7 @@ export type MigrationPhase =
   | 'precopy'
   | 'stopAndCopy'
   | 'committing'
-  /** It runs at its destination, and what it lacks of its memory is still at its source. */
+  /** The guest runs at its destination, while part of its memory is still at the source. */
   | 'postcopy'
   | 'verifying'
   | 'completed'
@@ -327,9 +327,9 @@ export interface MigrationReceipt extends PageClasses {
   readonly from: string;
   readonly to: string;
   readonly rounds: number;
-  /** What was tried so that it converges, and what came of it; empty when rounds alone did. */
+  /** The steps taken to make the move converge, with their results. Empty when rounds sufficed. */
   readonly steps: readonly string[];
-  /** It ran at its destination before all of its memory was there. */
+  /** The guest ran at its destination before all of its memory was there. */
   readonly postcopy: boolean;
   readonly totalMs: number;
   readonly stoppedMs: number;
@@ -342,29 +342,29 @@ export interface MigrationReceipt extends PageClasses {
   readonly restarts: number;
   /** After the last agent that died: pages that were at the destination already, and not sent again. */
   readonly heldPages: number;
-  /** What carried it at the end, null where no stream stood; why it was not RDMA although that was asked for. */
+  /** The transport at the end; null without a stream. `transportFallback` says why requested RDMA was not used. */
   readonly transport: 'tcp' | 'rdma' | null;
   readonly transportFallback: string | null;
-  /** How its memory went; null where an earlier agent's process ended the move. */
+  /** The road that the memory took; null when an earlier agent process ended the move. */
   readonly memory: MemoryRoad['road'] | null;
-  /** Why it was not the direct road; null when it was. */
+  /** The reason against the direct road; null on the direct road. */
   readonly memoryReason: string | null;
   /** Null when nothing was compared: `verify` was off, post-copy began, or only a longer stop would have allowed it. */
   readonly verified: boolean | null;
-  /** Those that went along. */
+  /** The disks that moved with the guest. */
   readonly disks: readonly MovedDisk[];
 }
 
 export interface MovedDisk {
-  /** As QEMU calls its drive, or the device that uses it. */
+  /** QEMU's name for the drive, or for the device that uses the drive. */
   readonly name: string;
-  /** As the guest sees it. */
+  /** The virtual size, which the guest sees. */
   readonly sizeBytes: number;
-  /** Of its image at the source, backing files included. */
+  /** The space that the image takes at the source, backing files included. */
   readonly usedBytes: number;
-  /** Its image at the destination. */
+  /** The image's path at the destination. */
   readonly file: string;
-  /** Its part of the move's `wireBytes`. */
+  /** The disk's share of the move's `wireBytes`. */
   readonly wireBytes: number;
   /** Every block was compared, and is equal; null when not all were compared. */
   readonly verified: boolean | null;
@@ -374,7 +374,7 @@ export interface VmOwner {
   readonly vm: string;
   readonly owner: string;
   readonly epoch: number;
-  /** Where it is on its way to; null while nobody moves it. */
+  /** The destination of the VM's current move, or null. */
   readonly movingTo: string | null;
 }
 
@@ -390,7 +390,7 @@ export interface GuestStatus {
   readonly kind: GuestKind;
   readonly state: 'running' | 'paused' | 'fenced' | 'incoming' | 'outcomeUnknown';
   readonly memoryBytes: number;
-  /** How its memory would go to another host, and why not by the direct road; null before the first look at it. */
+  /** The road that a move would take; null before the first probe. `memoryReason` says why the road is not direct. */
   readonly memory: MemoryRoad['road'] | null;
   readonly memoryReason: string | null;
   readonly pid: number;
@@ -404,20 +404,20 @@ export interface PeerStatus {
   readonly connected: boolean;
   readonly streams: number;
   readonly mode: LinkMode;
-  /** What the operator said of the mode. */
+  /** The operator's setting for the mode. */
   readonly modePolicy: LinkMode | 'auto';
   /** The last change of the mode; null while there was none. */
   readonly modeChange: LinkModeChange | null;
-  /** What memory to and from it travels under; null while there is no link. */
+  /** The cipher for memory to and from the peer; null without a link. */
   readonly encryption: Cipher | 'off' | null;
-  /** What carries memory to and from it right now; null without a stream. */
+  /** The current transport for memory; null without a stream. */
   readonly transport: 'tcp' | 'rdma' | null;
-  /** Why it is not RDMA although that was asked for, or not for every stream; null while all is as asked. */
+  /** The reason why some or all streams lack the requested RDMA, or null. */
   readonly transportFallback: string | null;
   readonly rdma: BulkRdmaCounters;
   /** Read back from the kernel; null without a stream. */
   readonly congestionControl: string | null;
-  /** What the link lets through right now, in bytes per second; 0 is unlimited. */
+  /** The link's current limit, in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
   /** Why the link is down or cannot carry memory; null while all is well. */
   readonly problem: Problem | null;
@@ -427,7 +427,7 @@ export interface PeerStatus {
   readonly chunksReinjected: number;
   /** Chunks that arrived damaged; each was sent again. */
   readonly chunksCorrupt: number;
-  /** Frames that it did not seal so, or that were here before: somebody is on the wire. */
+  /** Frames that failed authentication, and replayed frames. Both indicate tampering on the wire. */
   readonly framesForged: number;
   readonly framesReplayed: number;
 }
@@ -441,9 +441,9 @@ export interface MigrationStatus extends MigrationProgress {
   readonly receipt: MigrationReceipt | null;
 }
 
-/** How a link's mode was changed, or why it was not. Times are null where nothing could be measured. */
+/** An attempted change of a link's mode. Times are null where nothing could be measured. */
 export interface LinkModeChange {
-  /** Of the changes of this link, from 1. */
+  /** The change's sequence number on this link, from 1. */
   readonly number: number;
   readonly from: LinkMode;
   readonly to: LinkMode;
@@ -451,19 +451,19 @@ export interface LinkModeChange {
   readonly reason: string;
   /** `inForce` here, not yet confirmed by the peer; then `agreed`, or `rolledBack` on both sides. */
   readonly outcome: 'inForce' | 'agreed' | 'rolledBack';
-  /** Why it was rolled back. */
+  /** The reason for the rollback, or null. */
   readonly problem: string | null;
-  /** From the first sample that said so to the decision; null where an operator or the peer decided. */
+  /** The time from the first sample for the new mode to the decision; null when an operator or the peer decided. */
   readonly detectedMs: number | null;
-  /** From the decision until all settings were in force here. */
+  /** The time from the decision until all settings were in force here. */
   readonly appliedMs: number;
-  /** From then until a chunk named under the new settings was acknowledged on every stream. */
+  /** The further time until every stream had a chunk acknowledged under the new settings. */
   readonly effectiveMs: number | null;
   /** The longest time without a chunk that landed here meanwhile. */
   readonly stallMs: number | null;
 }
 
-/** Why it failed, or why the guest stands still, and what to do about it. */
+/** The reason why a move failed or its guest is stopped, with a remedy. */
 export type MigrationFault = Problem;
 
 export interface Problem {
@@ -475,20 +475,20 @@ export interface Problem {
 export type NodeEvent =
   | { readonly type: 'peerUp' | 'peerDown'; readonly peer: string; readonly detail: string }
   | { readonly type: 'migration'; readonly status: MigrationStatus }
-  /** Told when it is in force, when the peer agreed, when it took effect, and when it was rolled back. */
+  /** A mode change came into force, was agreed by the peer, took effect, or was rolled back. */
   | { readonly type: 'linkMode'; readonly peer: string; readonly change: LinkModeChange }
-  /** It came, or its state, process, epoch or migration changed; null: it left or ended. */
+  /** A guest appeared, or its state, process, epoch or migration changed. Null: the guest left or ended. */
   | { readonly type: 'guest'; readonly guest: string; readonly status: GuestStatus | null }
-  /** What this host applied of the group's log, from its beginning after a start; null: nobody owns it any more. */
+  /** An ownership change that this host applied. A start replays the log. Null: the VM has no owner any more. */
   | { readonly type: 'owner'; readonly vm: string; readonly owner: VmOwner | null }
-  /** Null while the group has none. */
+  /** `leader` is null while the group has no leader. */
   | { readonly type: 'leader'; readonly leader: string | null; readonly term: number }
   /** A host of the group answers no more, or answers again. */
   | { readonly type: 'member'; readonly host: string; readonly health: HostHealth }
   /** A version of a shared state is whole on this host, and can be read. */
   | { readonly type: 'state'; readonly origin: string; readonly name: string }
   | { readonly type: 'fault'; readonly error: DwcpError }
-  /** Its files were read again and count: all of them, or only those that say who is revoked. */
+  /** Identity files were reread and are in force: all files, or only the revocation files. */
   | { readonly type: 'identity'; readonly read: 'all' | 'revoked' }
   /** The node stopped by itself and may not go on; the last event. */
   | { readonly type: 'halted'; readonly error: DwcpError };

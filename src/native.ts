@@ -1,4 +1,4 @@
-/** The whole native boundary: what else imports from here, and `native/addon.ts` alone loads the addon. */
+/** The whole native boundary. Other modules import from here, and only `native/addon.ts` loads the addon. */
 export * from './native/cache.ts';
 export * from './native/codec.ts';
 export * from './native/core.ts';

@@ -8,7 +8,7 @@
  *   target  prepareIncoming -> loaded -> (the commit is applied) -> resume
  *                                    \-> discard
  *
- * An agent that dies in the middle of the rounds leaves both guests, and what the destination's one has in
+ * An agent that dies during the rounds leaves both guests alive. The destination's guest keeps the pages in
  * its memory:
  *
  *   source  openOutgoing -> held* -> round* ...      target  [adopt, or suspend] -> resumeIncoming -> held* ...
@@ -35,7 +35,7 @@ export interface Hypervisor {
 
 export type { GuestKind };
 
-/** What finds a guest again after its agent restarted. Plain JSON, kept in the data directory. */
+/** The data that finds a guest again after its agent restarted. Plain JSON, kept in the data directory. */
 export interface GuestReference {
   readonly kind: GuestKind;
   readonly name: string;
@@ -54,7 +54,7 @@ export interface GuestDescription {
   readonly pageBytes: number;
   /** Compared for equality by the preflight; the key names what differs. */
   readonly machine: Readonly<Record<string, string>>;
-  /** What the destination needs to make its empty twin; opaque to the session. */
+  /** The data from which the destination builds the empty twin; opaque to the session. */
   readonly launch: Readonly<Record<string, unknown>>;
   /** The disks that move with the guest. Absent means none. */
   readonly disks?: readonly DiskDescription[];
@@ -194,7 +194,7 @@ export interface OutgoingOptions extends TransferName {
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
-  /** Memory is compared once the twin runs, so the destination has to note what lands; default false. */
+  /** Memory is compared once the twin runs, so the destination must digest landing pages; default false. */
   readonly comparesAfter?: boolean;
   /** The guest may be slowed down so that it converges; default false. */
   readonly mayThrottle?: boolean;
@@ -273,7 +273,7 @@ export interface OutgoingMigration {
 
 export interface RoundReport {
   readonly sentPages: number;
-  /** Dirty right now, in bytes, or the hypervisor's own estimate. */
+  /** The bytes that are dirty now, or the hypervisor's own estimate. */
   readonly remainingBytes: number;
   readonly elapsedUs: number;
   /** The guest stopped by itself at the end of this round (QEMU's own switch-over). */

@@ -1,4 +1,4 @@
-/** What the memory hypervisor needs of its host. The real twin is the kernel with the addon; the simulator has another. */
+/** The memory hypervisor's port to its host. The real twin is the kernel with the addon; the simulator has another. */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
 import type { DirtyTracker, PageSet, Region } from './memory.ts';

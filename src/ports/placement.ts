@@ -1,34 +1,34 @@
-/** Where VMs could run, and plans of moves that take them there: what an operator may ask of any agent of a group. */
+/** The placement of VMs, and plans of moves. An operator may ask any agent of the group. */
 
 export interface Placement {
   /** Nothing moves: the plan is kept for ten minutes, in which it may be run. */
   propose(goal: PlanGoal): Promise<Plan>;
-  /** Whether each host could have `vm`, and what it would cost there; the best first. */
+  /** Each host's verdict and cost for `vm`, the best host first. */
   explain(vm: string): Promise<readonly HostVerdict[]>;
   /** Puts rules for `vm` into the group's log; null takes them back. Rejects as `Vms.define` does. */
   setRules(vm: string, rules: VmRules | null): Promise<void>;
   rules(): ReadonlyMap<string, VmRules>;
-  /** What the links that stand will carry. */
+  /** The bandwidth forecasts of the links that are up. */
   forecasts(): readonly PeerForecast[];
-  /** Resolves when the plan has begun; `plans` tells how it goes. */
+  /** Resolves when the plan has begun. `plans` shows the progress. */
   run(planId: string, operator: string): Promise<Plan>;
   /** No further move begins; those that run go on to their end. */
   stop(planId: string): Promise<Plan>;
-  /** Those of this agent, the latest last. */
+  /** This agent's plans, the latest last. */
   plans(): readonly Plan[];
   /** The moves of the whole group, by hand and by plans, the oldest first; `silent` hosts did not tell theirs. */
   moves(): Promise<GroupMoves>;
-  /** Names who asked for a migration from this host, for {@link Placement.moves}. */
+  /** Records the operator behind a migration from this host, for {@link Placement.moves}. */
   attribute(migrationId: string, operator: string): void;
 }
 
-/** What plans may use of a host. A limit of 0 is no limit. */
+/** The resources of a host that plans may use. A limit of 0 is no limit. */
 export interface HostLimits {
   /** The memory of all guests together. Memory that the host does not have is never planned with. */
   readonly memoryBytes: number;
   /** The virtual CPUs of all guests together. */
   readonly cpus: number;
-  /** What all links of the host carry together; plans leave a tenth of that to others. */
+  /** The capacity of all the host's links together. Plans leave a tenth to other traffic. */
   readonly uplinkBytesPerSec: number;
   /** Plans keep room on other hosts for the VMs of this host, in case this host fails. */
   readonly reserve: boolean;
@@ -54,13 +54,13 @@ export interface GroupMove
   readonly planId: string | null;
   /** The name in the certificate that asked; null where the source was not told. */
   readonly operator: string | null;
-  /** Since the source was asked; 0 while the move waits in a plan. */
+  /** The time since the source was asked; 0 while the move waits in a plan. */
   readonly ageMs: number;
 }
 
 export interface PeerForecast {
   readonly peer: string;
-  /** Each is the mean of five seconds in which the link was full. */
+  /** The number of samples. A sample is the mean of five seconds in which the link was full. */
   readonly samples: number;
   /** Null before the first sample. */
   readonly forecast: LinkForecast | null;
@@ -85,11 +85,11 @@ export interface Plan {
   readonly id: string;
   readonly goal: PlanGoal;
   readonly state: 'proposed' | 'running' | 'stopping' | 'ended';
-  /** Whose certificate ran it; null while nobody did. */
+  /** The name in the certificate that ran the plan; null until the plan is run. */
   readonly operator: string | null;
-  /** In the order in which they begin; those over different links run at the same time. */
+  /** The moves in starting order. Moves over different links run at the same time. */
   readonly moves: readonly PlannedMove[];
-  /** What the plan leaves where it is, and why. */
+  /** The VMs that the plan leaves in place, with the reasons. */
   readonly stays: readonly StayingVm[];
   /**
    * A solver proved of the proposal that no more VMs can leave while other hosts keep theirs, or that no rebalancing costs
@@ -100,8 +100,8 @@ export interface Plan {
 
 export interface PlanGoal {
   /**
-   * `evacuate` empties `subject`, a host; `place` takes `subject`, a VM, where it is best; `rebalance` evens out what
-   * hosts carry, and has no subject.
+   * `evacuate` empties the host `subject`. `place` takes the VM `subject` to its best host. `rebalance` evens out the
+   * hosts' load, and has no subject.
    */
   readonly type: 'evacuate' | 'place' | 'rebalance';
   readonly subject: string;
@@ -140,9 +140,9 @@ export interface MoveEstimate {
   readonly basis: (typeof RATE_BASES)[number];
   readonly startMs: number | null;
   readonly endMs: number | null;
-  /** With every link at the low end of its rate. */
+  /** The end time with every link at the low end of its rate. */
   readonly latestEndMs: number | null;
-  /** By how much `latestEndMs` misses the deadline; 0 without a deadline. */
+  /** The time by which `latestEndMs` misses the deadline; 0 without a deadline. */
   readonly lateMs: number | null;
 }
 
@@ -154,7 +154,7 @@ export interface PlacementProblem {
 
 export interface StayingVm {
   readonly vm: string;
-  /** All reasons of each host that it could have gone to. */
+  /** All refusals by each candidate host. */
   readonly refusals: readonly HostRefusal[];
   /** The names of the fewest rules that together forbid every host. */
   readonly conflict: readonly string[];
@@ -172,24 +172,24 @@ export interface HostRefusal {
 export interface HostVerdict {
   readonly host: string;
   readonly isThere: boolean;
-  /** Empty: it may run there. */
+  /** Empty when the VM may run on the host. */
   readonly refusals: readonly HostRefusal[];
-  /** Of its memory, once `vm` is there. */
+  /** The share of the host's memory in use once `vm` is there. */
   readonly loadShare: number;
-  /** In MiB of memory above the hosts' safety levels, moving included; less is better. */
+  /** The cost in MiB of memory above the hosts' safety levels, moving included; less is better. */
   readonly cost: number;
 }
 
-/** What an operator says of a VM: where it may run, and how plans may move it. */
+/** An operator's rules for a VM's hosts, and for its moves by plans. */
 export interface VmRules {
-  /** Labels that its host needs, each with the values that will do, such as `region` with `de` and `fr`. */
+  /** Labels that the VM's host needs, each with its allowed values, such as `region` with `de` and `fr`. */
   readonly requires: Readonly<Record<string, readonly string[]>>;
   /** Hosts that must be near, each with the longest round trip in milliseconds. */
   readonly near: Readonly<Record<string, number>>;
   readonly ties: readonly VmTie[];
-  /** Plans leave it where it is. */
+  /** Plans never move the VM. */
   readonly isPinned: boolean;
-  /** Of moves by plans; null: the agent's default. */
+  /** The downtime limit for moves by plans; null: the agent's default. */
   readonly maxDowntimeMs: number | null;
   /** Plans move urgent VMs first, and give them more of a shared uplink. */
   readonly priority: keyof typeof PRIORITY_WEIGHTS;
@@ -197,9 +197,9 @@ export interface VmRules {
 
 export const PRIORITY_WEIGHTS = { urgent: 4, normal: 2, background: 1 } as const;
 
-/** Of all VMs that name the same type, group and zone. */
+/** A rule over all VMs that name the same type, group and zone. */
 export interface VmTie {
-  /** At most `count` of them in a zone; all in one zone; over at least `count` zones. */
+  /** `apart`: at most `count` VMs per zone. `together`: all in one zone. `spread`: at least `count` zones. */
   readonly type: 'apart' | 'together' | 'spread';
   readonly group: string;
   /** `host`, or a label of hosts such as `rack` or `site`. */

@@ -52,7 +52,7 @@ export interface RolloutDecision {
   /** The operator, or the host that led the group. */
   readonly by: string;
   readonly phase: RolloutPhase;
-  /** Of the step that holds from then on; 0 once the roll-out was taken back. */
+  /** The percentage of hosts after the decision; 0 once the roll-out was taken back. */
   readonly percent: number;
   /** The order or the evidence, for people. */
   readonly reason: string;
@@ -63,9 +63,9 @@ export interface RolloutStatus extends RolloutTerms {
   readonly percent: number;
   /** The hosts that the step includes. */
   readonly hosts: readonly string[];
-  /** What the moves of this step show so far; null once the roll-out has ended. */
+  /** The evidence from this step's moves so far; null once the roll-out has ended. */
   readonly evidence: string | null;
-  /** The last 32, oldest first. */
+  /** The last 32 decisions, oldest first. */
   readonly decisions: readonly RolloutDecision[];
 }
 

@@ -17,7 +17,7 @@ import type { TransferProfile } from './transfer-profile.ts';
 export interface ControlTransport {
   /**
    * Opens the listening socket; every accepted and authenticated channel arrives as `onChannel`, every
-   * connection that never became one as `onRefused`.
+   * other connection as `onRefused`.
    */
   listen(
     address: HostPort,
@@ -202,8 +202,8 @@ export interface BulkLink {
 
 /**
  * `raw`: pages as they are, zero pages by name, at the least cost per byte. `fixed`: this codec and level, no
- * deltas. `adaptive`: chosen chunk by chunk, from what encoding costs and gains and from what the wire lets
- * through; pages that changed little go as deltas against what the peer acknowledged.
+ * deltas. `adaptive`: chosen chunk by chunk, from the cost and gain of encoding and from the wire's rate.
+ * Pages that changed little then go as deltas against the version that the peer acknowledged.
  */
 export type CodecPolicy =
   | { readonly kind: 'raw' }
@@ -222,7 +222,7 @@ export interface BulkLinkTuning {
   readonly unreadTimeoutMs: number;
 }
 
-/** How far the last {@link BulkLink.tune} has come. */
+/** The progress of the last {@link BulkLink.tune}. */
 export interface BulkTuning {
   readonly chunkBytes: number;
   readonly streams: number;
@@ -255,7 +255,7 @@ export interface BulkPathFacts {
 
 export interface BulkLinkCounters {
   readonly streams: number;
-  /** On the socket, headers and acknowledgements included. */
+  /** The bytes on the socket, headers and acknowledgements included. */
   readonly wireBytesSent: number;
   readonly wireBytesReceived: number;
   readonly chunksSent: number;
@@ -417,7 +417,7 @@ export type ByteReceiveEvent =
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export interface ByteCounters {
-  /** Read from the local socket (sender) or written to it (receiver). */
+  /** The bytes that the sender read from its local socket, or that the receiver wrote. */
   readonly localBytes: number;
   readonly ackedBytes: number;
   readonly wireBytes: number;

@@ -3,7 +3,7 @@ import { AssertionError, assert } from '../../util/assert.ts';
 import { type AnyCell, Cell, cellOf } from './cell.ts';
 import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions } from './system.ts';
 
-/** How an actor gets its turns: the only thing in which two hosts differ. */
+/** The source of an actor's turns: the only part in which two hosts differ. */
 export interface Bell {
   /** There is something to do: call `turn` of the cell soon, never inside this call. */
   ring(): void;

@@ -79,7 +79,7 @@ export interface ActorHostCounters {
   readonly queued: number;
 }
 
-/** Whatever can spawn: a host, at its root, or an actor's context. */
+/** A parent of new actors: a host, at its root, or an actor's context. */
 export interface Spawner {
   spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M>;
 }

@@ -1,8 +1,8 @@
 import type { BulkStream, BulkStreamEvent } from '../../ports/transport.ts';
 
 /**
- * A stream is subscribed once, but an accepted one changes hands: from the transport, which reads
- * who is calling, to that peer's link. A close in between is not lost.
+ * A stream has one subscription, but an accepted stream changes hands: from the transport, which
+ * reads the caller's name, to that peer's link. A close in between is not lost.
  */
 export class BulkInbox {
   readonly stream: BulkStream;

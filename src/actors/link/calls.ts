@@ -1,6 +1,6 @@
 /**
- * How two hosts meet that are not each other's peers yet: one calls the other at an address and says where it listens
- * itself, in a single frame. Whoever hears that opens a link to there, which proves who answers.
+ * Calls introduce two hosts that are not peers yet. The caller sends its own listening address in a single frame.
+ * The callee opens a link to that address, which proves the identity of the host there.
  */
 import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';

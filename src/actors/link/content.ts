@@ -1,4 +1,4 @@
-/** By a feature's name two hosts with a content cache know each other. */
+/** A handshake feature tells two hosts that both have a content cache. */
 import type { BulkTransport } from '../../ports/transport.ts';
 
 export const CONTENT_CACHE = 'content-cache';

@@ -1,4 +1,4 @@
-/** Calls a peer, and calls again, later each time, until it answers. */
+/** The dialler redials a peer, with growing delays, until the peer answers. */
 import type { RandomStream } from '../../ports/random.ts';
 import type { ControlChannel } from '../../ports/transport.ts';
 import { backoffUs } from './backoff.ts';

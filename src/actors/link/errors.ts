@@ -1,7 +1,7 @@
-/** Why a link is down, or carries no memory, and what to do about it. */
+/** The errors of a link that is down or carries no memory, with their remedies. */
 import { DwcpError } from '../../util/errors.ts';
 
-/** We dial the streams and none comes to stand. */
+/** This side dials the streams, and no stream connects. */
 export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
   const what = `${peer} answers, but no bulk stream to its port ${port} stands: ${reason}`;
@@ -28,7 +28,7 @@ export function lost(peer: string, why: string): DwcpError {
   });
 }
 
-/** What was asked of the link is not in it to give. */
+/** The link cannot meet a request. */
 export function unsupported(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);
 }

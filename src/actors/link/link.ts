@@ -1,12 +1,12 @@
 /**
  * Everything between this node and one peer. The node with the lower id dials the control channel
- * and every bulk stream; the other one accepts, so that two nodes never cross.
+ * and every bulk stream. The other node accepts, so that dials never cross.
  *
  *   waiting -> greeting (channel is open, hellos travel) -> joining (no bulk stream yet) -> up
  *
- * Whatever goes wrong in any of them leads back to waiting, with everything of that session closed but
- * the bulk link: its transfers stand still without streams, and go on in the next session, if that is with
- * the same process of the peer. To give them up earlier is for those who opened them.
+ * A failure in any state leads back to waiting, and closes all of the session except the bulk link.
+ * Transfers stall without streams, and continue in the next session with the same peer process.
+ * Only a transfer's owner may give up earlier.
  */
 
 import type { dwcp } from '#wire';
@@ -44,12 +44,12 @@ export interface LinkOptions {
 }
 
 const TICK_US = 1_000_000;
-/** Short, so that a transfer of a few seconds is long enough to climb in. */
+/** The interval is short, so that the stream count can climb within a transfer of a few seconds. */
 const CLIMB_US = 200_000;
-/** Streams join within a few round trips; somebody waits for an explanation after this. */
+/** Streams join within a few round trips, so a longer wait is reported as trouble. */
 const STREAMS_WITHIN_US = 2_000_000;
 const MAILBOX_LIMIT = 4096;
-/** Envelopes the node has not taken yet; beyond it the link counts as lost. */
+/** The limit on envelopes that the node has not taken yet. Beyond the limit the link counts as lost. */
 const MAX_WAITING_REPORTS = 1024;
 
 export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage> {
@@ -212,7 +212,7 @@ class Link {
       channel.close();
       return;
     }
-    // The peer knows better than we do that the old one is dead.
+    // A peer that dials again knows that the old channel is dead.
     if (this.#session !== null) this.#fail(lost(this.#peer, 'it connected anew'), context);
     this.#open(channel, context);
   }
@@ -280,7 +280,7 @@ class Link {
     this.#modes.begin({ bulk, streams, takePingUs }, context);
   }
 
-  /** The one of the sessions before, while the peer's process is the same: its transfers go on. */
+  /** The earlier bulk link is reused while the peer's process is the same, so that transfers continue. */
   #bulkWith({ channel }: LinkSession, agreement: LinkAgreement): BulkLink {
     const { nodeId } = this.#options.links;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret: channel.secret }, agreement);
@@ -452,7 +452,7 @@ class Link {
     const wasUp = session?.isUp === true;
     if (wasUp || this.#reportedFailure !== error.code) {
       const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
-      // A channel of a certificate that is good no more ends; whether the peer has a new one, its next handshake tells.
+      // A channel with an invalid certificate ends. The next handshake shows whether the peer has a new certificate.
       this.#reportedFailure = wasUp && isIdentity ? null : error.code;
       const isRefusal = !wasUp && isIdentity;
       this.#reports.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);

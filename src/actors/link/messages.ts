@@ -1,4 +1,4 @@
-/** What a link's actor is told. */
+/** The messages to a link's actor. */
 import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext, Terminated } from '../host/system.ts';
@@ -20,7 +20,7 @@ export type LinkMessage =
       readonly lane: number;
       readonly stream: number;
     }
-  /** A stream of ours could not be made to stand. */
+  /** A stream that this side dialled failed to join. */
   | { readonly type: 'streamTrouble'; readonly session: number; readonly error: DwcpError }
   | { readonly type: 'streamGone'; readonly session: number; readonly gone: Terminated }
   | { readonly type: 'tick' }

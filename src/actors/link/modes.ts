@@ -1,4 +1,4 @@
-/** The mode of one link: measures its way, changes the mode when that is due, and tells how it went. */
+/** The mode of one link: measures the path, changes the mode when due, and reports the outcome. */
 
 import type { dwcp } from '#wire';
 import type { LinkModeChange } from '../../api.ts';
@@ -28,7 +28,7 @@ import type { LinkModeStatus } from './reports.ts';
 import type { LinksOptions } from './spawn.ts';
 import type { LinkStreams } from './streams.ts';
 
-/** By this name the two sides agree to change modes together. */
+/** The handshake feature by which both sides agree to change modes together. */
 export const MODES_FEATURE = 'modes';
 
 export interface LinkModesOptions {
@@ -42,21 +42,21 @@ export interface LinkModesOptions {
   readonly onBroken: (error: DwcpError, context: LinkContext) => void;
 }
 
-/** Of a session that stands. */
+/** The parts of an established session. */
 interface Carrying {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
   readonly takePingUs: () => number | null;
 }
 
-/** Ten of them are one judgement, in less than 2 s of traffic. */
+/** Ten samples make a judgement, in less than 2 s of traffic. */
 const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
 const PATIENCE_US = 10_000_000;
-/** How often, and for how long, a change is looked after. */
+/** The interval and the time limit for polling the effect of a change. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
-/** A side that sends nothing itself tells by then how long nothing landed. */
+/** The deadline for reporting the stall, because a side that sends nothing never sees the change take effect. */
 const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
@@ -107,7 +107,7 @@ export class LinkModes {
     bulk.setCodecPolicy(this.#settings.codec);
   }
 
-  /** Both sides are there; a peer that knows no modes keeps its own, and this side the one of now. */
+  /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
   begin(carrying: Carrying, context: LinkContext): void {
     this.#carrying = carrying;
     this.#peer = null;
@@ -145,7 +145,7 @@ export class LinkModes {
     this.#run({ type: 'late', nowUs: context.nowUs() }, context);
   }
 
-  /** False for what is not of modes. What the peer may not say is ignored. */
+  /** False for an envelope that is not about modes. A message that the peer may not send is ignored. */
   hear(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
     const { linkModeView, linkModeSwitch, linkModeAnswer } = envelope;
     const nowUs = context.nowUs();
@@ -189,7 +189,7 @@ export class LinkModes {
     else this.#tellView(context);
   }
 
-  /** Where the way is the limit; not while a change of the mode is looked after. */
+  /** Chunks are tuned only while the path is the bottleneck and no mode change is being polled. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
     if (bytesPerSec.most === null || !this.#isLooked) return;
     const { streams } = bulk.counters();
@@ -198,7 +198,7 @@ export class LinkModes {
     if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
   }
 
-  /** A transfer of so much begins: in hybrid mode it goes as it is there soonest. */
+  /** In hybrid mode a new transfer gets the codec that delivers `bytes` soonest. */
   willSend(bytes: number, context: LinkContext): void {
     if (this.#switch.mode !== 'hybrid' || this.#carrying === null) return;
     const { least } = this.#judge.estimate().bytesPerSec;
@@ -320,7 +320,7 @@ export class LinkModes {
     this.#report(context);
   }
 
-  /** Until every stream carried a chunk under the new settings. */
+  /** Polls until every stream has carried a chunk under the new settings, or until `LOOKS_END_US`. */
   #look({ bulk, streams: { isIdle } }: Carrying, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
@@ -366,7 +366,7 @@ export class LinkModes {
     }
   }
 
-  /** A kernel without the algorithm that the mode would have takes the one that every kernel has. */
+  /** A refused congestion control falls back to `cubic`, which every kernel has. */
   #tune(bulk: BulkLink, settings: LinkSettings): string | null {
     const { congestionControl, unreadTimeoutMs } = settings;
     const { chunkBytes } = this.#chunks;

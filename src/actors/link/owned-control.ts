@@ -9,7 +9,7 @@ import type {
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 
 /**
- * Knows every channel and listener that was opened through it, so that stopping leaves none behind:
+ * A transport that tracks its channels and listeners, so that stopping leaves none behind:
  * a channel may be in a completion or in the queue of an actor that has just ended.
  */
 export class OwnedControl implements ControlTransport {
@@ -56,7 +56,7 @@ export class OwnedControl implements ControlTransport {
     });
   }
 
-  /** What opens later is closed at once. Idempotent. */
+  /** A channel or listener that opens later is closed at once. Idempotent. */
   close(): void {
     this.#closed = true;
     for (const one of [...this.#open]) one.close();

@@ -1,19 +1,19 @@
-/** What an operator's word about RDMA means for a link, out of what this host has and what the peer offers. */
+/** A link's use of RDMA, from the operator's setting, this host's devices and the peer's offer. */
 import type { RdmaWish } from '../../ports/rdma.ts';
 import type { BulkLinkCounters } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const RDMA_FEATURE = 'rdma';
-/** Knows how a card writes from region to region. */
+/** The handshake feature for region-to-region writes. */
 export const RDMA_DIRECT_FEATURE = 'rdma-direct';
 
 export interface RdmaPlan {
-  /** `auto` takes what is there; `rdma` tells where it is not. */
+  /** Both values use RDMA where available. `rdma` also reports why RDMA is unavailable. */
   readonly transport: 'auto' | 'rdma';
-  /** No link without it. */
+  /** A link without RDMA is refused. */
   readonly isRequired: boolean;
-  /** Why this host has none, or null. */
+  /** The reason why this host has no RDMA, or null. */
   readonly absent: string | null;
 }
 
@@ -22,7 +22,7 @@ interface Said {
   readonly requireTransport?: boolean;
 }
 
-/** Null: TCP. Whoever requires what this host lacks is refused here. */
+/** Null means TCP. Throws `ERR_DWCP_UNSUPPORTED` when RDMA is required and this host has none. */
 export function rdmaPlan(
   { transport = 'auto', requireTransport = false }: Said,
   absent: () => string | null,
@@ -41,7 +41,7 @@ export function rdmaPlan(
   );
 }
 
-/** What the hello offers. */
+/** The features that the hello offers. */
 export function rdmaFeatures(plan: RdmaPlan | null): readonly string[] {
   return plan !== null && plan.absent === null ? [RDMA_FEATURE, RDMA_DIRECT_FEATURE] : [];
 }
@@ -50,7 +50,7 @@ export function rdmaRequired(plan: RdmaPlan | null): readonly string[] {
   return plan?.isRequired === true ? [RDMA_FEATURE] : [];
 }
 
-/** Once both sides said hello. A reason is given only where somebody asked for what does not come about. */
+/** The handshake's outcome for RDMA. `why` is empty unless RDMA was requested and is unavailable. */
 export function agreedRdma(
   plan: RdmaPlan | null,
   peer: string,
@@ -64,7 +64,7 @@ export function agreedRdma(
   return { wish: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isDirect: false };
 }
 
-/** What a link is carried by, and why it is not what was asked for. */
+/** A link's transport, and the reason for any fallback. */
 export interface CarriedBy {
   readonly transport: 'tcp' | 'rdma' | null;
   readonly transportFallback: string | null;

@@ -1,4 +1,4 @@
-/** What a link has to tell its node, in order; a node that is busy is told later. */
+/** A link's reports to its node, in order. A busy node gets the reports later. */
 
 import type { ActorRef } from '../host/system.ts';
 import type { LinkContext } from './messages.ts';
@@ -14,7 +14,7 @@ export class LinkReports {
     this.#node = node;
   }
 
-  /** Reports that the node has not taken yet; whoever adds more keeps it bounded. */
+  /** Reports that the node has not taken yet. The caller must bound their number. */
   get waiting(): number {
     return this.#waiting.length;
   }

@@ -1,5 +1,5 @@
 /**
- * What the actors of one host tell each other. Links report to the node; the node routes envelopes
+ * The messages between a host's actors. Links report to the node; the node routes envelopes
  * to migration sessions and gives them the link's bulk half.
  */
 import type { dwcp } from '#wire';
@@ -15,17 +15,17 @@ export type LinkReport =
       readonly peer: string;
       readonly bulk: BulkLink;
       readonly link: ActorRef<LinkCommand>;
-      /** True when the peer's process is not the one of the last link: its volatile state is gone. */
+      /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
     }
-  /** `isRefusal`: the peer was reached, and is not who it was or may not be here any more. */
+  /** `isRefusal`: the peer was reached, but an identity check failed. */
   | {
       readonly type: 'linkDown';
       readonly peer: string;
       readonly error: DwcpError;
       readonly isRefusal?: boolean;
     }
-  /** The peer answers, but no bulk stream stands: told once per reason. Null when one does again. */
+  /** The peer answers, but no bulk stream is up. Sent once per reason, and with null on recovery. */
   | { readonly type: 'linkTrouble'; readonly peer: string; readonly error: DwcpError | null }
   | { readonly type: 'linkMode'; readonly peer: string; readonly status: LinkModeStatus }
   | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
@@ -44,7 +44,7 @@ export type LinkCommand =
       readonly what: 'compress' | 'streams';
       readonly done: Completion<void>;
     }
-  /** It ended, and needs no more than others do. */
+  /** The migration ended and needs no extra effort from the link any more. */
   | { readonly type: 'release'; readonly migrationId: string };
 
 export interface LinkModeStatus {

@@ -1,6 +1,6 @@
 /**
- * What an operator's word about the networks means for a link, and what a session's bulk frames are sealed with, out of
- * what its handshake found out. The measured mode has no say in either.
+ * The sealing of bulk frames. The operator's trust in the network decides the wish, and the handshake decides a
+ * session's keys. The measured mode affects neither.
  */
 import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys } from '../../ports/transport.ts';
@@ -24,11 +24,11 @@ export function sealingWish(
 interface Ends {
   readonly nodeId: string;
   readonly peer: string;
-  /** Of the control channel. */
+  /** The control channel's secret. */
   readonly secret: Uint8Array;
 }
 
-/** Null: neither side wants them sealed. Whoever took them into use wipes them. */
+/** Null when neither side wants sealed frames. The caller wipes the keys after installing them. */
 export function sessionKeys(ends: Ends, { sealing }: LinkAgreement): BulkKeys | null {
   if (sealing === null) return null;
   const { keyBits } = sealing;

@@ -1,4 +1,4 @@
-/** One control channel to a peer and what hangs on it; a new channel is a new session. */
+/** One control channel to a peer, with its state. A new channel is a new session. */
 import { dwcp } from '#wire';
 import type { BulkLink, ControlChannel } from '../../ports/transport.ts';
 import type { LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
@@ -6,7 +6,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkStreams } from './streams.ts';
 
-/** What the two sides agreed on, and the data plane that follows from it. */
+/** The handshake's agreement, and the resulting data plane. */
 export interface Established {
   readonly agreement: LinkAgreement;
   readonly bulk: BulkLink;
@@ -23,7 +23,7 @@ export class LinkSession {
   established: Established | null = null;
   /** At least one bulk stream carried our join: the node knows of the link. */
   isUp = false;
-  /** Why the last bulk stream that was tried does not stand. */
+  /** The error of the last bulk stream that failed to join. */
   trouble: DwcpError | null = null;
   /** Envelopes that came before our own side was up. */
   early: dwcp.IEnvelope[] = [];
@@ -66,7 +66,7 @@ export class LinkSession {
     this.#freshUs = this.rttUs;
   }
 
-  /** The round trip of a ping that was answered since it was last asked for. */
+  /** The round trip of a ping answered since the last call, or null. */
   takePingUs(): number | null {
     const fresh = this.#freshUs;
     this.#freshUs = null;
@@ -82,7 +82,7 @@ export class LinkSession {
     }
   }
 
-  /** The bulk link stays: a session after this one may go on with what travels on it. */
+  /** The bulk link stays open, because a later session may continue its transfers. */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
     this.channel.close();

@@ -14,7 +14,7 @@ import type { RdmaPlan } from './rdma.ts';
 import type { LinkReport } from './reports.ts';
 import { type TransportMessage, transportActor } from './transport.ts';
 
-/** What the node gives to the part of itself that keeps it connected. */
+/** The dependencies and settings of a node's links. */
 export interface LinksOptions {
   readonly nodeId: string;
   readonly peers: readonly PeerOptions[];
@@ -22,12 +22,12 @@ export interface LinksOptions {
   readonly bulk: BulkTransport;
   readonly controlListen: HostPort;
   readonly bulkListen: HostPort;
-  /** Bulk streams per peer; `auto` climbs while a further one pays. */
+  /** Bulk streams per peer. `auto` adds streams while they help. */
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
   readonly windowBytes: number;
   readonly chunkBytes: number | 'auto';
-  /** Of links that nobody forced. */
+  /** The mode of links that no operator pinned. */
   readonly mode: ModePolicy;
   readonly modeRules?: ModeRules;
   /** Absent or null: TCP carries everything. */
@@ -46,14 +46,14 @@ export interface LinksOptions {
   readonly onListening: (outcome: Outcome<ListeningPorts>) => void;
 }
 
-/** How a link with mode `auto` judges its way, and how seldom it follows. */
+/** The thresholds and rate limits for mode changes under `auto`. */
 export interface ModeRules extends ModeThresholds, ModeLimits {}
 
 export interface PeerOptions {
   readonly id: string;
-  /** Of the peer's control listener. */
+  /** The address of the peer's control listener. */
   readonly address: HostPort;
-  /** What this side wants of the frames to and from this peer; default `aes-128-gcm`. */
+  /** This side's wish for sealing frames to and from the peer; default `aes-128-gcm`. */
   readonly sealing?: SealingWish;
 }
 

@@ -28,9 +28,9 @@ export interface StreamOptions {
   readonly link: BulkLink;
   /** The stream carries chunks from now on; told again, with another id, when it came back. */
   readonly onJoined: (stream: number) => void;
-  /** It could not be made to stand; it is tried again. */
+  /** The stream failed to join and will be dialled again. */
   readonly onTrouble: (error: DwcpError) => void;
-  /** It carried chunks and failed, by damage for one; the others carry on with what it had on its way. */
+  /** A joined stream failed, by corruption for example. The other streams resend its chunks in flight. */
   readonly onLost: (error: DwcpError) => void;
 }
 
@@ -146,7 +146,7 @@ class DialledStream {
       }
       case 'closed':
         lost(event, this.#joined, this.#options, context);
-        // A stream that stood is somebody else's news; one that may not be carried as asked is told of.
+        // `lost` handles a joined stream. Only an unsupported transport also counts as trouble.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
         return;
     }
@@ -169,7 +169,7 @@ function isUnsupported(event: BulkStreamEvent): boolean {
   return event.type === 'closed' && event.error?.code === 'ERR_DWCP_UNSUPPORTED';
 }
 
-/** The peer dialled it and the link accepted its join; when it is lost the actor ends. */
+/** A stream that the peer dialled and the link accepted. The actor ends with the stream. */
 export function acceptedStream(
   options: StreamOptions & {
     readonly inbox: BulkInbox;
@@ -207,7 +207,7 @@ function lost(
 ): void {
   if (!joined || event.type !== 'closed' || event.error === null) return;
   const { error } = event;
-  // That the peer closed it is the peer's decision, and its news.
+  // A close by the peer is the peer's decision, and the peer's to report.
   if (error.errno === 'ECONNRESET') return;
   context.effect(() => options.onLost(error));
 }

@@ -1,8 +1,8 @@
 /**
  * The bulk streams of one session of a link. The side that dialled the control channel dials them;
- * the other one accepts those that prove the session's key. With `streams: 'auto'` their number is
- * steered by what each side measures of its own sending; only the dialler changes it, the other one
- * wishes.
+ * the other side accepts streams that prove the session's key. With `streams: 'auto'` each side
+ * steers the stream count by measuring its own sending. Only the dialler changes the count, so
+ * the other side sends wishes.
  */
 import type { dwcp } from '#wire';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -19,7 +19,7 @@ import { acceptedStream, dialledStream, type StreamMessage, type StreamOptions }
 export interface LinkStreamsOptions {
   readonly links: LinksOptions;
   readonly peer: PeerOptions;
-  /** Number of the session, so that news of an earlier one is not taken for ours. */
+  /** The session's number, which tells current news from an earlier session's news. */
   readonly session: number;
   readonly key: JoinKey;
   readonly bulk: BulkLink;
@@ -31,14 +31,14 @@ export interface LinkStreamsOptions {
 
 interface Lane {
   readonly ref: ActorRef<StreamMessage>;
-  /** The number that both sides know it by. */
+  /** The stream's number on both sides. */
   readonly streamIndex: number;
   stream: number | null;
 }
 
 const CONNECT_TIMEOUT_MS = 5000;
 const STREAMS_MAX = 512;
-/** How long a number of streams is kept that a further one did not improve. */
+/** The time for which the stream count rests after an extra stream did not help. */
 const AUTO_REST_US = 30_000_000;
 
 export class LinkStreams {
@@ -48,7 +48,7 @@ export class LinkStreams {
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
   #spawned = 0;
-  /** It was said that the kernel lacks the congestion control. */
+  /** The warning that the kernel lacks the congestion control has been logged. */
   #knowsKernel = false;
 
   constructor(options: LinkStreamsOptions, nowUs: number) {
@@ -131,7 +131,7 @@ export class LinkStreams {
     return this.#meter.isIdle;
   }
 
-  /** The peer measures what it sends. It may ask for anything; the bounds are ours. */
+  /** The peer wishes from measuring its own sending. This side's bounds limit any wish. */
   grant(wish: dwcp.ILinkLaneWish, context: LinkContext): void {
     if (!this.#options.dials || this.#climber === null) return;
     const reason = `${this.#options.peer.id}: ${wish.reason ?? ''}`;
@@ -140,7 +140,7 @@ export class LinkStreams {
     if (lane !== undefined) this.#drop(lane[0], reason, context);
   }
 
-  /** One more than steering would have, within the bounds; a side that does not dial wishes for it. */
+  /** Adds an extra stream, within the bounds. A side that does not dial returns a wish instead. */
   press(context: LinkContext): { wish: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;

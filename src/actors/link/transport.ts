@@ -1,4 +1,4 @@
-/** The sockets of one host: listens, and hands every caller to the link of the peer it is. */
+/** The listening sockets of one host. Each incoming connection goes to its peer's link. */
 import type {
   BulkStream,
   BulkStreamEvent,
@@ -23,16 +23,16 @@ export type TransportMessage =
   | { readonly type: 'stream'; readonly stream: BulkStream }
   | { readonly type: 'streamEvent'; readonly number: number; readonly event: BulkStreamEvent }
   | { readonly type: 'joinTimeout'; readonly number: number }
-  /** A peer from now on, or one that is reached elsewhere. */
+  /** A new peer, or a peer with a new address. */
   | { readonly type: 'meet'; readonly peer: PeerOptions }
   | { readonly type: 'part'; readonly peer: string }
   /** As `part`, a moment later: the link may still have to bring the peer the news of its removal. */
   | { readonly type: 'dismiss'; readonly peer: string }
-  /** Tells whoever listens at `address` where this host does; answered with who that is. */
+  /** Sends this host's address to the host at `address`. The answer is that host's id. */
   | {
       readonly type: 'call';
       readonly address: HostPort;
-      /** Who has to answer there; absent: any host of our authority. */
+      /** The host that must answer; absent: any host of our authority. */
       readonly peer?: string;
       readonly own: HostPort;
       readonly done: Completion<string>;
@@ -73,7 +73,7 @@ class Transport {
   readonly #calls: LinkCalls;
   #bulkPort = 0;
   #isListening = false;
-  /** Met before there was a port to tell them. */
+  /** Peers that were met before this host had a port to announce. */
   readonly #early: PeerOptions[] = [];
   #streams = 0;
   /** Links whose peer has moved to another address. */

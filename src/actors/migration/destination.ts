@@ -1,4 +1,4 @@
-/** The destination's session actor: performs what its machine decides, and reports. */
+/** The destination's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
 import type { MigrationPhase } from '../../api.ts';

@@ -1,4 +1,4 @@
-/** Envelopes from peers: to the session they are about, or they begin one, or are answered without. */
+/** The inbox routes a peer's envelope to its session, starts a session, or answers directly. */
 
 import type { dwcp } from '#wire';
 import type { MigrationMessage, MigrationTerms } from '../../protocols/migration/types.ts';
@@ -92,7 +92,7 @@ export class NodeInbox {
     context.effect(() => hypervisor.checkIncoming?.(descriptionOf(terms.value), done));
   }
 
-  /** Nothing is said of what this host has not applied, what moved on (its source applies that), or does not answer. */
+  /** No answer is sent for an unapplied commit, a silent guest, or a guest that moved on (its source applies that). */
   #answerQuery(peer: string, migrationId: string, context: NodeContext): void {
     const { id, ownership, view } = this.#options;
     const vm = ownership.list().find(({ owner, by }) => {

@@ -1,4 +1,4 @@
-/** Turns samples of a transfer into what people watch: goodput, ETA and the reason behind it. */
+/** A transfer's progress for users, from samples: goodput, ETA and the reason for the ETA. */
 import type { MigrationFault, MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { SourcePhase } from '../../protocols/migration/source.ts';

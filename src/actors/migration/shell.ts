@@ -1,4 +1,4 @@
-/** What both halves of a migration do alike: storage, the log, timers and the peer, for a pure machine. */
+/** The shell around the pure machines of source and destination: storage, the log, timers and the peer. */
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -17,7 +17,7 @@ import type { LinkCommand } from '../link/reports.ts';
 import { encodeRecordValue } from './records.ts';
 import { decodeMessage, encodeMessage } from './wire.ts';
 
-/** Node to session. Never lost: the session's mailbox is far larger than what may be under way. */
+/** Node to session. No command is lost, because the mailbox holds far more than can be in flight. */
 export type SessionCommand =
   | { readonly type: 'news'; readonly news: LinkNews }
   | { readonly type: 'cancel'; readonly done: Completion<void> }
@@ -36,18 +36,18 @@ export interface SessionLink {
   readonly bulk: BulkLink;
 }
 
-/** What a session knows of itself; the limit of its link is the node's, and what waits has no session. */
+/** A session's own status. The node adds the link's limit, and a waiting move has no session. */
 export type SessionStatus = Omit<MigrationStatus, 'maxBandwidth' | 'isWaiting'>;
 
 export type SessionLog = (what: string, reason: string) => void;
 
 export const SESSION_MAILBOX_LIMIT = 4096;
 
-/** What a session stands on, besides its own guest. */
+/** A session's dependencies, besides its guest. */
 export interface SessionParts {
   readonly storage: Storage;
   readonly ownership: Ownership;
-  /** Proposes it until it is applied, also when the session is over. */
+  /** Proposes the command until it is applied, even after the session ends. */
   readonly insist: (command: OwnershipCommand) => void;
   readonly log: SessionLog;
 }
@@ -64,7 +64,7 @@ export class MigrationShell<M> {
     this.#parts = parts;
   }
 
-  /** What the link or the peer did, for the machine; null when it is no concern of it. */
+  /** The machine's input for a link's news. Null when the news does not concern the machine. */
   translate(command: LinkNews): CommonInput | null {
     switch (command.type) {
       case 'linkUp':

@@ -1,4 +1,4 @@
-/** The source's session actor: performs what its machine decides, and reports. */
+/** The source's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
 import type { MigrationPhase, MigrationReceipt, MovedDisk } from '../../api.ts';
@@ -61,7 +61,7 @@ export interface SourceSessionOptions extends SessionParts {
   /** Bytes per second that the link lets through right now; 0 is unlimited. */
   readonly maxBandwidth: () => number;
   readonly publish: (status: SessionStatus) => void;
-  /** Called once, also when the session could not do what it wanted. */
+  /** Called once, even when the session fails. */
   readonly finished: Completion<SourceSessionResult>;
 }
 

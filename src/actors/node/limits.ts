@@ -1,6 +1,6 @@
 /**
- * What an embedder, an operator or a configuration may ask of a node; beyond it lie our assertions. Whoever
- * asks gets it back as it is meant: text that is a number as a number, a word in its own letter case.
+ * The bounds on options from embedders, operators and configurations. Values beyond them would fail assertions.
+ * Accepted values are normalised: numeric text becomes a number, and a keyword gets its canonical case.
  */
 import {
   ELECTION_MS,
@@ -97,7 +97,7 @@ const LISTEN: Forms<Address> = { host, port };
 
 const PEER: Forms<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
 
-/** Of every option that is one value. */
+/** The options that hold a single value. */
 type OneValue = Omit<StartNodeOptions, (typeof OTHERS)[number]>;
 
 export const NODE_FORMS: Forms<OneValue> = {
@@ -129,7 +129,7 @@ export const NODE_FORMS: Forms<OneValue> = {
   maxCpuPercent: whole({ min: 0, max: 6400 }),
 };
 
-/** Options that hold more than one value, or what no text can say. */
+/** Options that hold several values, or a value that has no text form. */
 const OTHERS = [
   'listen',
   'peers',
@@ -145,7 +145,7 @@ const OTHERS = [
   'onFatal',
 ] as const;
 
-/** Throws `ERR_DWCP_USAGE` that names the option and what is allowed. */
+/** Throws `ERR_DWCP_USAGE`, naming the option and its allowed values. */
 export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
   refuseMisspelt(options, OTHERS);
   const ofOneValue = acceptAll<OneValue>('', options, NODE_FORMS, ['id', 'dataDir']);
@@ -179,7 +179,7 @@ export function acceptBandwidth(bytesPerSec: number): number {
   return accept(rate, 'maxBandwidth', bytesPerSec);
 }
 
-/** What a migration may go to so that it converges, and how it is to travel. */
+/** The normalised options of a move. Throws `ERR_DWCP_USAGE` for an invalid option. */
 export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   const accepted = acceptAll('', options, MIGRATION, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
@@ -187,7 +187,7 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   return accepted;
 }
 
-/** What is undefined was not said; what has no form stays as it is. */
+/** An undefined option counts as absent. An option without a form stays unchanged. */
 function acceptAll<T extends object>(
   at: string,
   said: unknown,

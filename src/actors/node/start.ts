@@ -1,4 +1,4 @@
-/** Opens what a node is made of, starts it, and is its public face. */
+/** The start of a node from its parts, and the implementation of `DwcpNode`. */
 
 import { join } from 'node:path';
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
@@ -99,18 +99,18 @@ export interface NodeParts {
 
 export interface NodeRaftLog {
   readonly open: OpenRaftLog;
-  /** After the replica closed its log: waits until nothing of it is under way. */
+  /** Waits for the log's pending operations. The replica must have closed the log first. */
   close(): Promise<void>;
 }
 
-/** Of a group whose hosts do not trust each other; nothing is read or written before `open`. */
+/** The ports for a group whose hosts do not trust each other. Nothing is read or written before `open`. */
 export interface NodePbft {
   open(storage: Storage, identity: NodeIdentity): PbftParts;
   close(): Promise<void>;
 }
 
 export interface NodeStorage extends Storage {
-  /** Waits for what was asked, and lets another process have the directory. */
+  /** Waits for pending operations, then unlocks the directory. */
   close(): Promise<void>;
 }
 
@@ -179,10 +179,10 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
 }
 
 const WARN_EVERY_MS = 86_400_000;
-/** Not all that makes a node ready is told by an event. */
+/** Readiness is polled, because some of its conditions have no event. */
 const READY_LOOK_MS = 100;
 
-/** What is not protected is said once, where an operator reads it. */
+/** Trusted networks are logged once, so that an operator sees which links may be unencrypted. */
 function warnOfTrust(options: StartNodeOptions): void {
   const trusted = options.peers.filter((peer) => sealingWish(options, peer) === 'off');
   if (trusted.length === 0) return;
@@ -203,13 +203,13 @@ class Halt {
 }
 
 interface OpenedNode {
-  /** As they are meant: see `limits.ts`. */
+  /** The options as `limits.ts` normalised them. */
   readonly options: StartNodeOptions;
   readonly credentials: Credentials;
   readonly storage: NodeStorage;
 }
 
-/** Its peers would refuse it, and nobody would hear why. */
+/** Peers would refuse a node with another node's certificate, and nobody would learn why. */
 export function refuseOtherNode(
   { id, identity }: StartNodeOptions,
   credentials: Credentials,
@@ -222,12 +222,12 @@ export function refuseOtherNode(
   });
 }
 
-/** What can be wrong before anything runs: nothing is left behind then. */
+/** The steps that can fail before anything runs. A failure leaves nothing behind. */
 async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<OpenedNode> {
   try {
     const { listen, ...accepted } = acceptNodeOptions(said);
     const host = await promised<string>((done) => resolveHost(listen.host, done));
-    // So that native streams know them by the time a link is up.
+    // An early lookup gives native streams the peers' addresses by the time a link is up.
     for (const peer of accepted.peers) lastAddressOf(peer.host);
     const options = { ...accepted, listen: { ...listen, host } };
     const credentials = Credentials.load(options.identity);
@@ -448,7 +448,7 @@ class RunningNode implements DwcpNode {
     this.#node.view.events$.next({ type: 'identity', read: 'all' });
   }
 
-  /** Said in the log every day; at any time by `warnings`. */
+  /** Logs the `warnings` daily, and watches the revocation files. */
   watchIdentity(): void {
     const warn = (): void => {
       for (const warning of this.warnings()) this.#options.logger?.warn(warning);
@@ -482,7 +482,7 @@ class RunningNode implements DwcpNode {
     return this.stop();
   }
 
-  /** Its guests live on, as they do when it is stopped. */
+  /** The node's guests keep running, as after `stop`. */
   halt(error: DwcpError): void {
     const { events$ } = this.#node.view;
     events$.next({ type: 'fault', error });
@@ -519,7 +519,7 @@ class RunningNode implements DwcpNode {
   }
 }
 
-/** The move itself says how it ended: it may be too late to cancel it. */
+/** The move's own outcome counts, because the cancellation may come too late. */
 async function cancelled<T>(
   moved: Promise<T>,
   options: CallOptions,

@@ -7,14 +7,14 @@ import type { Completion } from '../../util/errors.ts';
 import type { GroupConsensus } from './group.ts';
 
 /**
- * The replicated word on who may run which VM, as one host sees it. Only what this host has
- * **applied** counts: no read, no time-out and no error ever lets a guest run.
+ * One host's view of the replicated record of VM owners. Only commands that this host has
+ * **applied** count: no read, no time-out and no error ever lets a guest run.
  */
 export interface Ownership {
   /**
    * Answered when this host has applied the command. Without a majority it is proposed again and
    * again; after `patienceMs` the answer is `ERR_DWCP_NO_QUORUM`, and the command may still be applied
-   * later. Null waits for ever: what a fenced guest needs. Full is `ERR_DWCP_LIMIT`.
+   * later. Null waits for ever, as a fenced guest must. Too many proposals yield `ERR_DWCP_LIMIT`.
    */
   propose(
     command: OwnershipCommand,
@@ -24,10 +24,10 @@ export interface Ownership {
   /** This host stopped its copy for good. A group without trust commits no migration before its log has that word. */
   fenced?(migrationId: string): void;
   readonly runWords?: RunWords | undefined;
-  /** As of what this host has applied, which may be old: for status, and for what only refuses. */
+  /** The state that this host has applied. The state may be old, so it suits only status and refusals. */
   get(vm: string): VmOwnership | null;
   list(): readonly VmOwnership[];
-  /** After each applied command that changed a VM, in log order; also for what a snapshot brought. */
+  /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
   onChange(listener: (vm: string, now: VmOwnership | null) => void): void;
   group(): GroupView;
 }
@@ -45,7 +45,7 @@ export interface GroupView {
   readonly term: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
-  /** Null while a leader is known; else what is missing, for people. */
+  /** The reason why no leader is known, for people; else null. */
   readonly problem: string | null;
   /** Absent from an older agent. */
   readonly consensus?: GroupConsensus;
