@@ -7,7 +7,7 @@ export interface CodecChoice {
   readonly level: number;
 }
 
-/** What a codec made of a chunk. */
+/** The result of one codec on one chunk. */
 export interface CodecRun extends CodecChoice {
   readonly encodedBytes: number;
   /** Processor time. */
@@ -35,7 +35,7 @@ export interface EncodedSample {
   readonly encodeUs: number;
   /** Processor time of one thread; codec and checks, without landing. */
   readonly decodeUs: number;
-  /** What the policy would take next. */
+  /** The policy's next choice. */
   readonly last: CodecChoice;
 }
 

@@ -42,13 +42,13 @@ export interface DiskAddon {
 
 export const DISK_SECRET_BYTES = 24;
 
-/** What an image holds: `PAGE_HASH_BYTES` for each page, keyed by the secret. */
+/** The hashes of an image: `PAGE_HASH_BYTES` for each page, keyed by the secret. */
 export interface DiskSurvey {
   readonly secret: Uint8Array;
   readonly hashes: Region;
 }
 
-/** What lets pages go by their place on a disk; for `BulkLink.shareDisk`. */
+/** An index that lets pages be sent as their place on a disk; for `BulkLink.shareDisk`. */
 export interface DiskContents {
   /** At the source, before the contents are shared: the pages from `firstPage` on have these digests. */
   note(firstPage: number, digests: Uint8Array): void;

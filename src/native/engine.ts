@@ -30,7 +30,7 @@ export interface EngineEvent {
     | 'localClosed'
     | 'drained'
     | 'return';
-  /** Of the stream, or of the transfer; `refused`: how many connections. */
+  /** The stream's or the transfer's id; for `refused`, the number of connections. */
   readonly id: number;
   readonly code: string;
   readonly message: string;
@@ -137,7 +137,7 @@ export interface SealedFrame {
   readonly tag: Uint8Array;
 }
 
-/** What seals one direction of a link's frames. See `native/crypto/sealer.h`. */
+/** The sealer of one direction of a link's frames. See `native/crypto/sealer.h`. */
 export interface FrameSealer {
   sealChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
   sealSmall(header: Uint8Array, body: Uint8Array): SealedFrame;

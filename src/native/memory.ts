@@ -73,7 +73,7 @@ export interface MemoryAddon {
 export interface CreateRegionOptions {
   readonly name: string;
   readonly sizeBytes: number;
-  /** Of the host's pool of huge pages; fails with ENOMEM where it has too few. Default: pages of 4 KiB. */
+  /** The page size of a huge page pool. Too few free pages give ENOMEM. Default: 4 KiB pages. */
   readonly hugePageBytes?: number;
 }
 
@@ -137,7 +137,7 @@ export interface OutsideOptions {
   readonly pid: number;
   /** In that process, what a region of ours has one behind the other. */
   readonly ranges: readonly { readonly address: bigint; readonly sizeBytes: number }[];
-  /** It is a hypervisor, and its guest's own page tables (KVM's) are to be spared. */
+  /** The process is a hypervisor, whose guest's own page tables (KVM's) must be spared. */
   readonly hasOwnTables: boolean;
 }
 
@@ -168,7 +168,7 @@ export function probeWriteTracking(backend: KernelTracking | 'outside'): void {
 
 let best: DirtyTrackingBackend | null = null;
 
-/** What `auto` takes on this machine, found by trying it once. */
+/** The backend that `auto` picks on this machine, probed once. */
 export function bestTracking(): DirtyTrackingBackend {
   best ??= (['pagemap-scan', 'soft-dirty'] as const).find(isTracked) ?? 'rehash';
   return best;
@@ -193,7 +193,7 @@ export function digestPages(
   return coded(() => addon.digestPages(region, firstPage, pageCount, holes));
 }
 
-/** As {@link digestPages}, of memory that is private to the process `pid`. Throws without the right to trace that process. */
+/** {@link digestPages} for the private memory of process `pid`. Throws without the right to trace that process. */
 export function digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array {
   return coded(() => addon.digestProcessPages(pid, address, pageCount));
 }

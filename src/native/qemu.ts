@@ -19,7 +19,7 @@ export interface QemuAddon {
   ) => NativeQemuTarget;
 }
 
-/** What was read of a stream, and the stream as it is written again. */
+/** The counts from reading a stream, and the stream's bytes as written again. */
 export interface QemuStreamAccount {
   readonly bytes: Uint8Array;
   readonly pages: number;
@@ -71,18 +71,18 @@ export interface QemuSourceCounters {
   /** Records of QEMU's, with bytes and of zeros. */
   readonly pages: number;
   readonly zeroPages: number;
-  /** Of the zero ones those that never were anything else, and do not travel. */
+  /** The zero pages that never held data. These pages are not sent. */
   readonly stillZeroPages: number;
   readonly dirtyPages: number;
-  /** What the shadow holds. */
+  /** The number of pages in the shadow. */
   readonly shadowPages: number;
 }
 
 export interface QemuSourceOptions {
   readonly shadow: Region;
-  /** Where QEMU will connect. */
+  /** The socket that QEMU will connect to. */
   readonly listenPath: string;
-  /** Where a carried byte stream listens. */
+  /** The socket on which a carried byte stream listens. */
   readonly controlPath: string;
   /** With so many bytes of pages to take, nothing more is read. */
   readonly backlogBytes: number;
@@ -138,9 +138,9 @@ export interface QemuTargetCounters {
 
 export interface QemuTargetOptions {
   readonly staging: Region;
-  /** Where a carried byte stream will connect. */
+  /** The socket that a carried byte stream will connect to. */
   readonly listenPath: string;
-  /** Where QEMU waits for its migration. */
+  /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
 }
 

@@ -1,4 +1,4 @@
-/** What RDMA devices this machine has, as the libraries of rdma-core see them. */
+/** This machine's RDMA devices, as the libraries of rdma-core see them. */
 import { addon } from './addon.ts';
 
 export interface RdmaPort {
@@ -7,7 +7,7 @@ export interface RdmaPort {
   readonly state: string;
   readonly mtuBytes: number;
   readonly queuePairsMax: number;
-  /** Of the network interface below: what a peer connects to. */
+  /** The addresses of the underlying network interface, which peers connect to. */
   readonly addresses: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-/** What went wrong with a file, with its errno and what the operator can do about it. */
+/** The error of a file operation, with its errno and a remedy for the operator. */
 import { DwcpError } from '../util/errors.ts';
 
 const HINTS: ReadonlyMap<string, string> = new Map([

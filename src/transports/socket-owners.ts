@@ -1,4 +1,4 @@
-/** Which user or program of this host holds a socket, as /proc tells. */
+/** The local user or program that holds a socket, according to /proc. */
 import { spawnSync } from 'node:child_process';
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import type { Place } from '../ports/local-sockets.ts';

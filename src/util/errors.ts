@@ -40,7 +40,7 @@ export type ErrorCode =
   | 'ERR_DWCP_CLOSED'; // used after it was stopped
 
 export interface DwcpErrorOptions {
-  /** What the reader can do about it, as a full sentence. */
+  /** A remedy for the reader, as a full sentence. */
   readonly hint?: string;
   readonly cause?: unknown;
   /** Linux errno name such as `ENOSPC`, where the kernel said it. */
@@ -74,5 +74,5 @@ export function failed<T = never>(error: DwcpError): Outcome<T> {
   return { ok: false, error };
 }
 
-/** What a port calls exactly once when asked work is done. Never called inside the asking call. */
+/** The callback that a port calls exactly once when work is done, never inside the asking call. */
 export type Completion<T> = (outcome: Outcome<T>) => void;

@@ -1,4 +1,4 @@
-/** What the embedder replicates. Deterministic: no clock, no chance, nothing of this host. */
+/** The embedder's replicated state machine. Deterministic: no clock, randomness or host state. */
 export interface Application {
   /** Never throws; what is wrong with a command is an answer. */
   execute(command: Uint8Array, index: number): Uint8Array;
@@ -7,7 +7,7 @@ export interface Application {
   restore(bytes: Uint8Array): void;
 }
 
-/** What a group replicates where its hosts do not trust each other: every command has an author who signed it. */
+/** A replicated state machine for hosts that do not trust each other: every command is signed by its author. */
 export interface AuthoredApplication {
   /** Never throws; what is wrong with a command is an answer. `author` is a node id. */
   execute(command: Uint8Array, author: string): Uint8Array;

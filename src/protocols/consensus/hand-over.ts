@@ -9,7 +9,7 @@ export const PBFT_HOSTS_MAX = 64;
 
 const DOMAIN = 'dwcp-hand-over-1';
 
-/** Whom a host believes in an era. */
+/** The voters that a host believes in an era. */
 export interface Regime {
   readonly era: number;
   readonly engine: EngineName;

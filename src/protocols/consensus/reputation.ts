@@ -1,6 +1,6 @@
 /**
- * What one host thinks of the others. Suspicion comes from silence, slowness and unreadable messages: it proves nothing,
- * fades, and is told to no other host. A conviction comes from evidence, and stays.
+ * One host's opinion of the others. Suspicion comes from silence, slowness and unreadable messages. Suspicion
+ * proves nothing, fades, and is told to no other host. A conviction comes from evidence, and stays.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
 

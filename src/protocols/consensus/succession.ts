@@ -23,7 +23,7 @@ import {
 } from './hand-over.ts';
 import { joined } from './sessions/table.ts';
 
-/** What an era begins with: the last state of the era before, and the certificates that lead to it. */
+/** An era's starting point: the previous era's last state, and the certificates for that state. */
 export interface Heritage {
   /** The oldest first; empty in the first era. */
   readonly chain: readonly EraCertificate[];
@@ -52,7 +52,7 @@ export type SuccessionEffect =
   | { readonly type: 'enter'; readonly heritage: Heritage };
 
 interface Peer {
-  /** As the peer said last. */
+  /** The era that the peer last reported. */
   era: number;
   /** The peer's own hand-over, checked. */
   word: EraCertificate | null;

@@ -12,7 +12,7 @@ export function compareDots([a, countA]: Dot, [b, countB]: Dot): number {
 }
 
 export class CausalContext {
-  /** By replica, in order, with a gap between any two. Without lost deltas a replica has one range. */
+  /** Sorted ranges by replica, with a gap between any two. Only lost deltas split a range. */
   readonly #ranges = new Map<string, readonly DotRange[]>();
 
   constructor(ranges: readonly DotRange[] = []) {

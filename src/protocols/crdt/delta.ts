@@ -1,4 +1,4 @@
-/** What replicas exchange: plain JSON. A whole state is a delta too. Whatever comes from outside is checked here. */
+/** Deltas, the plain JSON that replicas exchange. A whole state is a delta too. Outside input is checked here. */
 import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, type Dot, type DotRange } from './causal-context.ts';
 import type { Position } from './position.ts';

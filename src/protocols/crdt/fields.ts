@@ -29,7 +29,7 @@ export abstract class Field {
 /** Counts up and down in integers. Concurrent changes all count. */
 export class Counter extends Field {
   get value(): number {
-    // Where a delta is late, an older sum of a replica still stands beside its newest.
+    // A late delta leaves a replica's older sum beside its newest.
     const sums = new Map(this.entries('counter').map(({ dot: [id], value }) => [id, value]));
     return [...sums.values()].reduce((total, sum) => total + sum, 0);
   }

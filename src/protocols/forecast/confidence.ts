@@ -30,7 +30,7 @@ export class Confidence {
       : { low: forecast * Math.exp(-width), high: forecast * Math.exp(width) };
   }
 
-  /** What came of a forecast, once it is known. */
+  /** Records the outcome of a forecast. */
   learn(forecast: number, actual: number): void {
     const score = Math.abs(Math.log(actual / forecast));
     const width = this.#width();
@@ -50,7 +50,7 @@ export class Confidence {
   }
 }
 
-/** Of the first entry that is no less. */
+/** The index of the first entry that is at least `score`. */
 function placeOf(score: number, sorted: readonly number[]): number {
   let [low, high] = [0, sorted.length];
   while (low < high) {

@@ -23,7 +23,7 @@ export function moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs }: MoveToCom
   for (let round = 0; round < ROUNDS_MAX; round += 1) {
     const lasts = left / bytesPerSec;
     seconds += lasts;
-    // What a round of this length leaves is small enough for the pause.
+    // A round this short fits into the pause.
     if (lasts * 1000 <= maxDowntimeMs) return seconds * 1000;
     const next = dirtied(lasts);
     if (next >= left && next > (maxDowntimeMs / 1000) * bytesPerSec) return null;
@@ -32,14 +32,14 @@ export function moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs }: MoveToCom
   return null;
 }
 
-/** Of a guest that writes evenly, never more than it has. */
+/** The dirtied bytes of a guest that writes at a steady rate, capped at its memory size. */
 export function evenly(dirtyBytesPerSec: number, memoryBytes: number): MoveToCome['dirtied'] {
   return (seconds) => Math.min(memoryBytes, dirtyBytesPerSec * seconds);
 }
 
 /**
- * Of a move that runs: as if the guest wrote nothing more, and as if it wrote until the last byte. Null when it writes as fast
- * as the link carries.
+ * The time left of a running move. `low` assumes no further writes, `high` writes until the last
+ * byte. Null when the guest writes as fast as the link carries.
  */
 export function timeLeftMs(
   remainingBytes: number,

@@ -1,6 +1,6 @@
 /**
- * What a link will carry on average over the next half minute, from samples of five seconds in which it was full: with others,
- * the one who sends would be forecast. Both predictors run all the time, weighted by their errors in the last hour.
+ * A link's mean rate over the next half minute, forecast from five-second samples of a full link. Other samples
+ * would measure the sender. Both predictors run all the time, weighted by their errors in the last hour.
  */
 import type { LinkForecast } from '../../ports/placement.ts';
 import { Confidence } from './confidence.ts';
@@ -10,7 +10,7 @@ import { Ar1, Ewma, type Predictor } from './predictors.ts';
 export const SAMPLE_SECONDS = 5;
 /** Samples whose mean is forecast. */
 export const HORIZON = 6;
-/** Of an hour. */
+/** An hour of samples. */
 const ERRORS_MAX = 720;
 /** Far below what any link carries: a rate of 0 has no ratio to anything. */
 const BYTES_PER_SEC_MIN = 1;

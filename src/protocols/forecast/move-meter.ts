@@ -1,6 +1,6 @@
 /**
- * What a move reveals about its guest and its link, for the estimate of the next move. Dirty pages are taken from the move's
- * own scans: a second tracker would slow the guest down.
+ * A move's measurements of its guest and its link, for the estimate of the next move. Dirty pages
+ * are taken from the move's own scans: a second tracker would slow the guest down.
  */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 
@@ -38,7 +38,7 @@ export class MoveMeter {
   #copyingUs = 0;
   #leastLimit = Number.POSITIVE_INFINITY;
   #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
-  /** Of the second round: later rounds are too short to measure a rate. */
+  /** The rate in the second round. Later rounds are too short to measure a rate. */
   #laterRate = 0;
 
   constructor(first: MoveSample) {

@@ -14,7 +14,7 @@ export interface Predictor {
 
 const EWMA_WEIGHT = 0.3;
 const AR_SAMPLES = 60;
-/** Of two samples nobody learns how they hang together. */
+/** A couple of samples is too few to estimate their correlation. */
 const AR_SAMPLES_MIN = 5;
 
 export class Ewma implements Predictor {

@@ -41,7 +41,7 @@ export interface LinkAgreement {
   readonly features: readonly string[];
   readonly peerIncarnation: Uint8Array;
   readonly peerRestarted: boolean;
-  /** Where the peer accepts bulk streams. */
+  /** The peer's address for bulk streams. */
   readonly peerBulk: HostPort;
   /** Null when neither side wants its frames sealed. */
   readonly sealing: Sealing | null;

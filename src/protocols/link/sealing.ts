@@ -5,7 +5,7 @@
  */
 import type { Cipher } from '../../ports/encryption.ts';
 
-/** What one side wants; `off` where its operator declared the network to the peer as trusted. */
+/** One side's cipher; `off` where the operator declared the network to the peer trusted. */
 export type SealingWish = Cipher | 'off';
 
 const SEALED = 'sealed-bulk';

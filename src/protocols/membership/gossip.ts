@@ -5,7 +5,7 @@ import type { Statement } from './types.ts';
 const STATEMENTS_MAX = 64;
 
 export class Gossip {
-  /** By neighbour and by member: a newer statement takes the place of an older one. */
+  /** Unsent statements, by neighbour and member. A newer statement replaces the older. */
   #waiting = new Map<string, Map<string, Statement>>();
 
   neighboursAre(neighbours: readonly string[]): void {

@@ -1,6 +1,6 @@
 /**
- * Which links of a host stand in a large group. A link stands while either end wants it: an end that wants a link says
- * so now and then, and a link that neither end has wanted for a while is closed.
+ * Leases on a host's links in a large group. An end that wants a link renews the lease now and
+ * then. A link that neither end has wanted for a while is closed.
  */
 export type LeaseInput =
   /** `open` are the peers to which a link stands or is being tried, whichever end began it. */

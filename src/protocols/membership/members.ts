@@ -1,4 +1,4 @@
-/** What this host holds for true of every other one. */
+/** This host's view of every other host. */
 import { countHash } from './name-hash.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { Health, Statement } from './types.ts';
@@ -11,11 +11,11 @@ export interface Member {
 }
 
 const STRENGTH: Readonly<Record<Health, number>> = { alive: 0, suspect: 1, dead: 2 };
-/** Of whom nothing was said yet: whoever joined the group lived then. */
+/** A member without any statement counts as alive, because the member was alive when joining. */
 const UNHEARD: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
 
 export class Members {
-  /** By suspected host. */
+  /** Open suspicions, by suspected host. */
   readonly suspicions: Map<string, Suspicion> = new Map();
   readonly #members = new Map<string, Member>();
   #digest = 0;
@@ -59,7 +59,7 @@ export class Members {
     }
   }
 
-  /** What a host that just came does not know. */
+  /** The whole table as statements, for a host that has just arrived. */
   statements(): readonly Statement[] {
     return [...this.#members].map(([member, { health, incarnation, proof }]) => {
       // A suspicion is told by whoever has it, with its accuser.

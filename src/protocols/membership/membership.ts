@@ -176,7 +176,7 @@ export class Membership {
     this.#effects.push({ type: 'neighbours', hosts: neighbours });
   }
 
-  /** One that was taken for dead hears that, and objects. */
+  /** The greeting carries the charges, so that a peer presumed dead can object. */
   #greet(peer: string): void {
     this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#charges(peer));
     if (!this.#hasTable) this.#sendTable(peer, true);
@@ -204,7 +204,7 @@ export class Membership {
     this.#beginProbe();
   }
 
-  /** What others said meanwhile is still to be read, so nobody is blamed for having said nothing. */
+  /** Messages from the stall are still unread, so no peer is blamed for silence. */
   #overslept(lateUs: number): void {
     this.#feel(1);
     this.#probe = null;
@@ -351,7 +351,7 @@ export class Membership {
     this.#probeAt(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
   }
 
-  /** What this host holds against `host`, for it to object. */
+  /** The statements against `host`, sent so that `host` can object. */
   #charges(host: string): readonly Statement[] {
     const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];

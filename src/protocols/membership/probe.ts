@@ -20,7 +20,7 @@ export interface Probe {
   readonly intervalUs: number;
   /** Null until the target has failed to answer: most probes need no helper. */
   helpers: readonly string[] | null;
-  /** Of {@link PROBE_STEPS}, the next one. */
+  /** The next step in {@link PROBE_STEPS}. */
   step: number;
   isAnswered: boolean;
   /** A helper has heard this host. */

@@ -59,7 +59,7 @@ function around(
       const other = order[(start + way * step + order.length * step) % order.length] as string;
       const dead = isDead(other);
       if (!dead) living += 1;
-      // Of a long row of dead hosts the first few are enough to notice that they are back.
+      // The first few hosts of a long dead row are enough to notice the row's return.
       if (!dead || step <= reach) found.push(other);
     }
   }

@@ -1,4 +1,4 @@
-/** What hosts say of each other, and what the core of membership hears and asks for. */
+/** Statements about hosts, and the inputs and effects of the membership core. */
 import type { HostHealth } from '../../ports/group/group.ts';
 import type { Rings } from './rings.ts';
 
@@ -14,16 +14,16 @@ export interface Statement {
   readonly incarnation: number;
   /** The member's signature of the incarnation. Incarnation 0 needs none: every member had it. */
   readonly proof: Uint8Array | null;
-  /** Of a suspicion: who asked in vain. */
+  /** The host whose probe went unanswered; suspicions only. */
   readonly accuser?: string;
 }
 
 export type MembershipMessage = {
-  /** Of the sender, which lives as it says so. */
+  /** The sender's incarnation. Every message also shows that the sender is alive. */
   readonly incarnation: number;
   /** The proof of that incarnation; null where the receiver is known to have it. */
   readonly proof: Uint8Array | null;
-  /** Of all that the sender holds for true. */
+  /** The digest of the sender's member table. */
   readonly digest: number;
   readonly statements: readonly Statement[];
 } & (
@@ -40,7 +40,7 @@ export type MembershipMessage = {
 
 interface Asked {
   readonly sequence: number;
-  /** For whom it is asked where that is not the sender; its answer goes there. */
+  /** The host that asked for the probe and gets the answer; null for the sender. */
   readonly origin: string | null;
 }
 
@@ -67,5 +67,5 @@ export type MembershipEffect =
       readonly health: Health;
       readonly incarnation: number;
     }
-  /** Whom this host has to reach from now on. */
+  /** The hosts that this host has to reach from now on. */
   | { readonly type: 'neighbours'; readonly hosts: readonly string[] };

@@ -30,7 +30,7 @@ export function stretchesOf({ memoryBytes, pageBytes, disks = [] }: Sizes): read
   return stretches;
 }
 
-/** Which of them has this page. */
+/** The index of the stretch that holds `page`. */
 export function stretchAt(stretches: readonly Stretch[], page: number): number {
   const index = stretches.findIndex(({ endPage }) => page < endPage);
   assert(index >= 0, 'a page of the guest');

@@ -6,7 +6,7 @@ import { joined } from '../consensus/sessions/table.ts';
 const U64_BYTES = 8;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-/** As long as a file name may be, which every name here becomes somewhere. */
+/** The limit of a file name, because every name here ends up as a file name. */
 export const NAME_BYTES_MAX = 255;
 
 export class ByteWriter {

@@ -22,7 +22,7 @@ export interface LoggedDocument {
 
 /** Sizes count characters. Every snapshot holds all documents. */
 const SIZE_MAX = 8 << 20;
-/** Of one voter, whose oldest drafts make room. */
+/** The limit for each voter. The voter's oldest drafts make room. */
 const DRAFTS_SIZE_MAX = 256 << 10;
 /** Counted for each document and draft, so that empty texts are bounded too. */
 const OVERHEAD = 300;

@@ -59,7 +59,7 @@ export class HostTable {
     return this.#hosts.get(host) ?? null;
   }
 
-  /** It was a host of the group, and is none now. */
+  /** True for a former host of the group. */
   wasDismissed(host: string): boolean {
     return !this.#hosts.has(host) && this.#dismissed.some(([name]) => name === host);
   }
@@ -74,7 +74,7 @@ export class HostTable {
     return this.list().flatMap(({ host, seat }) => (seat === 'voter' ? host : []));
   }
 
-  /** Of hosts that were dismissed lately, too. Null for a number that nobody has. */
+  /** The host with this number, even if recently dismissed. Null for an unknown number. */
   hostOf(number: number): string | null {
     for (const { host, number: its } of this.#hosts.values()) if (its === number) return host;
     return this.#dismissed.find(([, its]) => its === number)?.[0] ?? null;
@@ -187,7 +187,7 @@ export class HostTable {
     this.found();
   }
 
-  /** As the group was founded: its first hosts all vote. */
+  /** Resets the table to the founders, who all vote. */
   found(): void {
     const numbers = founderNumbers(this.#founders);
     this.#hosts = new Map([...numbers].map(([host, number]) => [host, newHost(host, number)]));

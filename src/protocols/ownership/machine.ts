@@ -32,7 +32,7 @@ export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
  */
 const WITH_HOSTS = 2 ** 52;
 
-/** What the log knows of one host's data directory. */
+/** The log's record of one host's data directory. */
 export interface HostLife {
   readonly life: number;
   readonly nonce: string;

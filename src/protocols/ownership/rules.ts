@@ -1,6 +1,6 @@
 /**
- * What each command does to one VM. Conditional on (vm, epoch, migrationId) throughout: whatever is
- * late, repeated or from an earlier life changes nothing, and an aborted migration stays aborted.
+ * Each command's effect on one VM. Every rule is conditional on (vm, epoch, migrationId), so a
+ * late, repeated or earlier life's command changes nothing. An aborted migration stays aborted.
  */
 import type {
   DocumentCommand,

@@ -55,7 +55,7 @@ function changed(
 ): SeatingStep {
   const learnersOnly = changes.every(({ op }) => op === 'addLearner');
   if (learnersOnly) return { type: 'changeConfiguration', mode: 'simple', changes };
-  // Whoever is missing may come back; a configuration without a majority would decide nothing until then.
+  // A configuration without a live majority would decide nothing until the missing hosts return.
   if (!hasMajority(votersOf(hosts), isAlive)) return { type: 'wait' };
   return { type: 'changeConfiguration', mode: 'enterJoint', changes };
 }

@@ -30,7 +30,7 @@ export interface PreparedMigration {
 }
 
 /**
- * What a host has to say when the group decides: nothing, not yet (it still catches up with the log), or a vote.
+ * A host's part in the group's decisions. A learner still catches up with the log, and has no vote yet.
  */
 export type Seat = 'none' | 'learner' | 'voter';
 
@@ -51,11 +51,11 @@ export interface ReplacedHost {
   readonly isFenced: boolean;
 }
 
-/** What changes the group itself. */
+/** Commands that change the group itself. */
 export type HostCommand =
-  /** By the host, once, before its first life begins: it may run VMs from now on, and has no vote. */
+  /** A host joins once, before its first life. The host may then run VMs, and has no vote. */
   | { readonly type: 'join'; readonly host: string }
-  /** By the host: where others reach it. */
+  /** A host announces its own address. */
   | { readonly type: 'locate'; readonly host: string; readonly address: string }
   /**
    * An operator asks for a learner, the leader gives it its vote when it holds the log, and either takes a learner's
@@ -84,7 +84,7 @@ export interface Era {
   readonly cards: readonly VoterCard[];
 }
 
-/** What the next era is to be. Consents add up only where their motions are equal. */
+/** A proposal for the next era. Consents add up only where their motions are equal. */
 export interface Motion extends Pick<Era, 'engine' | 'cards'> {
   /** The host that gets a vote. */
   readonly adds: string | null;
@@ -99,12 +99,12 @@ export interface Consent {
   readonly why: string;
 }
 
-/** What ends an era. `era` is the number of the era that is meant. */
+/** Commands about ending the era whose number is `era`. */
 export type EraCommand =
   | ({ readonly type: 'consent'; readonly era: number } & Consent)
   | { readonly type: 'withdraw'; readonly era: number; readonly host: string };
 
-/** What `host` testifies about a VM under `epoch`, where hosts do not trust each other. */
+/** A statement by `host` about a VM under `epoch`, where hosts do not trust each other. */
 export interface Testimony {
   /** `fence`: the owner stopped its copy for good. `vouch`: a voter's operator knows the owner to be fenced. */
   readonly type: 'fence' | 'vouch';
@@ -148,14 +148,14 @@ export type OwnershipCommand =
   | DocumentCommand
   /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
-  /** Its guest ended on the host that owns it. A prepared migration must be aborted first. */
+  /** The VM's guest ended on its owner. A prepared migration must be aborted first. */
   | {
       readonly type: 'unregister';
       readonly vm: string;
       readonly host: string;
       readonly epoch: number;
     }
-  /** By the owner, before the first byte moves. `epoch` is the owner's present one. */
+  /** The owner prepares before the first byte moves. `epoch` is the owner's present epoch. */
   | {
       readonly type: 'prepare';
       readonly vm: string;
@@ -164,7 +164,7 @@ export type OwnershipCommand =
       readonly from: string;
       readonly to: string;
     }
-  /** By the destination alone, which holds `fenced` and every page: it owns the VM under epoch + 1. */
+  /** Only the destination commits, holding `fenced` and every page, and then owns epoch + 1. */
   | {
       readonly type: 'commit';
       readonly vm: string;
@@ -172,7 +172,7 @@ export type OwnershipCommand =
       readonly migrationId: string;
       readonly host: string;
     }
-  /** By either side of the migration. The owner stays. */
+  /** Either side of the migration may abort. The owner stays. */
   | {
       readonly type: 'abort';
       readonly vm: string;
@@ -214,7 +214,7 @@ export type OwnershipRefusal =
   | 'full'
   /** No host of the group, or none any more. */
   | 'unknownHost'
-  /** It owns a VM, or a move to it is prepared. */
+  /** The host owns a VM, or is the destination of a prepared move. */
   | 'hostInUse'
   | 'lastVoter'
   /** Only a learner gets a vote, and no voter loses it by a change of seat. */

@@ -5,7 +5,7 @@ import { primaryOf, quorumOf } from './quorum.ts';
 import { decodeStatement, voteStatement } from './statement.ts';
 import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
 
-/** What judges a message apart from its signatures: the members of the epoch and their limits. */
+/** The epoch's members and limits, which a message is checked against besides its signatures. */
 export interface Rules {
   readonly domain: Domain;
   readonly members: number;

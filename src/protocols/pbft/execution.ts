@@ -1,4 +1,4 @@
-/** What is committed runs in the order of its sequence numbers, and every few batches the state is voted on. */
+/** Committed batches run in sequence order. Members vote on the state every few batches. */
 import { decodeBatch } from './batch.ts';
 import { takeCheckpoint } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';

@@ -1,6 +1,6 @@
 /**
- * What this host asks of the group: everything that waits goes out together, signed once, and the next
- * request follows when this member has run it.
+ * This host's requests to the group. All waiting commands go out as one request, signed once. The
+ * next request follows when this member has executed the previous request.
  */
 import { assert } from '../../util/assert.ts';
 import type { Served } from './machine.ts';

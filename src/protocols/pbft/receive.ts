@@ -1,4 +1,4 @@
-/** What comes from others: read, checked against its signatures, looked at by the witness, then taken. */
+/** Incoming messages: decoded, checked against their signatures, shown to the witness, then taken. */
 
 import { decodeBatch } from './batch.ts';
 import { isEqual } from './bytes.ts';

@@ -1,4 +1,4 @@
-/** What is being signed or written before it is said. */
+/** Outgoing statements that wait for their signature or for the disk. */
 import type { Body, Said } from './types.ts';
 
 export interface Saying {

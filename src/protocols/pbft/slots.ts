@@ -1,4 +1,4 @@
-/** What is known of each sequence number in the window. */
+/** The state of each sequence number in the window. */
 import type { Certificate, Digest, MemberId, MemberSignature, Vote } from './types.ts';
 
 export interface GivenVote {
@@ -10,7 +10,7 @@ export interface GivenVote {
 export class Slot {
   /** The one proposal of the newest view in which there was one. Without a signature: the own one, not signed yet. */
   accepted: { readonly vote: Vote; readonly signature: Uint8Array | null } | null = null;
-  /** Of the highest view. */
+  /** The certificate of the highest view. */
   prepared: Certificate | null = null;
   committed: Certificate | null = null;
   readonly prepares: Map<MemberId, GivenVote> = new Map();
@@ -33,7 +33,7 @@ export class Slots {
     return this.#slots.get(sequence) ?? null;
   }
 
-  /** By sequence number. */
+  /** The slots, sorted by sequence number. */
   list(): readonly (readonly [number, Slot])[] {
     return [...this.#slots].sort(([a], [b]) => a - b);
   }
@@ -43,7 +43,7 @@ export class Slots {
   }
 }
 
-/** Of each member the vote of its newest view: what it said before says nothing any more. */
+/** Keeps each member's vote of the newest view, because older votes no longer count. */
 export function keepNewest(
   votes: Map<MemberId, GivenVote>,
   member: MemberId,

@@ -48,7 +48,7 @@ export interface Checkpoint {
   readonly chunks: readonly Digest[];
 }
 
-/** What everything older was dropped for. Without a certificate: the empty state that the group began with. */
+/** The checkpoint that replaces everything older. No certificate means the group's initial, empty state. */
 export interface Stable {
   readonly certificate: Certificate | null;
   readonly state: Uint8Array;
@@ -93,11 +93,11 @@ export class PbftState {
   // the view
   view = 1;
   active = true;
-  /** What founded the active view; null in the first. */
+  /** The NEW-VIEW that founded the active view; null in the first view. */
   newView: Signed | null = null;
-  /** What went over into the active view. */
+  /** The batches that carried over into the active view. */
   order: NewViewOrder | null = null;
-  /** Of each member the last one. */
+  /** Each member's latest VIEW-CHANGE. */
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
   newViewSaidFor = 0;
   /** The own NEW-VIEW while it is written down and not said yet: a checkpoint must not drop it from the disk. */
@@ -110,7 +110,7 @@ export class PbftState {
   stuck: string | null = null;
 
   // the order
-  /** Of the next proposal, while this member is the primary. */
+  /** The sequence number of the next proposal, while this member is the primary. */
   nextSequence = 1;
   executed = 0;
   readonly slots: Slots = new Slots();
@@ -136,7 +136,7 @@ export class PbftState {
   /** A state that is on its way here. */
   transfer: Transfer | null = null;
 
-  /** What the others said last of how far they are. */
+  /** The progress that each other member last reported. */
   readonly standings: Map<MemberId, Standing> = new Map();
 
   #effects: Effect[] = [];
@@ -231,7 +231,7 @@ export class PbftState {
     this.#replaces = true;
   }
 
-  /** What is said now rests on all that is written up to the end of this step. */
+  /** A statement made now depends on every write up to the end of this step. */
   get tokenOfStep(): number {
     return this.#token + (this.#records.length > 0 ? 1 : 0);
   }

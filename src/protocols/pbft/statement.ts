@@ -1,6 +1,6 @@
 /**
- * What is signed, as bytes and back. There is one encoding of a statement only, so that the statements
- * behind the signatures of a certificate can be made again from the vote that they share.
+ * The codec of signed statements. A statement has exactly one encoding, so that the statements
+ * behind a certificate's signatures can be rebuilt from their shared vote.
  */
 import { dwcp } from '#wire';
 import { isEqual } from './bytes.ts';
@@ -49,7 +49,7 @@ interface KnownVote {
   readonly statement: Uint8Array;
 }
 
-/** What the member signed who gave this vote. Shared: nobody writes to it. */
+/** The bytes that `member` signed for this vote. The buffer is shared and must not be changed. */
 export function voteStatement(
   domain: Domain,
   member: MemberId,
@@ -99,7 +99,7 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
   }
 }
 
-/** Where a statement claims to count; null for bytes that are none. */
+/** The domain that a statement claims; null for bytes that are no statement. */
 export function domainIn(bytes: Uint8Array): Domain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);

@@ -41,7 +41,7 @@ function takeVote(
   }
 }
 
-/** Of each host the last one: it asks again only when it has its answers. */
+/** Keeps only each host's latest request: a host asks again only after getting its answers. */
 function takeRequest(state: PbftState, member: MemberId, request: Request, said: Said): void {
   const { own } = state;
   if (member === state.self && own.outstanding?.number === request.number) {

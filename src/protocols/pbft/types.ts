@@ -6,7 +6,7 @@ export type MemberId = number;
 /** Lower-case hex of SHA-256. */
 export type Digest = string;
 
-/** What a signature counts for: the founders with their keys, and which set of members is meant. */
+/** The scope of a signature: the founders with their keys, and the epoch's set of members. */
 export interface Domain {
   readonly group: Digest;
   readonly epoch: number;
@@ -62,7 +62,7 @@ export interface Statement {
   readonly body: Body;
 }
 
-/** What members send each other. Only `said` carries somebody's word; the rest proves itself. */
+/** Messages between members. Only `said` carries a member's word; the rest proves itself. */
 export type Message =
   | Said
   | ({ readonly type: 'status' } & Standing)
@@ -96,7 +96,7 @@ export interface Standing {
   readonly executed: number;
 }
 
-/** What must be durable before what rests on it is said; a member that forgets it becomes a liar. */
+/** A record must be durable before dependent messages leave: forgetting makes a member a liar. */
 export type PbftRecord =
   | {
       readonly type: 'stable';
@@ -146,7 +146,7 @@ export type Effect =
       readonly records: readonly PbftRecord[];
       readonly replaces: boolean;
     }
-  /** What the message rests on is durable already. */
+  /** The records that the message depends on are durable already. */
   | { readonly type: 'send'; readonly to: MemberId; readonly message: Message }
   | { readonly type: 'setTimer'; readonly id: TimerId; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: TimerId }
@@ -175,14 +175,14 @@ export type Offence =
   | 'two prepares'
   | 'two commits'
   | 'two checkpoints'
-  /** Of different phases, such as a PREPARE for one batch and a COMMIT for another. */
+  /** Votes of different phases, such as a PREPARE for one batch and a COMMIT for another. */
   | 'two votes'
   | 'forgotten commit'
   | 'invalid view change'
   | 'invalid new view'
   | 'proposal against the new view';
 
-/** What the group replicates. Deterministic: no clock, no chance, nothing of this host. */
+/** The group's replicated state machine. Deterministic: no clock, randomness or host state. */
 export interface PbftApplication {
   /** Never throws; `author` signed it. */
   execute(command: Uint8Array, author: MemberId): Uint8Array;
@@ -219,7 +219,7 @@ export interface PbftOptions {
   readonly life: number;
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly application: PbftApplication;
-  /** As they were persisted. */
+  /** The records, as persisted. */
   readonly restored: readonly PbftRecord[];
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;

@@ -1,4 +1,4 @@
-/** What a group's hosts say of themselves and of their VMs, and what operators said: all that placement knows. */
+/** The whole input of placement: the hosts' reports on themselves and their VMs, and the operators' rules. */
 import {
   type GroupMove,
   type HostLimits,
@@ -13,11 +13,11 @@ export interface HostFacts extends HostLimits {
   /** For guests: what those here have, and what is promised to nobody. */
   readonly memoryBytes: number;
   readonly vms: readonly VmFacts[];
-  /** Of its configuration, such as `site` and `rack`. */
+  /** Labels from the host's configuration, such as `site` and `rack`. */
   readonly labels: Readonly<Record<string, string>>;
   /** To its peers. */
   readonly roundTripsMs: Readonly<Record<string, number>>;
-  /** What its guests' machines may be, by the names that these use; what is absent is not known. */
+  /** Supported machine properties, under the guests' names. An absent property is unknown. */
   readonly machine: Readonly<Record<string, readonly string[]>>;
   /** Plans that run from there. */
   readonly plans: readonly RunningPlan[];
@@ -47,7 +47,7 @@ export interface VmFacts {
   readonly name: string;
   readonly memoryBytes: number;
   readonly cpus: number;
-  /** As the guest reports; 0 for a guest that reports nothing. */
+  /** The rate that the guest reports; 0 for a guest that reports nothing. */
   readonly dirtyBytesPerSec: number;
   /** Why the VM cannot be moved now, for people, or null. */
   readonly held: string | null;
@@ -62,13 +62,13 @@ export interface RunningPlan {
 }
 
 export interface Cluster {
-  /** By name. */
+  /** The hosts, sorted by name. */
   readonly hosts: readonly HostFacts[];
   /** Members of the group that did not answer in time: nothing is planned with them. */
   readonly silent: readonly string[];
   /** Hosts that the planning host keeps in quarantine: VMs may leave them, and none goes there. */
   readonly quarantined?: readonly string[];
-  /** Of VMs that have some. */
+  /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
 }
 

@@ -8,7 +8,7 @@ import { MoveTally } from './move-tally.ts';
 import type { Problem, ProblemVm, Tie } from './problem.ts';
 import { TieCounts } from './tie-counts.ts';
 
-/** What a VM would break, by index of the resource or tie. */
+/** A constraint that a VM would break, with the index of the resource or tie. */
 export type Breach =
   | { readonly type: 'allowed' }
   | { readonly type: 'room'; readonly resource: number }
@@ -25,7 +25,7 @@ export class Evaluator {
   readonly loads: HostLoads;
   readonly #hosts: Int32Array;
   readonly #moves: MoveTally;
-  /** Of each VM, the ties that it has a part in. */
+  /** The ties that each VM has a part in. */
   readonly #parts: readonly (readonly Part[])[];
   #brokenTies = 0;
   #misplaced = 0;
@@ -96,7 +96,7 @@ export class Evaluator {
     return this.#vm(vm).allowed?.[host] !== 0 && this.loads.fits(vm, host);
   }
 
-  /** What `vm` would break by going to `host`. Empty: it may go there. */
+  /** The constraints that `vm` would break on `host`. Empty when the move is allowed. */
   breaches(vm: number, host: number): readonly Breach[] {
     const from = this.hostOf(vm);
     const found: Breach[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];

@@ -1,16 +1,16 @@
-/** What hosts carry, what they still could, and what their load costs. */
+/** Each host's load, its free capacity, and the cost of that load. */
 import { assert } from '../../util/assert.ts';
 import type { Problem, ProblemHost, ProblemVm } from './problem.ts';
 
 export class HostLoads {
   readonly #problem: Problem;
   readonly #resourceCount: number;
-  /** By host and resource: what the VMs there need, and with it what VMs that left still hold there. */
+  /** The VMs' needs, by host and resource. `#held` adds the amounts that departed VMs still hold. */
   readonly #load: Float64Array;
   readonly #held: Float64Array;
   readonly #costs: Float64Array;
   #cost = 0;
-  /** Of pairs of host and resource: how many are promised more than there is. */
+  /** The number of (host, resource) pairs that are promised beyond their capacity. */
   #overfull = 0;
 
   constructor(problem: Problem) {
@@ -44,13 +44,13 @@ export class HostLoads {
     return this.#load[this.#at(host, resource)] as number;
   }
 
-  /** What is free for a VM that comes. */
+  /** The capacity that is free for an arriving VM. */
   room(host: number, resource: number): number {
     const capacity = this.#host(host).capacity[resource] as number;
     return capacity - (this.#held[this.#at(host, resource)] as number);
   }
 
-  /** What it needs is free there, or is held there for it since it left. */
+  /** True if the VM's needs are free on `host`, or still held there since the VM left. */
   fits(vm: number, host: number): boolean {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
@@ -67,7 +67,7 @@ export class HostLoads {
       const at = this.#at(host, resource);
       const amount = by * (needs[resource] as number);
       this.#load[at] = (this.#load[at] as number) + amount;
-      // What moves is held where it began until all moves are over.
+      // A transient resource stays held on the VM's first host until all moves are over.
       if (first === host && this.#isTransient(resource)) continue;
       this.#overfull -= this.#isOver(host, resource);
       this.#held[at] = (this.#held[at] as number) + amount;

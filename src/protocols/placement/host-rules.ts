@@ -15,7 +15,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
   return reasons.map((reason) => ({ host: host.name, ...reason }));
 }
 
-/** What either side does not tell is found out by the preflight of the move. */
+/** A property that either side does not report is left to the move's preflight. */
 function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];

@@ -30,7 +30,7 @@ interface Place {
 }
 
 export interface JudgeOptions {
-  /** Of each host's memory; default 0.8. */
+  /** A share of each host's memory; default 0.8. */
   readonly safeShare?: number;
   /** Whose judgement: hosts that other plans empty take nothing. */
   readonly planId?: string;
@@ -43,7 +43,7 @@ export class Judge {
   readonly #places: readonly Place[];
   readonly #vmAt: ReadonlyMap<string, number>;
   readonly #ties: readonly VmTie[];
-  /** By host, why the host takes no VM at all. */
+  /** The reason why a host takes no VM at all, by host. */
   readonly #closed = new Map<string, HostRefusal>();
   readonly #reserve: ReserveTerms;
   /** The hosts that suit a VM, shared by VMs that ask for the same. */
@@ -217,7 +217,7 @@ function mismatches({ vm, rules }: Place, host: HostFacts): readonly HostRefusal
   return hostRefusals({ ...vm, held: null }, { ...rules, isPinned: false }, host);
 }
 
-/** By host, the plan that empties the host. Of two plans that began at once into each other, the lower id goes on. */
+/** The plan that empties each host. If two simultaneous plans target each other's hosts, the lower id goes on. */
 function leavingHosts(
   hosts: readonly HostFacts[],
   planId: string,

@@ -10,7 +10,7 @@ import type { Judge } from './judge.ts';
 const TOLERANCE = 0.05;
 /** One round of a person's attention; asked again, it goes on. */
 const MOVES_MAX = 100;
-/** Of the emptiest hosts, so many are tried for each VM. */
+/** The number of hosts tried for each VM, the emptiest first. */
 const TARGETS_MAX = 16;
 
 /** The share that a host may have before its load costs. */

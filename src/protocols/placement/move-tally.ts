@@ -1,4 +1,4 @@
-/** What moving itself costs, by where VMs are and where they began. */
+/** The cost of the moves themselves, from each VM's first and present host. */
 import type { Problem } from './problem.ts';
 
 export class MoveTally {

@@ -54,7 +54,7 @@ class Planner {
   readonly #demands: Demands;
   #choices: readonly Choice[] = [];
   #stays: readonly StayingVm[] = [];
-  /** By host, the length of the moves that go there so far: moves over different links run at the same time. */
+  /** The total length of the moves to each host so far. Moves over different links run at the same time. */
   readonly #queuesMs = new Map<number, number>();
 
   constructor(judge: Judge, cluster: Cluster, goal: PlanGoal) {

@@ -15,7 +15,7 @@ export interface Problem {
 export interface Resource {
   /** A VM that moves has it on both hosts, until every move is over. */
   readonly isTransient: boolean;
-  /** What each unit above a host's safety level costs. */
+  /** The cost of each unit above a host's safety level. */
   readonly loadWeight: number;
 }
 
@@ -26,7 +26,7 @@ export interface ProblemHost {
 }
 
 export interface ProblemVm {
-  /** Where it is before anything moves. */
+  /** The VM's host before any move. */
   readonly host: number;
   readonly needs: readonly number[];
   readonly moveCost: number;
@@ -45,7 +45,7 @@ export type Tie = {
 } & (
   | { readonly type: 'apart'; readonly most: number }
   | { readonly type: 'together' }
-  /** As many zones at least, or as many as there are members. */
+  /** The members span at least `least` zones, or a zone each if there are fewer members. */
   | { readonly type: 'spread'; readonly least: number }
   /** Each zone that has a member has one of `others` too. */
   | { readonly type: 'near'; readonly others: readonly number[] }

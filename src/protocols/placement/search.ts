@@ -61,7 +61,7 @@ export class Search {
     return this.#movable[this.#chance.below(this.#movable.length)] as number;
   }
 
-  /** What breaks less is better, whatever it costs. */
+  /** A placement that breaks fewer constraints is better at any cost. */
   #isWorse(broken: number, cost: number): boolean {
     const now = this.#evaluator;
     return now.broken > broken || (now.broken === broken && now.cost > cost);

@@ -47,7 +47,7 @@ export function tieReason({ type, group, zone, count }: VmTie): string {
   return `"${group}" must be spread over ${count} values of ${zone}`;
 }
 
-/** As `dwcp vm set` takes the tie. */
+/** The tie in the syntax of `dwcp vm set`. */
 export function tieName({ type, group, zone, count }: VmTie): string {
   return `${type} ${group}@${zone}${type === 'together' ? '' : `=${count}`}`;
 }

@@ -6,7 +6,7 @@
 import { assert } from '../../util/assert.ts';
 import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from './types.ts';
 
-/** What a finished write means for the replica. */
+/** The consequences of a finished write for the replica. */
 export interface Written {
   readonly token: number;
   readonly sinceUs: number;
@@ -90,7 +90,7 @@ export class DiskQueue {
     return this.#isTermDirty || this.#dirtyFrom !== null || this.#installing !== null;
   }
 
-  /** What this step owes the disk; at most one `persist`, last. */
+  /** Emits this step's disk effects: at most one `persist`, which comes last. */
   flush(source: DiskSource, effects: Effect[]): void {
     for (const chunk of this.#chunks) effects.push(chunk);
     this.#chunks.length = 0;

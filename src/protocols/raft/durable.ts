@@ -1,4 +1,4 @@
-/** What follows when the disk has caught up to a token. */
+/** The replica's work once the disk has caught up to a token. */
 import { handToStateMachine } from './apply.ts';
 import { countOwnVote } from './election.ts';
 import { advanceCommit } from './replication/commit.ts';

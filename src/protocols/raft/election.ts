@@ -47,7 +47,7 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 }
 
 export function startPreVote(state: ReplicaState): void {
-  // Its own vote counts too, so it protects the leader like everybody else: a lease may rest on it.
+  // This replica protects the leader from its own vote too: a lease may rest on that vote.
   if (state.role === 'leader' || !mayStand(state) || protectsLeader(state)) return;
   stand(state, 'preCandidate', 'no leader was heard');
   state.votes.set(state.id, true);
@@ -148,7 +148,7 @@ function becomeLeader(state: ReplicaState): void {
   }
   trackMembers(state);
   for (const peer of state.peers.values()) peer.probeFrom(state.log.lastIndex + 1);
-  // What may have been torn off is void now: this log is the group's.
+  // Any torn-off entries are void now: this log is the group's.
   state.lostEnd = null;
   appendOwn(state, { kind: 'noop' });
   replicate(state);
@@ -164,7 +164,7 @@ export function protectsLeader(state: ReplicaState): boolean {
   return state.nowUs - heardUs < state.timing.electionUs;
 }
 
-/** By what this log still has, whatever damage took from it. */
+/** Judges by the entries that this log still has, ignoring entries lost to damage. */
 function wouldElect(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
   return !state.voteDamaged && state.log.isCoveredBy(lastIndex, lastTerm);
 }

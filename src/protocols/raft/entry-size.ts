@@ -1,4 +1,4 @@
-/** What an entry counts for in every limit: its data and a share for what surrounds it. */
+/** An entry's size for every limit: its data plus an allowance for overhead. */
 import type { Entry } from './types.ts';
 
 /** Index, term, kind and framing, about; it keeps a flood of empty commands inside the limits. */

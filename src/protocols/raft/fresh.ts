@@ -1,4 +1,4 @@
-/** What a replica starts from that has no disk yet. */
+/** The initial state of a replica that has nothing on disk yet. */
 import { EMPTY_CONFIGURATION, votersOnly } from './configuration/configuration.ts';
 import type { Configuration, ReplicaId, Restored } from './types.ts';
 
@@ -7,7 +7,7 @@ export function founder(voters: Iterable<ReplicaId>): Restored {
   return fresh(votersOnly(voters));
 }
 
-/** One that joins a group: it knows nobody and waits for a leader to find it. */
+/** A joining replica knows no member, and waits to be contacted by a leader. */
 export function joiner(): Restored {
   return fresh(EMPTY_CONFIGURATION);
 }

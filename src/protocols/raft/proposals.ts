@@ -1,4 +1,4 @@
-/** What a host asks its leader to put into the log. */
+/** Proposals: entries that a host asks its leader to append. */
 import { changeConfiguration } from './configuration/change.ts';
 import { entryBytes } from './entry-size.ts';
 import { appendOwn } from './replication/leader-log.ts';

@@ -1,4 +1,4 @@
-/** What every message goes through first: whose it is, and what its term means. */
+/** The first checks of every message: its sender and its term. */
 import {
   preVoteReply,
   preVoteRequest,

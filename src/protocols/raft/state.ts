@@ -28,8 +28,8 @@ import type {
 } from './types.ts';
 
 /**
- * What must be durable before a message may leave: `term` for all that is said in a term, because a
- * replica never speaks in a term that it could forget; `all` for a promise about the log or a vote.
+ * The state that must be durable before a message leaves: `term` for any message of a term, because
+ * a replica never speaks in a term that it could forget; `all` for a log promise or a vote.
  */
 export type Durability = 'none' | 'term' | 'all';
 
@@ -40,7 +40,7 @@ function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
   return isShort ? new RaftLog(snapshot, []) : new RaftLog(base, entries);
 }
 
-/** What is received of a snapshot. `issuedBytes` are handed to the disk, not yet all durable. */
+/** The received part of a snapshot. `issuedBytes` are handed to the disk, not yet all durable. */
 export interface PartialSnapshot {
   readonly snapshot: Snapshot;
   readonly term: Term;
@@ -73,12 +73,12 @@ export class ReplicaState {
   readonly votes: Map<ReplicaId, boolean> = new Map();
   /** This campaign was asked for by the leader, so voters need not protect it. */
   isTransferCampaign = false;
-  /** It goes on only with the votes of all voters. */
+  /** The campaign goes on only with the votes of all voters. */
   isUnanimousCampaign = false;
-  /** Who of {@link votes} granted by what a damaged log still has. */
+  /** The voters in {@link votes} whose grant rests on the remains of a damaged log. */
   readonly damagedGrants: Set<ReplicaId> = new Set();
   readonly voteDamaged: boolean;
-  /** Where the log ended at most, before its end was damaged. */
+  /** The furthest position that the log may have reached before its end was damaged. */
   lostEnd: LogPosition | null;
 
   // the log

@@ -31,7 +31,7 @@ export function continueTransfer(state: ReplicaState, peer: Progress): void {
   replicateTo(state, peer);
 }
 
-/** It took too long: lead on. */
+/** A leader whose transfer passes its deadline keeps leading. */
 export function expireTransfer(state: ReplicaState): void {
   const { transfer } = state;
   if (transfer === null || state.nowUs < transfer.deadlineUs) return;

@@ -16,8 +16,8 @@ export type LogIndex = number;
 export type Term = number;
 
 /**
- * Who decides. While `votersOutgoing` is not empty the group is joint: every decision needs a
- * majority of both halves. `learnersNext` are outgoing voters that become learners on leaving.
+ * The group's members. While `votersOutgoing` is not empty the group is joint: every decision needs
+ * a majority of both halves. `learnersNext` are outgoing voters that become learners on leaving.
  */
 export interface Configuration {
   readonly voters: ReadonlySet<ReplicaId>;
@@ -31,7 +31,7 @@ export interface Configuration {
 /** An immutable record of the log. The pair (index, term) names its content for all replicas. */
 export type Entry = NoopEntry | CommandEntry | ConfigurationEntry;
 
-/** What a new leader appends first, because only an entry of its own term may be counted. */
+/** A new leader's first entry, needed because only an entry of its own term may be counted. */
 export interface NoopEntry {
   readonly kind: 'noop';
   readonly index: LogIndex;
@@ -53,7 +53,7 @@ export interface ConfigurationEntry {
   readonly configuration: Configuration;
 }
 
-/** What a replica must not forget. `commit` may lag: it is written along, never for its own sake. */
+/** The state that a replica must not forget. `commit` may lag, since it never causes a write. */
 export interface HardState {
   readonly term: Term;
   readonly vote: ReplicaId | null;
@@ -142,12 +142,12 @@ export interface AppendReply extends Addressed {
   readonly round: number;
   /** Durable and equal to the leader's log up to `matchIndex`; otherwise null. */
   readonly matchIndex: LogIndex | null;
-  /** Where it was refused: echo of `previousIndex`, and the last place where the logs may agree. */
+  /** A refusal echoes `previousIndex`, and gives the last place where the logs may agree. */
   readonly refused: {
     readonly previousIndex: LogIndex;
     readonly hintIndex: LogIndex;
     readonly hintTerm: Term;
-    /** It lost synced entries to damage: what it acknowledged before does not hold any more. */
+    /** The follower lost synced entries to damage, so its earlier acknowledgements are void. */
     readonly damaged: boolean;
   } | null;
 }
@@ -361,7 +361,7 @@ export type Effect =
       readonly type: 'readReady';
       readonly requestId: number;
       readonly index: LogIndex;
-      /** What the read really rests on: a lease read may have fallen back to `linearizable`. */
+      /** The guarantee actually given: a lease read may have fallen back to `linearizable`. */
       readonly guarantee: ReadGuarantee['kind'];
     }
   | {
@@ -450,7 +450,7 @@ export type ConfigurationRejectionCode =
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
-/** What the disk held at start. */
+/** The disk's contents at start. */
 export interface Restored {
   readonly hardState: HardState;
   /** The log begins after it. A group's founder has index 0 and the founding configuration. */
@@ -459,7 +459,7 @@ export interface Restored {
   readonly entries: readonly Entry[];
   /** (index, term) just before `entries`, where a tail is kept below the snapshot. */
   readonly compacted: { readonly index: LogIndex; readonly term: Term } | null;
-  /** What the state machine holds; at least the snapshot's index. */
+  /** The last index that the state machine holds; at least the snapshot's index. */
   readonly appliedIndex: LogIndex;
   /** A transfer that broke off: it goes on from here. */
   readonly partialSnapshot: { readonly snapshot: Snapshot; readonly receivedBytes: number } | null;

@@ -1,4 +1,4 @@
-/** What the destination's QEMU answers, followed byte by byte: a disk's handshake, and the return path of memory. */
+/** The destination QEMU's answers, followed byte by byte: a disk's handshake, and the return path of memory. */
 import type { Stage } from '../../ports/local-sockets.ts';
 
 /** Is given one byte with each `next`, and so keeps no buffer. */

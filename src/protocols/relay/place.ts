@@ -35,6 +35,6 @@ export function placeName(place: Place): string {
   return `tcp:${place.host.includes(':') ? `[${place.host}]` : place.host}:${place.port}`;
 }
 
-/** What the kernel takes for a unix socket. */
+/** The kernel's limit for the path of a unix socket. */
 const PATH_BYTES_MAX = 107;
 const RANGE_PORTS_MAX = 256;

@@ -80,7 +80,7 @@ export class RelayCore {
     const held = this.#with(peer);
     const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held.map(numberOf) })];
     for (const { connection, state, target, isEncoded, sentAll } of held) {
-      // What was said into the cut is said again.
+      // Messages that the cut may have lost are sent again.
       if (state === 'opening')
         effects.push(say(peer, { type: 'open', connection, target, isEncoded }));
       if (state === 'open' && sentAll) effects.push(say(peer, { type: 'ended', connection }));

@@ -1,4 +1,4 @@
-/** What an operator may choose of a relay, and which connections are encoded. */
+/** A relay's operator settings, and the choice of connections to encode. */
 import type { BulkPathFacts } from '../../ports/transport.ts';
 
 export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
@@ -6,7 +6,7 @@ export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
 export interface RelaySettings {
   /** Holds for connections that begin on this host, in both directions. */
   readonly encode: (typeof ENCODE_CHOICES)[number];
-  /** Of all that is sent to one peer, after encoding; 0 for no limit. */
+  /** The limit on all traffic to one peer, after encoding; 0 for no limit. */
   readonly maxBytesPerSec: number;
   /** How long a program may wait for a disk's server. The guest stands still meanwhile. */
   readonly handshakeTimeoutMs: number | 'auto';

@@ -1,4 +1,4 @@
-/** What a relay is told, what it asks for, and what two relays say to each other. */
+/** A relay's inputs and effects, and the messages between two relays. */
 import type { Stage } from '../../ports/local-sockets.ts';
 
 /** A connection that is carried: its number, drawn by the relay that took it, and the host at the other end. */
@@ -7,7 +7,7 @@ export interface Carried {
   readonly connection: number;
 }
 
-/** Where a connection leads on the other host, and whether transcoders stand at its ends. */
+/** A connection's target on the other host, and whether transcoders stand at its ends. */
 export interface Route {
   readonly target: string;
   readonly isEncoded: boolean;

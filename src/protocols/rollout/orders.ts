@@ -1,4 +1,4 @@
-/** What an operator's order makes of a roll-out. */
+/** The effect of an operator's order on a roll-out. */
 import type { RolloutOrder, RolloutPhase, RolloutTerms } from '../../ports/rollout.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { cutFor } from './buckets.ts';

@@ -10,7 +10,7 @@ import type { SeenMove } from './rollout.ts';
 const LIKELY = 1.645;
 /** Once in 4,000 times: strict enough to be asked after every move. */
 const CERTAIN = 3.5;
-/** By this share moves with the flag may fail more often. */
+/** The failure rate with the flag may exceed the rate without the flag by this much. */
 const FAILURES_TOLERATED = 0.01;
 
 export interface Verdict {
@@ -67,7 +67,7 @@ function failureDeviation(on: Arm, off: Arm): number {
   return Math.sqrt(share * (1 - share) * (1 / on.count + 1 / off.count));
 }
 
-/** By how many standard deviations values of `a` exceed values of `b` more often than chance has it. */
+/** The Mann-Whitney z-score, in standard deviations: positive when `a` tends to exceed `b`. */
 function rankScore(a: readonly number[], b: readonly number[]): number {
   let lead = 0;
   for (const x of a) for (const y of b) lead += Math.sign(x - y) / 2;

@@ -1,4 +1,4 @@
-/** What the core of host records hears, says and asks for. */
+/** The inputs, messages and effects of the core of host records. */
 import type { RecordVersion, SignedRecord } from './record-table.ts';
 
 export interface TravellingRecord extends SignedRecord {
@@ -27,7 +27,7 @@ export type RecordInput =
   | { readonly type: 'hosts'; readonly hosts: ReadonlySet<string> }
   /** The hosts that a message would reach. */
   | { readonly type: 'peers'; readonly peers: readonly string[] }
-  /** What this host has to say now. Only a `body` that `isNews` is written before the next renewal. */
+  /** This host's current record. Only a `body` that `isNews` is written before the next renewal. */
   | { readonly type: 'round'; readonly body: Uint8Array; readonly isNews: boolean }
   | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };
 

@@ -27,9 +27,9 @@ export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uin
 
 export interface ReadWrites {
   readonly records: readonly Uint8Array[];
-  /** Where the last whole record ends. */
+  /** The byte offset at which the last whole record ends. */
   readonly endsAt: number;
-  /** What follows is more than a last write that was cut short. */
+  /** The bytes after `endsAt` are more than a torn last write. */
   readonly isDamaged: boolean;
 }
 

@@ -34,7 +34,7 @@ export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
           (next) =>
             disk.remove(name, next),
       );
-      // What was cut short is cut off: what comes next would stand behind it.
+      // A torn write is truncated, or new records would land behind the torn bytes.
       const cut: Step = (next) => disk.truncate(last.name, outcome.value.endsAt, next);
       steps([...older, cut], (tidied) => done(tidied.ok ? outcome : tidied));
     });
@@ -70,7 +70,7 @@ class FilePbftLog implements PbftLog {
   readonly #disk: Disk;
   #file: number;
   #endsAt: number;
-  /** What waits while the disk is busy shares one sync; `#replaces`: it takes the place of all before. */
+  /** Writes that queue behind a busy disk share one sync. `#replaces`: they replace the whole log. */
   #waiting: Waiting[] = [];
   #replaces = false;
   #isBusy = false;
@@ -83,7 +83,7 @@ class FilePbftLog implements PbftLog {
 
   write(records: readonly PbftRecord[], replaces: boolean, done: Completion<void>): void {
     if (replaces) {
-      // What waits is in it, so whoever waits for that is served with it.
+      // The replacement covers the waiting records, so its write completes their callers too.
       this.#waiting = this.#waiting.map((each) => ({ ...each, records: [] }));
       this.#replaces = true;
     }

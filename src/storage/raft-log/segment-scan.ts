@@ -22,7 +22,7 @@ import { corrupt } from './log-error.ts';
 
 export interface ScannedSegment {
   readonly batches: readonly Batch[];
-  /** Where the next batch goes, or where the damage begins. */
+  /** The offset of the next batch, or of the start of the damage. */
   readonly end: number;
   /** The synced length of the file. Zeros beyond this length may be lost. */
   readonly fileBytes: number;

@@ -18,7 +18,7 @@ import { type Step, steps } from './steps.ts';
 
 export interface SegmentEnd {
   readonly sequence: number;
-  /** Where the next batch goes. */
+  /** The byte offset of the next batch. */
   readonly offset: number;
   readonly fileBytes: number;
   readonly nextBatch: number;

@@ -49,7 +49,7 @@ export function encodeSessionCommand(command: SessionCommand): Uint8Array {
   return bytes;
 }
 
-/** Where many go to the log at once they share one buffer. */
+/** Writes at offset `at`, so that commands which go to the log together can share a buffer. */
 export function putRunCommand(bytes: Uint8Array, at: number, command: RunCommand): void {
   bytes[at] = RUN;
   putU64(bytes, at + 1, command.session);
@@ -88,7 +88,7 @@ export function sequenceIn(session: number, bytes: Uint8Array): number | null {
   return getU64(bytes, 1) === session ? getU64(bytes, 9) : null;
 }
 
-/** What a command's bytes grow by. */
+/** The bytes that a session adds to each command. */
 export const SESSION_OVERHEAD_BYTES: number = RUN_HEADER_BYTES;
 
 export function putU64(bytes: Uint8Array, at: number, value: number): void {

@@ -39,7 +39,7 @@ export function accuse(
   }
 }
 
-/** What the primary said, or a backup says that it said, beside what else it said for the same place. */
+/** Compares a proposal, heard directly or through a backup, with the primary's others for that slot. */
 export function suspectProposal(
   state: PbftState,
   from: MemberId,

@@ -73,7 +73,7 @@ export function isContradiction(a: Vote, b: Vote): boolean {
   return a.view === b.view && a.sequence === b.sequence && a.digest !== b.digest;
 }
 
-/** Whoever sent a COMMIT had the certificate, and takes it into every later view until a checkpoint covers it. */
+/** A COMMIT's sender had the certificate, which every later view must get until a checkpoint covers the slot. */
 export function isForgotten(
   commit: Vote,
   { view, stable, prepared }: Extract<Body, { type: 'viewChange' }>,

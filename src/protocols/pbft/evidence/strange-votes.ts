@@ -15,7 +15,7 @@ export function shareIfStrange(state: PbftState, body: Body, signed: Signed): vo
   if (accepted !== null && isContradiction(accepted.vote, body.vote)) share(state, signed);
 }
 
-/** What came before the proposal was accepted. */
+/** Shares the contradicting votes that arrived before the proposal was accepted. */
 export function shareStrangeVotes(state: PbftState, { accepted, prepares, commits }: Slot): void {
   if (accepted === null) return;
   for (const [type, votes] of [['prepare', prepares] as const, ['commit', commits] as const]) {

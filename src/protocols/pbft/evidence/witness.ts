@@ -1,6 +1,6 @@
 /**
- * What each member signed, kept until it is too old to contradict anything: whoever says two things that
- * no honest member says both of is convicted as soon as the second one is heard, by whatever way.
+ * Each member's signed statements, kept until too old to contradict anything. A member is convicted
+ * as soon as the second of two contradicting statements arrives, by any route.
  */
 
 import { primaryOf } from '../quorum.ts';
@@ -8,7 +8,7 @@ import { voteStatement } from '../statement.ts';
 import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from '../types.ts';
 import { isContradiction, isForgotten } from './evidence.ts';
 
-/** Of one member for one place: a liar cannot fill memory with views that never were. */
+/** The limit for each member and slot, so that a liar cannot fill memory with invented views. */
 const VOTES_MAX = 96;
 /** In place of a member: proposals that anybody says the primary signed, unchecked. */
 const CLAIMED = 0;
@@ -24,7 +24,7 @@ export class Witness {
   readonly #members: number;
   /** Sequence numbers that are remembered below the newest stable checkpoint. */
   readonly #horizon: number;
-  /** By sequence number, then by member; the oldest first. */
+  /** Votes by sequence number, then by member; the oldest first. */
   readonly #votes = new Map<number, Kept[][]>();
   readonly #viewChanges = new Map<MemberId, { viewChange: ViewChange; signed: Signed }>();
 
@@ -34,7 +34,7 @@ export class Witness {
     this.#horizon = horizon;
   }
 
-  /** What convicts the member together with its new word, or null. */
+  /** Returns the earlier statement that convicts the member together with `signed`, or null. */
   heard(member: MemberId, body: Body, signed: Signed): Signed | null {
     if (body.type === 'viewChange') {
       this.#viewChanges.set(member, { viewChange: body, signed });

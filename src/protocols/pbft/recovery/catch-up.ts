@@ -87,7 +87,7 @@ export function takeStanding(state: PbftState, from: MemberId, standing: Standin
     send(state, from, { type: 'stable', certificate, chunks });
   }
   if (standing.executed < state.low) return;
-  // What is on its way need not be sent again.
+  // A member that still advances has messages in flight, which need no resending.
   if (before !== undefined && before.executed !== standing.executed) return;
   const first = standing.executed + 1;
   for (let sequence = first; sequence < first + SENT_AT_ONCE; sequence += 1) {

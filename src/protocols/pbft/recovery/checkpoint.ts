@@ -12,7 +12,7 @@ export function chunksOf(state: Uint8Array, chunkBytes: number): readonly Uint8A
   return chunks;
 }
 
-/** Of a state whose chunks have these digests. */
+/** The root digest of a state whose chunks have these digests. */
 export function rootOf(digest: (bytes: Uint8Array) => Digest, chunks: readonly Digest[]): Digest {
   return digest(new TextEncoder().encode(chunks.join('\n')));
 }
@@ -32,7 +32,7 @@ export function takeCheckpointVote(
   signature: Uint8Array,
 ): void {
   const { sequence, digest } = vote;
-  // Whoever is further behind than that is told of the certificate.
+  // A member that lags further behind gets the certificate instead.
   if (sequence <= state.low || sequence > state.low + 2 * state.limits.window) return;
   let votes = state.checkpointVotes.get(sequence);
   if (votes === undefined) {

@@ -12,7 +12,7 @@ export interface Transfer {
   readonly received: Map<Digest, Uint8Array>;
   /** The own state is not what a quorum has: nothing more is built on it. */
   readonly isOfDamagedState: boolean;
-  /** Who is asked; another one after a while without an answer. */
+  /** The member being asked. Another member is asked after a while without an answer. */
   source: MemberId;
 }
 

@@ -1,4 +1,4 @@
-/** What goes over into a new view: a pure function of the VIEW-CHANGEs that founded it. */
+/** The batches that carry over into a new view: a pure function of the founding VIEW-CHANGEs. */
 import type { SignedViewChange } from '../certificate.ts';
 import type { Certificate, Digest, Vote } from '../types.ts';
 

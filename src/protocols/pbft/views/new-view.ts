@@ -6,7 +6,7 @@ import type { PbftState } from '../state.ts';
 import type { Signed } from '../types.ts';
 import { orderOf } from './new-view-order.ts';
 
-/** Its signatures, and those inside, were checked. */
+/** The caller has checked the NEW-VIEW's signatures, including the nested signatures. */
 export function takeNewView(
   state: PbftState,
   view: number,
@@ -47,7 +47,7 @@ export function enter(
   return true;
 }
 
-/** By the primary: what went over and was not proposed in this view yet, perhaps since it crashed before. */
+/** The primary proposes the carried-over batches that this view still lacks, perhaps after a crash. */
 export function proposeAgain(state: PbftState): void {
   if (!state.isPrimary || state.order === null) return;
   const { view, order } = state;

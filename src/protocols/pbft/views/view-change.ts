@@ -59,11 +59,11 @@ export function takeViewChange(state: PbftState, taken: SignedViewChange): void 
   considerViews(state);
 }
 
-/** What the VIEW-CHANGEs that are here ask for: found the view, or hurry its primary. */
+/** Acts on the VIEW-CHANGEs received so far: founds the view, or hurries its primary. */
 function considerViews(state: PbftState): void {
   if (state.active) return;
   const all = [...state.viewChanges.values()];
-  // Who is further on has left the view before, too.
+  // A member in a later view has left the previous view, too.
   const gone = all.filter(({ viewChange }) => viewChange.view >= state.view);
   if (gone.length >= state.quorum && state.timedView < state.view) {
     state.timedView = state.view;

@@ -1,4 +1,4 @@
-/** What a move asks of the network, from all that hosts have measured of its guest and its link. */
+/** A move's demand on the network, from the hosts' measurements of its guest and its link. */
 import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
 import { evenly, moveMs } from '../../forecast/duration.ts';
 import type { GuestProfile } from '../../forecast/move-meter.ts';

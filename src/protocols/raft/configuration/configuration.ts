@@ -1,4 +1,4 @@
-/** Who is in the group, and in which part of it. */
+/** The group's members and their roles. */
 import type { Configuration, ReplicaId } from '../types.ts';
 
 const NOBODY: ReadonlySet<ReplicaId> = new Set();

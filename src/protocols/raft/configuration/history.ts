@@ -1,6 +1,6 @@
 /**
- * Which configuration holds where in the log. The newest one in the log counts, committed or not;
- * a truncated one gives way to the one before it.
+ * The configurations along the log. The newest configuration counts, committed or not. Truncating a
+ * configuration restores its predecessor.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Configuration, Entry, LogIndex } from '../types.ts';

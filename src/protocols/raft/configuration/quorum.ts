@@ -1,6 +1,6 @@
 /**
- * What a majority agrees on, of one set of voters or, while the group is joint, of both halves.
- * An empty half constrains nothing, so that a plain configuration is a joint one with one half.
+ * Majorities of one set of voters or, while the group is joint, of both halves. An empty half
+ * constrains nothing, so a plain configuration is a joint configuration with one half.
  */
 import type { Configuration, ReplicaId } from '../types.ts';
 
@@ -35,7 +35,7 @@ export function voteResult(
   return incoming === 'lost' || outgoing === 'lost' ? 'lost' : 'pending';
 }
 
-/** Of the call that is under way; `measure` asks for no other. */
+/** Scratch space of `majorityValue`. Sharing is safe because `measure` never re-enters. */
 const descending: number[] = [];
 
 function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) => number): number {

@@ -1,7 +1,7 @@
 /**
- * What a majority holds durably is committed, if the entry is of the leader's own term: counting
- * copies of an older term's entry proves nothing (Raft, section 5.4.2). What hangs on a commit
- * follows here: the state machine, reads that waited, and the next step of a membership change.
+ * An entry of the leader's own term is committed once durable on a majority. Counting copies of an
+ * older term's entry proves nothing (Raft, section 5.4.2). A commit then advances the state
+ * machine, waiting reads, and any membership change.
  */
 import { handToStateMachine } from '../apply.ts';
 import { changeConfiguration } from '../configuration/change.ts';
@@ -53,7 +53,7 @@ function continueMembershipChange(state: ReplicaState): void {
     }
     return;
   }
-  // It led until the entry that removes it was committed by the others (thesis, 4.2.2).
+  // A removed leader leads until the others have committed the removal (thesis, 4.2.2).
   if (!isVoter(configuration, state.id)) {
     handOver(state);
     becomeFollower(state, state.term, null, 'no voter any more');

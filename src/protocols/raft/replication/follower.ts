@@ -1,4 +1,4 @@
-/** What a leader says to its followers: entries, heartbeats, and "take over". */
+/** The follower's handling of the leader's messages: entries, heartbeats, and "take over". */
 import { assert } from '../../../util/assert.ts';
 import { heal } from '../damage.ts';
 import { startElection } from '../election.ts';
@@ -21,7 +21,7 @@ export function appendRequest(state: ReplicaState, message: AppendRequest): void
   const { log } = state;
   const { previousIndex, previousTerm, entries } = message;
   if (previousIndex < state.commit) {
-    // What is committed is equal everywhere: let the leader go on behind it.
+    // Committed entries are equal everywhere, so the leader may go on after the commit index.
     return acknowledge(state, message, state.commit);
   }
   if (!log.matches(previousIndex, previousTerm)) return refuse(state, message);

@@ -1,4 +1,4 @@
-/** What followers answer their leader. */
+/** The leader's handling of its followers' replies. */
 
 import { releasePinned } from '../snapshots/pins.ts';
 import { resumeTransfer, snapshotProgress } from '../snapshots/transfer.ts';
@@ -55,7 +55,7 @@ function refused(
   refusal: NonNullable<AppendReply['refused']>,
 ): void {
   const { previousIndex, hintIndex, hintTerm, damaged } = refusal;
-  // Its promise of an earlier life is void; what it counted for is counted again as it comes.
+  // A damaged follower's earlier acknowledgements are void. Entries count again once acknowledged.
   if (damaged) peer.matchIndex = Math.min(peer.matchIndex, hintIndex);
   if (peer.state === 'snapshot' || previousIndex <= peer.matchIndex) return;
   if (peer.state === 'probe' && previousIndex !== peer.nextIndex - 1) return;

@@ -49,7 +49,7 @@ export class Progress {
     return this.state === 'snapshot' || this.inflights.isFull;
   }
 
-  /** It holds everything up to `index`. True when that is news. */
+  /** Records that the follower holds every entry up to `index`. True when `matchIndex` grew. */
   acknowledge(index: LogIndex): boolean {
     const isNews = index > this.matchIndex;
     this.matchIndex = Math.max(this.matchIndex, index);

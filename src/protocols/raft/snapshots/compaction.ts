@@ -35,7 +35,7 @@ function discardOvertaken(
   state.emit({ type: 'discardSnapshot', snapshot, received: false });
 }
 
-/** Whoever is being sent an older snapshot will need the entries above it. */
+/** A follower that is receiving an older snapshot will need the entries above that snapshot. */
 export function compact(state: ReplicaState): void {
   const { log, limits, snapshot } = state;
   let through = snapshot.index - limits.keptTailEntries;

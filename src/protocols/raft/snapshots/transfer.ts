@@ -61,8 +61,8 @@ export function snapshotProgress(
 }
 
 /**
- * It cannot be read here any more, or the follower threw it away, since its bytes were not what its name
- * says: those here may be damaged. The newest one may be another.
+ * The snapshot is unreadable here, or the follower discarded bytes that did not match their name.
+ * The local copy may be damaged. A newer snapshot may exist by now.
  */
 function beginAnew(state: ReplicaState, peer: Progress): void {
   peer.probeFrom(peer.matchIndex + 1);

@@ -27,9 +27,9 @@ const HALF_ID = 2 ** 24;
 export class BulkState {
   readonly #self: string;
   readonly #around: Surroundings;
-  /** By the name of the state. */
+  /** Chains, by the name of the state. */
   readonly #chains = new Map<string, Chain>();
-  /** By {@link keyOf}. */
+  /** Fetches, by {@link keyOf}. */
   readonly #fetches = new Map<string, Fetch>();
   readonly #supply: Supply;
   #isBeating = false;

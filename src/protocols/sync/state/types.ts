@@ -1,4 +1,4 @@
-/** What the core of bulk state hears, says and asks for. */
+/** The inputs, messages and effects of the core of bulk state. */
 import type {
   ChunkTransfer,
   LandingEvent,
@@ -79,7 +79,7 @@ export type StateEffect =
       readonly outcome: Outcome<readonly StateProgress[]>;
     };
 
-/** What the parts of the core share during a step. */
+/** The context that the parts of the core share during a step. */
 export interface Surroundings {
   nowUs: number;
   readonly effects: StateEffect[];

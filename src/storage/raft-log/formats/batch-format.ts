@@ -104,7 +104,7 @@ export function readBatchHeader(
   return from.failed ? null : header;
 }
 
-/** Where the batch would end by its header. */
+/** The offset at which the batch ends according to its header. */
 export function batchEnd(offset: number, { bodyBytes }: BatchHeader): number {
   return sectorEnd(offset + BATCH_HEADER_BYTES + bodyBytes);
 }
