@@ -52,7 +52,7 @@ Napi::Value ContentCacheWrap::Keep(const Napi::CallbackInfo& info) {
   try {
     region = RegionWrap::From(info[0]).region();
   } catch (const Napi::Error&) {
-    // It was closed: there is nothing left to keep.
+    // The region was closed, so nothing is left to keep.
     return Napi::Boolean::New(info.Env(), false);
   }
   const bool kept = filler_ != nullptr && filler_->Keep(std::move(region));

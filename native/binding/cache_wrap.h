@@ -1,4 +1,4 @@
-// JavaScript's handle of a content cache: the store and what fills it.
+// JavaScript's handle of a content cache: the store and its filler.
 #pragma once
 #include <napi.h>
 

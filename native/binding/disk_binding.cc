@@ -31,7 +31,7 @@ class Work final : public Napi::AsyncWorker {
   using Answer = std::function<Napi::Value(Napi::Env)>;
   Work(const Napi::Function& done, std::function<void()> run, Answer answer)
       : AsyncWorker(done), run_(std::move(run)), answer_(std::move(answer)) {}
-  // What is passed stays alive until the answer.
+  // The object stays alive until the answer.
   void Hold(const Napi::Object& object) { held_ = Napi::Persistent(object); }
 
  private:
@@ -120,7 +120,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     return new Work(done.As<Napi::Function>(), run, [](Napi::Env env) { return env.Undefined(); });
   }
 
-  // Of (firstPage, pageCount, ...).
+  // The end page for the arguments (firstPage, pageCount, ...). Throws RangeError beyond the disk.
   uint64_t EndOf(const Napi::CallbackInfo& info) const {
     const uint64_t first = Wide(info[0]), count = Wide(info[1]), all = image_->page_count();
     if (first <= all && count <= all - first) return first + count;
@@ -251,7 +251,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     work->Queue();
   }
 
-  // Connected by whoever reads first, since that blocks.
+  // The first read connects, because connecting blocks.
   static std::shared_ptr<disk::DiskReader> Reader(State* state) {
     {
       std::lock_guard<std::mutex> lock(state->mutex);
@@ -268,7 +268,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
 
   void Close(const Napi::CallbackInfo&) { Cancel(); }
 
-  // Whoever reads fails; the connection goes with the last of them.
+  // Reads in progress fail. The connection closes with the last read.
   void Cancel() {
     std::lock_guard<std::mutex> lock(state_->mutex);
     state_->closed = true;

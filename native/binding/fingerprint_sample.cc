@@ -17,7 +17,7 @@ namespace {
 // One pass over a small sample is too short to be told from noise.
 constexpr size_t kBytesWanted = 256u << 20;
 
-// Processor time of this thread: what else runs on the machine is no figure of a kernel.
+// Processor time of this thread, so that other load on the machine stays out of the figures.
 uint64_t ThreadNs() {
   timespec now;
   clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
@@ -34,7 +34,7 @@ uint64_t Timed(const uint8_t* pages, size_t count, Each each) {
   return ThreadNs() - start_ns;
 }
 
-// What the encoder of a sender does with each page before any codec: zero scan, copy, digest, and
+// The encoder's work on each page before any codec: zero scan, copy, digest, and
 // whatever the filter asks for.
 class Encoding {
  public:
@@ -76,7 +76,7 @@ Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   Encoding with(&peer);
   uint64_t raw_ns = 0, hash_ns = 0, both_ns = 0, sum = 0;
   const size_t rounds = std::max<size_t>(1, kBytesWanted / std::max<size_t>(1, bytes.ByteLength()));
-  // In turns: what else the machine does meanwhile falls on all of them.
+  // The passes alternate, so that other load on the machine affects all passes alike.
   for (size_t round = 0; round < rounds; round++) {
     raw_ns += without.Run(bytes.Data(), count);
     hash_ns += Timed(bytes.Data(), count,
@@ -93,7 +93,7 @@ Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   set("fingerprintNs", hash_ns / rounds);
   set("bothNs", both_ns / rounds);
   set("strongNs", strong_ns);
-  // Somebody has to look at what was computed, or nothing is.
+  // The checksum keeps the compiler from removing the measured work.
   set("checksum", sum % 1024);
   return out;
 }

@@ -1,4 +1,4 @@
-// What it costs to find out which pages a peer has already, for `bench encoding`.
+// The cost of finding out which pages a peer already has, for `bench encoding`.
 #pragma once
 #include <napi.h>
 

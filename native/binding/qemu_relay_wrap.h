@@ -1,4 +1,4 @@
-// JavaScript's handles of the two ends of a QEMU migration: which pages, never what is in them.
+// JavaScript's handles of the two ends of a QEMU migration: page numbers, never page contents.
 #pragma once
 #include <napi.h>
 

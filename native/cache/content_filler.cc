@@ -49,7 +49,7 @@ void ContentFiller::Stop() {
 }
 
 void ContentFiller::Run() {
-  // Of this thread alone, on Linux.
+  // Linux applies the priority to this thread alone.
   setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), kNiceness);
   std::unique_lock<std::mutex> lock(mutex_);
   while (!stopping_) {
@@ -69,7 +69,7 @@ void ContentFiller::Run() {
   }
 }
 
-// The guest may run on: each page is copied, and what is stored is what the copy is.
+// The guest may still run, so each page is copied first. The copy is hashed and stored.
 void ContentFiller::Store(const Region& region) {
   alignas(4096) uint8_t copy[kPageBytes];
   for (uint64_t page = 0; page < region.page_count(); page++) {

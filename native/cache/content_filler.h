@@ -23,7 +23,7 @@ class ContentFiller {
   // False when so many wait that this one is left out.
   bool Keep(std::shared_ptr<Region> region);
   bool busy();
-  // At once, with what is stored so far.
+  // Stops at once. Pages stored so far stay.
   void Stop();
 
  private:

@@ -1,5 +1,5 @@
-// What names contents among the hosts of one tenant. All of it follows from a secret of theirs:
-// whoever lacks it can neither tell from a hash what a page is, nor make a page for a hash.
+// The keys that name contents among one tenant's hosts, all derived from the tenant's secret.
+// The secret is needed both to recognise a page by its hash and to make a page for a hash.
 #pragma once
 #include <array>
 #include <cstddef>

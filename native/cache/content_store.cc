@@ -83,7 +83,7 @@ struct ContentStore::Segment {
   int index_fd = -1;  // only while it is appended to
   uint32_t slots = 0;
   uint64_t used = 0;
-  // Of each slot the first word of the hash and the short fingerprint.
+  // A slot's first hash word and short fingerprint.
   struct Held {
     uint64_t prefix;
     uint32_t fingerprint;
@@ -186,7 +186,7 @@ void ContentStore::LoadSegment(uint64_t id) {
     unlink(pages_path.c_str());
     return;
   }
-  // What the files occupy, holes and torn ends included.
+  // The slot count covers the whole files, holes and torn ends included.
   const uint64_t index_bytes = bytes.size();
   segment->slots = static_cast<uint32_t>(std::max(
       pages_bytes / kPageBytes + 1, (index_bytes - kSegmentHeaderBytes) / kSegmentEntryBytes + 1));
@@ -330,7 +330,7 @@ void ContentStore::Summarise() {
   std::vector<std::shared_ptr<Segment>> segments;
   {
     std::lock_guard<std::mutex> lock(mutex_);
-    // The newest first: they are what is told when there are too many.
+    // The newest segments go first, so that a full summary leaves out the oldest pages.
     for (auto at = segments_.rbegin(); at != segments_.rend(); ++at) segments.push_back(at->second);
   }
   std::vector<uint32_t> fingerprints;

@@ -1,6 +1,6 @@
 // Pages by their keyed hash, on disk, within a bound: segments that are only appended to and thrown
-// away whole, the least used first. Nothing is synced: what a crash tears is found by its hash, and
-// is then a page that is not here.
+// away whole, the least used first. Nothing is synced: a page torn by a crash fails its hash check
+// and counts as absent.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -43,8 +43,8 @@ class ContentStore final : public ContentSource {
   void Landed(const uint8_t*, PageDigest) override {}
   // Is it here? Then its segment counts as used.
   bool Has(const ContentHash& hash);
-  // By one thread at a time. What is here is not stored again. False when the disk does not take
-  // it.
+  // Only one thread may append at a time. A page already held is not stored again. False when the
+  // write to disk fails.
   bool Append(const uint8_t* page, const SegmentEntry& entry);
   // As of the last Summarise.
   std::shared_ptr<const ContentSummary> summary();

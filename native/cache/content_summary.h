@@ -1,4 +1,4 @@
-// What a store holds, as its peer is told: the upper halves of the fingerprints, sorted, as the
+// A store's summary for the peer: the upper halves of the fingerprints, sorted, encoded as the
 // gaps between them, in pieces that each stand alone. Two bytes per page at half a million pages.
 #pragma once
 #include <cstddef>
@@ -9,7 +9,7 @@
 
 namespace dwcp {
 
-// 4 MiB in all is what two million pages take, 8 GiB of them.
+// Two million pages (8 GiB) make a summary of 4 MiB.
 constexpr size_t kSummaryPagesMax = 1u << 21;
 
 struct ContentSummary {
@@ -21,9 +21,9 @@ inline uint32_t ShortFingerprint(uint64_t fingerprint) {
   return static_cast<uint32_t>(fingerprint >> 32);
 }
 
-// Sorts what it is given; what does not fit is left out.
+// Sorts `fingerprints` in place. Fingerprints that do not fit are left out.
 ContentSummary Summarise(std::vector<uint32_t>* fingerprints);
-// Appends what a piece says. False when it is none; bytes from the wire.
+// Appends the fingerprints of a piece from the wire. False when the piece is malformed.
 bool ReadPiece(const uint8_t* bytes, size_t size, std::vector<uint32_t>* fingerprints);
 
 }  // namespace dwcp

@@ -5,9 +5,9 @@
 namespace dwcp {
 namespace {
 
-// The peer may have thrown away what it told us of. From here on a quarter must hold.
+// The peer may have evicted announced pages. Past this many refusals, a quarter of hits must hold.
 constexpr uint64_t kRefusedGiven = 1024;
-// Of two bits each: one in twenty that the peer lacks is searched for all the same.
+// Fingerprints per filter word, two bits each. One absent page in twenty is still searched for.
 constexpr size_t kPerWord = 8;
 constexpr int kWordBitsMax = 20;
 

@@ -1,4 +1,4 @@
-// What a peer said it holds, as the encoder asks for it: never changed once it stands, but for the
+// The contents that a peer announced, indexed for the encoder. The object is immutable but for the
 // count of refusals.
 #pragma once
 #include <atomic>

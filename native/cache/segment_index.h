@@ -1,5 +1,5 @@
-// The file that says what the pages of a segment are: a header, then one entry per page, in order.
-// What a crash or a bad disk left of it is read as far as its checks hold.
+// The index file of a segment: a header, then one entry per page, in order.
+// A file damaged by a crash or a bad disk is read as far as its checks hold.
 #pragma once
 #include <array>
 #include <cstddef>

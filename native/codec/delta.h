@@ -1,4 +1,4 @@
-// What changed in a page, as runs of words: a token (skipped words, words that follow) and the
+// A page's changes, as runs of words: a token (skipped words, words that follow) and the
 // exclusive or of the old and the new words. Applying is the same exclusive or.
 #pragma once
 #include <cstddef>

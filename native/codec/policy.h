@@ -1,4 +1,4 @@
-// How a sender encodes its pages: what was asked for, and one concrete choice.
+// A sender's page encoding: the requested policy, and one concrete choice.
 #pragma once
 #include <cstdint>
 

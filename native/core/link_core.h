@@ -11,7 +11,7 @@
 
 namespace dwcp {
 
-// Cumulative acknowledgement and what landed beyond it: bit i is sequence cumulative + 1 + i.
+// Cumulative acknowledgement and the chunks landed beyond: bit i is sequence cumulative + 1 + i.
 struct AckState {
   uint64_t cumulative = 0;
   uint64_t credit_bytes = 0;
@@ -48,11 +48,11 @@ class SendCore {
   bool has_reinjection() const { return reinject_count_ > 0; }
   // Unacknowledged chunks of a dead stream go to another, unless they are bound. Returns how many.
   uint32_t StreamDown(int stream);
-  // Nothing more comes of what the dead stream carried: its bound chunks may go to another.
+  // The dead stream can deliver nothing more, so its bound chunks may go to another stream.
   uint32_t Settled(int stream);
   // Are there chunks that wait for Settled?
   bool HoldsBack(int stream) const;
-  // False when the peer acknowledges what was never staged: a protocol error. Every sequence that
+  // False when the peer acknowledges a chunk never staged: a protocol error. Every sequence that
   // may be released goes to `released`, each exactly once.
   template <typename OnRelease>
   bool Acked(const AckState& ack, OnRelease released);
@@ -98,7 +98,7 @@ class ReceiveCore {
   ReceiveCore(uint64_t window_bytes, uint64_t page_count)
       : window_bytes_(window_bytes), versions_(page_count) {}
 
-  // A verified chunk is here. kNew claims the sequence: it must be landed. What was sent beyond the
+  // A verified chunk is here. kNew claims the sequence, so the chunk must land. A chunk beyond the
   // credit we gave is impossible, so that a peer cannot make us hold more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
   // Would AdmitPage say yes?

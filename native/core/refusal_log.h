@@ -12,8 +12,8 @@
 namespace dwcp {
 
 constexpr size_t kRefusalsMax = 65536;
-// What a sender has on its way by name or as a delta: a quarter, so that it never meets the bound,
-// and that the 16 bits of the newest number in an acknowledgement tell old from new.
+// A sender's limit on pages in flight by name or as a delta. A quarter keeps the log from filling,
+// and lets the 16-bit refusal count in an acknowledgement tell old from new.
 constexpr size_t kNamedPagesMax = kRefusalsMax / 4;
 
 class RefusalLog {
@@ -40,7 +40,7 @@ class RefusalLog {
     for (; heard_ < number; heard_++) pages_.pop_front();
     return true;
   }
-  // Once per tick: what was told long ago and not heard is told again.
+  // Refusals that the sender has not confirmed after kRepeatTicks are told again.
   void Tick() {
     if (pages_.empty() || untold() || ++quiet_ticks_ < kRepeatTicks) return;
     told_ = heard_;

@@ -1,6 +1,5 @@
-// What one stream has of the way, as the kernel sees it, and how much may wait for it at once: a
-// large chunk, or a full socket, is late for whoever waits behind it, a change of the link
-// included.
+// One stream's share of the path's rate, as the kernel sees it, and the queue limits that follow.
+// A large chunk or a full socket delays everything queued behind, including a change of the link.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -9,21 +8,21 @@ namespace dwcp {
 
 class StreamShare {
  public:
-  // Of any of the streams; 0 where the kernel has seen nothing.
+  // A rate sample from any stream; 0 where the kernel has seen nothing.
   void Measure(uint64_t bytes_per_sec) {
     if (bytes_per_sec == 0) return;
     const auto now = static_cast<double>(bytes_per_sec);
     rate_ = rate_ == 0 ? now : rate_ + kWeight * (now - rate_);
   }
 
-  // Of a chunk that gains nothing from being large. All of it while nothing is known.
+  // The size for a chunk that gains nothing from being large; `chunk_bytes` while no rate is known.
   uint32_t ChunkBytes(uint32_t chunk_bytes) const {
     const double bytes = std::max(kBytesMin, rate_ * kChunkSec);
     return rate_ > 0 && bytes < chunk_bytes ? static_cast<uint32_t>(bytes) : chunk_bytes;
   }
 
-  // What a socket may hold and not have sent yet; 0, which is as the kernel likes, while nothing is
-  // known. The thread that fills it may be away for half of that time.
+  // The limit on a socket's unsent bytes; 0, the kernel's default, while no rate is known. The
+  // writing thread may be away for half of kUnsentSec.
   uint32_t UnsentBytes() const {
     if (rate_ == 0) return 0;
     return static_cast<uint32_t>(std::clamp(rate_ * kUnsentSec, kBytesMin, kUnsentBytesMax));

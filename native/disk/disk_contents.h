@@ -43,7 +43,7 @@ class DiskContents {
   const DiskSecret secret_;
   PageTable<Slot> slots_;
   const std::shared_ptr<OpenImage> image_;
-  // The time that reads have taken beyond what they may take.
+  // The time that reads have taken beyond their allowance.
   mutable std::atomic<int64_t> overdue_us_{0};
 };
 

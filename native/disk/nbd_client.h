@@ -13,7 +13,7 @@ namespace dwcp::disk {
 constexpr char kAllocation[] = "base:allocation";
 constexpr uint32_t kReadsAsZero = 2;
 
-// What QEMU says of a stretch of the disk, in one context.
+// The status that QEMU reports for a range of the disk, in one context.
 struct Extent {
   uint64_t offset;
   uint64_t bytes;
@@ -37,7 +37,7 @@ class NbdClient {
   // Null `from` are zeros, which may become a hole.
   void Write(uint64_t offset, uint32_t bytes, const uint8_t* from);
   void Flush();
-  // From any thread: whoever waits fails with ECANCELED.
+  // Any thread may cancel. A waiting call fails with ECANCELED.
   void Cancel();
 
  private:
@@ -48,7 +48,7 @@ class NbdClient {
   };
 
   void Negotiate(const std::string& export_name, const std::string& context);
-  // What it says before it agrees.
+  // The server's replies to an option, before the acknowledgement.
   using Replies = std::vector<std::vector<uint8_t>>;
   Replies Option(uint32_t option, const std::vector<uint8_t>& payload);
   void Request(uint16_t type, uint64_t offset, uint32_t bytes);

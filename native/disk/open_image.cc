@@ -12,7 +12,7 @@ namespace {
 
 constexpr uint64_t kScanPages = 256;
 
-// The alignment is what a file with O_DIRECT asks for.
+// O_DIRECT requires this alignment.
 struct alignas(kPageBytes) Page {
   uint8_t bytes[kPageBytes] = {};
 };

@@ -1,6 +1,6 @@
-// A link's share in content caches: as a receiver it tells what its cache holds when a transfer
-// opens, as a sender it hears that of its peer. Pieces may come over any stream, in any order; what
-// is lost with a stream is not told again, and costs only what would have been saved.
+// A link's exchange of cache summaries. The receiver sends its summary when a transfer opens.
+// Pieces may come over any stream, in any order. A piece that is lost with a stream is not resent,
+// because the loss costs only the bytes that the piece would have saved.
 #pragma once
 #include <cstdint>
 #include <deque>
@@ -21,23 +21,23 @@ class ContentExchange {
     source_ = store;
     store_ = std::move(store);
   }
-  // Without anything being told: what both ends know of each other otherwise.
+  // Sets filter and source without an exchange, for ends that already know each other's contents.
   void Set(std::shared_ptr<ContentFilter> filter, std::shared_ptr<ContentSource> source) {
     filter_ = std::move(filter);
     source_ = std::move(source);
   }
   ContentSource* source() const { return source_.get(); }
-  // What the peer is known to hold, or null.
+  // The contents that the peer is known to hold, or null.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
 
   // As a receiver of this transfer.
   void Announce(const TransferName& name);
   bool NextPiece(FrameHeader* header, const uint8_t** body);
 
-  // As a sender. False for what no peer of ours would say. Frames were checked.
+  // The sender's handler for a checked frame. False for a piece that no correct peer sends.
   bool OnPiece(const FrameHeader& header, const uint8_t* body, uint64_t now_us);
-  // Is it worth waiting for what the peer will say before the first page of this transfer is
-  // encoded? Ends by itself a while after the last piece; what came until then counts.
+  // Whether the transfer's first page should wait for the peer's summary. The wait ends a while
+  // after the last piece. The pieces received until then count.
   bool Awaits(const TransferName& name, uint64_t since_us, uint64_t now_us);
   // On the wire, for this transfer.
   uint64_t HeardBytes(const TransferName& name);
@@ -65,7 +65,7 @@ class ContentExchange {
   std::shared_ptr<ContentFilter> filter_;
   std::deque<Telling> telling_;
   std::shared_ptr<const ContentSummary> told_;  // the piece that was handed out is one of it
-  // Of several transfers at a time: their pieces come over any stream, in any order.
+  // Summaries of several transfers at a time, because pieces come over any stream, in any order.
   std::deque<Hearing> heard_;
 };
 

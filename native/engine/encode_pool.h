@@ -1,5 +1,5 @@
-// Threads that build chunks ahead of the streams that pull them, where building is dear. They work
-// for whichever sender has work and room; what they build is bounded by the sender.
+// Threads that build expensive chunks before the streams pull them. The threads serve any sender
+// that has work and room. The sender bounds the number of chunks built ahead.
 #pragma once
 #include <atomic>
 #include <condition_variable>

@@ -210,7 +210,7 @@ int Engine::Dial(const std::string& host, int port, const std::string& local,
   if (!ParseAddress(host, port, &address, &size)) return -EINVAL;
   const int fd = socket(address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return -errno;
-  // What the kernel lacks is seen by reading it back, not here.
+  // The result is ignored: a missing algorithm shows when the option is read back.
   setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, congestion.data(),
              static_cast<socklen_t>(congestion.size()));
   int error_number = 0;

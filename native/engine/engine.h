@@ -29,7 +29,7 @@ constexpr uint64_t kRefusalsGatheredUs = 1000000;
 // While JavaScript is this far behind, nobody new may join.
 constexpr size_t kEventsMax = 8192;
 
-// What JavaScript hears. `id` is a stream or transfer handle, or a number of connections, by type.
+// An event for JavaScript. `id` is a stream or transfer handle, or a connection count, by type.
 struct Event {
   const char* type;
   int id;
@@ -106,8 +106,8 @@ class Engine {
     Engine* engine_;
   };
 
-  // On an encode worker: bytes are touched without the lock, and callers from elsewhere do not wait
-  // for it; only who would free what the worker works on does.
+  // An encode worker's scope for touching bytes without the lock. A Guard does not wait for this
+  // scope. Only a caller that frees the sender waits, in AwaitEncoders.
   class Detached {
    public:
     Detached(Engine* engine, Sender* sender) : engine_(engine), sender_(sender) {
@@ -165,7 +165,7 @@ class Engine {
   // Somebody waits for the lock: the turn should end.
   bool wanted() const { return waiting_ > 0; }
   static uint64_t NowUs();
-  // Opened by the first who asks; null and why.
+  // The fabric, opened on first use. Returns null and sets `why` on failure.
   RdmaFabric* rdma(std::string* why);
   void ForgetRdma(Stream* stream) {
     if (rdma_ != nullptr) rdma_->Forget(stream);

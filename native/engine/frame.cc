@@ -55,11 +55,11 @@ FrameError CheckDirectChunk(const FrameHeader& h) {
 
 FrameError CheckByType(const FrameHeader& h) {
   if (h.sealed()) {
-    // What joins has no key yet.
+    // A joining stream has no key yet.
     if (h.type <= FrameType::kAccept) return FrameError::kType;
     if (h.body_bytes < kSealBytes) return FrameError::kLength;
     if (h.tag != 0) return FrameError::kCheck;
-    // What a card writes was not sealed.
+    // Direct writes are never sealed.
     if (h.type >= FrameType::kDirectGrant) return FrameError::kType;
   }
   const uint32_t flags = h.flags & ~kSealed;

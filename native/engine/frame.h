@@ -17,18 +17,18 @@ constexpr uint32_t kMapEntriesMax = 4096;
 constexpr uint32_t kMapBytesMax = kMapEntriesMax * 8;
 constexpr uint32_t kChunkBytesMax = 16u << 20;
 constexpr uint32_t kAckBytesMax = kOutstandingMax / 8;
-// What a receiver says it holds comes in pieces of so many bytes, and so many at most.
 constexpr uint32_t kRdmaOfferBytes = 16 + 8;
 constexpr uint32_t kRdmaReasonBytesMax = 240;
 constexpr uint32_t kRdmaTokenFrameBytes = 16;
-// Of a page that a card wrote into its place: its digest.
+// The record of a page that a card wrote in place is the page's digest.
 constexpr uint32_t kDirectRecordBytes = 8;
+// A receiver's cache summary comes in pieces of bounded size and number.
 constexpr uint32_t kContentPieceBytesMax = 1024;
 constexpr uint32_t kContentPiecesMax = 4096;
 // Looking at zero pages costs time but no payload, so a chunk's pages are bounded apart from its
 // bytes.
 constexpr uint32_t kPagesPerChunkMax = 16384;
-// A sealed body is nonce, ciphertext of what the plain body would be, tag of AES-GCM. The whole
+// A sealed body is the nonce, the ciphertext of the plain body, and the AES-GCM tag. The whole
 // header is associated data, and its CRC tag is zero.
 constexpr uint32_t kSealBytes = 12 + 16;
 constexpr uint64_t kChunkFrameOverhead = kHeaderBytes + kMapBytesMax + kSealBytes;
@@ -43,7 +43,7 @@ enum class FrameType : uint8_t {
   kReset = 7,          // the receiver knows no such transfer: its sender fails instead of waiting
   kPagesRefused = 8,   // receiver: these lack their base or content; `seq` numbers the first
   kRefusalsHeard = 9,  // sender: heard of all up to number `seq`
-  // receiver: piece `seq` (from 0) of `raw_bytes` pieces of what its content cache holds
+  // receiver: piece `seq` (from 0) of the `raw_bytes` pieces of its cache summary
   kContent = 10,
   // Between attach and the first chunk, where queue pairs are wanted:
   kRdmaOffer = 11,   // listener: token and port of rdma_cm where the dialler may call
@@ -75,7 +75,7 @@ constexpr uint32_t kDeltaHeaderBytes = 8 + 8 + 2;
 constexpr uint32_t kDeltaBytesMax = 2048;
 constexpr uint32_t kCopyBytes = 4 + 8;
 
-// What the payload holds of each page of a run, in map order, before the codec.
+// The payload's record for each page of a run, in map order, before the codec.
 enum class EntryKind : uint8_t {
   kWhole = 0,  // 4096 bytes
   kKnown = 1,  // 32 bytes: the strong hash of a content that the receiver has
@@ -84,7 +84,7 @@ enum class EntryKind : uint8_t {
   kZero = 8,   // nothing
 };
 
-// What a card of the peer may write into.
+// Memory that a card of the peer may write into.
 struct DirectGrant {
   uint64_t address = 0;
   uint64_t bytes = 0;
@@ -108,14 +108,14 @@ struct FrameHeader {
   uint32_t tag;            // CRC32C of header with a zero tag, then body; 0 in a sealed frame
 
   bool sealed() const { return (flags & kSealed) != 0; }
-  // Of the body once it was opened.
+  // The body's length after decryption.
   uint32_t plain_bytes() const { return sealed() ? body_bytes - kSealBytes : body_bytes; }
   bool is_chunk() const {
     return type == FrameType::kChunkPages || type == FrameType::kChunkBytes ||
            type == FrameType::kChunkDirect;
   }
-  // What this chunk takes of the window: where a card wrote the pages, as if they were in it, since
-  // that is how they come again.
+  // The chunk's share of the window. Pages that a card wrote count in full, because a resent chunk
+  // carries the pages itself.
   uint64_t credit_bytes() const {
     const uint32_t pages_bytes = type == FrameType::kChunkDirect ? raw_bytes - encoded_bytes : 0;
     return kHeaderBytes + uint64_t{body_bytes} + pages_bytes;

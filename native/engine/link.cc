@@ -64,7 +64,7 @@ void Link::AskPaths() {
                        [stream](const auto& sender) { return sender->HoldsBack(stream); });
   });
   if (held_paths_.empty() || streams_.empty()) return;
-  // Each time another one: whoever is stuck delays the question, and does not keep it.
+  // The streams take turns, so that a stuck stream only delays the question.
   streams_[ask_turn_++ % streams_.size()]->Arm();
 }
 
@@ -223,7 +223,7 @@ Buffer* Link::Pull(Stream* stream) {
     if (reinjected) counters_.chunks_reinjected++;
     if (buffer->tuning == tuning_progress_.number() && stream->tuning.given != buffer->tuning) {
       stream->tuning.given = buffer->tuning;
-      // Those that left this one to it.
+      // Wakes the streams that left this chunk to `stream`.
       Kick();
     }
     if (!Renew(buffer)) sender.Fail("ERR_DWCP_CORRUPT", "a chunk was damaged while it waited");
@@ -254,7 +254,7 @@ void Link::MeasureWire(uint64_t now_us) {
   const uint64_t hungry = hungry_pulls_ - interval_.hungry_pulls;
   const uint64_t acked_bytes = acked_bytes_ - interval_.acked_bytes;
   if (interval_.at_us > 0 && chunks > 0) {
-    // A way that carries more each time, as at its start, has not shown yet what it carries.
+    // A path whose rate still grows, as at its start, has not shown its capacity yet.
     const bool grows = acked_bytes > interval_.acked_before + interval_.acked_before / 4;
     chooser_.Acknowledged(acked_bytes, took_us, grows || hungry * 2 > chunks);
   }

@@ -33,10 +33,10 @@ struct LinkCounters {
   // A tag that did not hold; a frame that was here before and is no re-injection.
   uint64_t frames_forged = 0, frames_replayed = 0;
   uint64_t chunks_resealed = 0;
-  // Between a region and what goes out or came in, by us instead of a card.
+  // Bytes that the CPU, not a card, copied between a region and chunk buffers.
   uint64_t region_copied_bytes = 0;
-  // Whose pages a card wrote from region to region: of those that landed, and that were not what
-  // they should be.
+  // Direct writes, by a card from region to region. A page that fails the receiver's check counts
+  // as refused.
   uint64_t direct_chunks = 0, direct_landed_bytes = 0, direct_refused_pages = 0;
   // Queue pairs that went down with pages on their way, and those that the peer said were gone.
   uint64_t paths_held = 0, paths_gone = 0;
@@ -73,13 +73,13 @@ class Link {
   int Tune(const Tuning& tuning);
   const Tuning& tuning() const { return tuning_; }
   TuningProgress& tuning_progress() { return tuning_progress_; }
-  // Of at most so many of the oldest streams.
+  // The kernel's figures for the oldest streams, `streams_max` at most.
   PathFacts Facts(size_t streams_max);
-  // From the next chunk that is built on.
+  // The policy applies from the next chunk that is built.
   void SetCodecPolicy(const CodecPolicy& policy);
   CodecChooser& chooser() { return chooser_; }
   bool encodes() const { return chooser_.policy().kind != CodecPolicy::Kind::kRaw; }
-  // What pages may be known by, here as a sender and as a receiver.
+  // The content cache state, for both sending and receiving.
   ContentExchange& content() { return content_; }
   const std::shared_ptr<ContentFilter>& filter() const { return content_.filter(); }
   ContentSource* source() const { return content_.source(); }
@@ -99,7 +99,7 @@ class Link {
   RdmaWish rdma_wish() const { return rdma_wish_; }
   // Both sides know of cards that write into regions.
   bool is_direct() const { return is_direct_; }
-  // What is sealed must pass our hands.
+  // Encryption rules out direct writes, because the CPU must seal every page.
   bool MayWriteDirectly() const { return is_direct_ && keys_ == nullptr; }
   // Pages of a transfer go through rings, though they might not.
   void DirectFellBack(const std::string& why) { direct_fallback_ = why; }
@@ -119,17 +119,17 @@ class Link {
   const std::string& rdma_fallback() const { return rdma_fallback_; }
   uint64_t rdma_fallbacks() const { return rdma_fallbacks_; }
   void RdmaGone(const RdmaCounters& counters) { rdma_gone_.Add(counters); }
-  // Of all its queue pairs, those that are gone included.
+  // Totals over the link's queue pairs, closed pairs included.
   RdmaCounters rdma_counters() const;
   size_t rdma_streams() const;
-  // What to seal chunks with, or null. Stands still for whoever holds the lock or is Outside.
+  // The sealing keys, or null. The keys stay fixed while the caller holds the lock or is Outside.
   const std::shared_ptr<LinkKeys>& keys() const { return keys_; }
   // Makes a chunk that is about to be sent recognisable for the peer. May go Outside.
   bool Renew(Buffer* buffer);
   // How many chunks a sender may have built, or be building, ahead of the streams.
   size_t ahead_max() const { return streams_.size() + 2 * encoders_; }
   uint32_t encoders() const { return encoders_; }
-  // Whose chunk an encode worker builds next; null when there is nothing to build, or no room.
+  // The sender that an encode worker serves next; null when no sender has both work and room.
   Sender* NextToEncode();
   // The next chunk for this stream, re-injections first, transfers in turn; null when none may go.
   Buffer* Pull(Stream* stream);
@@ -191,7 +191,7 @@ class Link {
   uint32_t encoders_;
   ContentExchange content_;
   size_t encode_turn_ = 0;
-  // At the start of the interval that the chooser hears of next.
+  // The counters at the start of the interval that is reported to the chooser next.
   struct {
     uint64_t at_us = 0, acked_bytes = 0, chunks = 0, hungry_pulls = 0;
     uint64_t acked_before = 0;  // in the interval before

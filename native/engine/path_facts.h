@@ -1,4 +1,4 @@
-// What the kernel knows of the way to the peer, summed over some of a link's streams.
+// The kernel's figures for the path to the peer, summed over some of a link's streams.
 #pragma once
 #include <cstdint>
 

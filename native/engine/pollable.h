@@ -1,5 +1,5 @@
-// What a loop's epoll set holds: a descriptor with an interest and somebody who reacts. Its events
-// are handled by its loop alone; the interest may be changed by whoever holds the engine.
+// An entry of a loop's epoll set: a descriptor, an interest and a handler. Only the owning loop
+// handles the events. Any thread that holds the engine's lock may change the interest.
 #pragma once
 #include <cstdint>
 

@@ -1,5 +1,5 @@
-// What a link's streams and chunks are tuned to, and how far the last change has come: each stream
-// is effective once a chunk that was named after the change was acknowledged on it.
+// A link's stream and chunk settings, and the progress of the last change. A change is effective on
+// a stream once that stream has an acknowledgement for a chunk that was named after the change.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -13,7 +13,7 @@ struct Tuning {
   uint32_t unread_timeout_ms = 15000;
 };
 
-// What a stream remembers of the last change.
+// A stream's record of the last change.
 struct StreamTuning {
   uint32_t number = 0;
   uint64_t effective_us = 0;  // after the change
@@ -32,8 +32,8 @@ class TuningProgress {
     if (now_us - landed_us_ > kIdleUs) landed_us_ = 0;
     stall_us_ = 0;
   }
-  // The first chunks after a change are small, one for each stream: so it is soon known what the
-  // change does there.
+  // The first chunks after a change are small trials, one per stream, so that the effect of the
+  // change shows soon.
   bool TakeTrial() {
     if (trials_ == 0) return false;
     trials_--;

@@ -89,7 +89,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
     }
     const bool has_true = (how & 1) != 0 && true_entries > torn;
     if (has_true) Require(store->counters().hits > 0);
-    // And goes on taking what is new.
+    // The store must still accept new pages.
     std::memset(page, 0xa5, sizeof page);
     const dwcp::ContentHash hash = Key()->Hash(page);
     const bool held = store->Read(hash, page);
@@ -102,7 +102,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
       }
     }
   } catch (const std::system_error&) {
-    // Of another tenant, or another format: left alone.
+    // A directory of another tenant or format is left alone.
   }
 }
 
@@ -142,7 +142,7 @@ void Hear(const uint8_t* data, size_t bytes) {
   }
 }
 
-// What is told is what is heard.
+// A summary must decode to the fingerprints that went in.
 void Tell(const uint8_t* data, size_t bytes) {
   std::vector<uint32_t> told(bytes / 4);
   for (size_t i = 0; i < told.size(); i++) std::memcpy(&told[i], data + i * 4, 4);

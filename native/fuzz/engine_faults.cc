@@ -98,14 +98,14 @@ class Stranger {
   int fd_;
 };
 
-// What a joined peer may send and must never get away with.
+// A bad frame that a joined peer could send and must never get away with.
 std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint64_t page_count) {
   FrameHeader header{};
   header.transfer_id = name.id;
   header.epoch = name.epoch;
   header.seq = 1 + random() % 2000;
   if (random() % 6 == 0) {
-    // What a cache holds, as noise, or as a list that makes sense and is a lie.
+    // A cache summary: noise, or a well-formed but false list.
     header.type = FrameType::kContent;
     header.raw_bytes = static_cast<uint32_t>(random() % 4);
     header.seq = random() % 3;
@@ -147,7 +147,7 @@ std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint6
   return frame;
 }
 
-// One engine and what it told us.
+// One engine and its events.
 class Side {
  public:
   Side() : engine_(std::make_unique<Engine>([] {}, kIoThreads, kEncodeThreads)) {}
@@ -508,7 +508,7 @@ class Round {
       return;
     }
     stranger.Join();
-    // The link takes it in: what it sends now reaches the parser of chunks.
+    // The link attaches the stranger, whose frames then reach the chunk parser.
     Listen();
     for (uint64_t i = 0; i < kind; i++) stranger.Send(DamagedFrame(random_, name_, page_count_));
     // Some linger, so that chunks are pulled for a peer that never reads, until it is gone.

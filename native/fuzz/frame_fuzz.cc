@@ -20,7 +20,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   if (bytes < dwcp::kHeaderBytes + 1) return 0;
   uint8_t header_bytes[dwcp::kHeaderBytes];
   std::memcpy(header_bytes, data + 1, sizeof header_bytes);
-  // A fuzzer does not guess checksums: mostly it gets them, so that it sees what lies behind.
+  // A fuzzer cannot guess checksums, so most inputs get a valid checksum to reach later checks.
   if (data[0] != 0) {
     std::memcpy(header_bytes, &dwcp::kFrameMagic, sizeof dwcp::kFrameMagic);
     header_bytes[4] = dwcp::kFrameVersion;
@@ -29,7 +29,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   dwcp::FrameHeader header;
   if (dwcp::ReadHeader(header_bytes, &header) != dwcp::FrameError::kNone) return 0;
   Require(header.body_bytes <= dwcp::kMapBytesMax + dwcp::kChunkBytesMax + dwcp::kSealBytes);
-  // What passed must be what the same fields are written as, so that nothing is read two ways.
+  // An accepted header must survive a round trip, so that nothing is read two ways.
   uint8_t again[dwcp::kHeaderBytes];
   dwcp::WriteHeader(again, header);
   dwcp::FrameHeader reread;
@@ -59,7 +59,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     if (!entry.zero()) payload_pages += entry.count();
   }
   if (dwcp::IsPlain(header, map.data())) {
-    // What a card wrote is told by its digests, and takes of the window what it would as a copy.
+    // A direct chunk carries only digests, but takes as much of the window as a copy.
     const uint64_t record_bytes = is_direct ? dwcp::kDirectRecordBytes : 4096;
     Require(payload_pages * record_bytes == header.encoded_bytes);
     const uint64_t copied_bytes = dwcp::kHeaderBytes + map.size() * 8 + payload_pages * 4096;

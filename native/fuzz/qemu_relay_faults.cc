@@ -142,7 +142,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
       if (one_in(8)) waiting.Write(stream.data(), piece % 100);
       if (one_in(8)) control.Write(stream.data(), piece % 100);
       source.SetReading(!one_in(10));
-      // Those that never land keep the devices back.
+      // Pages that never land keep the devices back.
       if (source.TakeDirty(&dirty) > 0 && !one_in(8)) source.Settle();
       if (one_in(4)) source.EndRound();
       PageSet pages(kPages), zeros(kPages);
@@ -170,7 +170,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
           target.Replace(in_path);
           tally->replaced++;
         } catch (const std::system_error&) {
-          // Those of before were not accepted yet.
+          // Earlier connections were not accepted yet.
         }
       }
       if (one_in(900)) control.Close();

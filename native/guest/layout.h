@@ -1,4 +1,4 @@
-// What a memory guest keeps in its own memory. Everything that must survive a move is here, so that
+// The layout of a memory guest's memory. Everything that must survive a move is here, so that
 // a new process which maps the moved bytes goes on exactly where the old one parked.
 //
 //   page 0            GuestHeader

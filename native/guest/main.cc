@@ -1,5 +1,5 @@
 // dwcp-guest: a small real workload in a process of its own, to be moved like a VM.
-// It outlives its agent (own session), creates its memory and its dirty tracking, and keeps both.
+// The guest outlives its agent (own session), and creates and keeps its memory and dirty tracking.
 #include <signal.h>
 #include <unistd.h>
 
@@ -116,7 +116,7 @@ int main(int argc, char** argv) {
                  "--size is a multiple of 4096, at least 1 MiB\n");
     return 2;
   }
-  // Its own session: otherwise the agent's death can orphan the group and wake a stopped guest.
+  // A new session: otherwise the agent's death can orphan the group and wake a stopped guest.
   setsid();
   signal(SIGPIPE, SIG_IGN);
   try {

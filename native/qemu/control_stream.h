@@ -1,4 +1,4 @@
-// What travels in order beside the pages of a QEMU guest, from the source to whoever feeds the
+// The ordered stream beside the pages of a QEMU guest, from the source to the Target that feeds the
 // waiting QEMU: u8 type, be32 length, and so many bytes. A stream that begins with QEMU's own magic
 // is QEMU's stream as it is, passed through whole.
 #pragma once
@@ -12,7 +12,7 @@ constexpr uint8_t kControlLayout = 1;  // be32 section, be32 count, then str8 na
 constexpr uint8_t kControlBytes = 2;   // for the waiting QEMU, as they are
 constexpr uint8_t kControlRound = 3;   // a round of pages ended
 // RAM is complete once these pages have landed, be32 page and be64 digest each, and all others have
-// already. What follows until the end of the stream is for the waiting QEMU, as it is.
+// already. The rest of the stream goes to the waiting QEMU unchanged.
 constexpr uint8_t kControlRamEnded = 4;
 constexpr uint8_t kPassThrough = kFileMagic >> 24;
 constexpr size_t kControlHeaderBytes = 5;

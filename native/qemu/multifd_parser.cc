@@ -58,7 +58,7 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
   if (token.pages_allocated > kPagesMax || pages > token.pages_allocated) {
     return BecomeOpaque("a packet of impossible length");
   }
-  // Its offsets fill the same room whether it names pages or only marks the end of a round.
+  // A packet's offsets fill the same room whether the packet names pages or only ends a round.
   token.text = in.Text(kPacketUnusedBytes + kBlockNameBytes + kPagesMax * 8);
   if (!in.complete()) return 0;
   if (token.normal_pages > 0) {

@@ -1,6 +1,6 @@
 // An extra connection of a migration with multifd: a hello, then packets of pages. From QEMU 9 on a
-// packet also names zero pages; before that its field is zero. What a packet says about the length
-// of its pages is stale when it has none.
+// packet also names zero pages; before that the field is zero. The payload length is stale in a
+// packet without pages.
 #pragma once
 #include "qemu/token_reader.h"
 

@@ -83,7 +83,7 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
     return;
   }
   out->resize(out->size() + kPageBytes);
-  // Of what was copied: should the page be landing right now, this differs from what landed.
+  // The digest is the copy's, so a page copied while landing does not match the landed page.
   uint8_t* copy = out->data() + out->size() - kPageBytes;
   written_.Set(page, CopyPageWithDigest(copy, staging_->page(page)));
 }

@@ -22,15 +22,15 @@ class RamSections {
   explicit RamSections(std::shared_ptr<Region> staging)
       : staging_(std::move(staging)), written_(staging_->page_count()) {}
 
-  // Of a kControlLayout; false when no QEMU has such RAM, or staging no room for it.
+  // Reads a kControlLayout body. False when no QEMU has such RAM, or staging is too small.
   bool ReadLayout(const uint8_t* bytes, size_t count);
   uint64_t page_count() const { return page_count_; }  // 0 before the layout is known
-  // One section, behind what is in `out`.
+  // Appends one section to `out`.
   Written Write(const RamPart& part, std::vector<uint8_t>* out);
   void WriteEnd(std::vector<uint8_t>* out) const;
-  // Whoever reads what comes next has read nothing yet.
+  // Starts over for a QEMU that has read nothing yet.
   void BeginAnew();
-  // Of the very bytes that were written last.
+  // Each page's digest, over the exact bytes that were written last.
   const PageDigests& written() const { return written_; }
 
  private:
@@ -46,7 +46,7 @@ class RamSections {
   std::vector<Block> blocks_;
   uint64_t page_count_ = 0;
   uint32_t section_ = 0;
-  int named_block_ = -1;  // what a record without a name means to QEMU
+  int named_block_ = -1;  // the block that QEMU assumes for a record without a name
 };
 
 }  // namespace dwcp::qemu

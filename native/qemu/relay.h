@@ -1,5 +1,5 @@
 // A thread between two unix sockets of this host: a QEMU on one side, a carried byte stream of ours
-// on the other. It outlives neither; whoever made it stops it.
+// on the other. The thread outlives neither socket. The relay's creator must stop the thread.
 #pragma once
 #include <poll.h>
 
@@ -21,7 +21,7 @@ struct RelayEvent {
   std::string message;
 };
 
-// One connection, non-blocking, and what waits to be written to it.
+// One non-blocking connection and its write queue.
 class Peer {
  public:
   ~Peer() { Close(); }
@@ -63,13 +63,13 @@ class Relay {
   void Start();
   void Wake();
   void Emit(const char* type, std::string message = "");
-  // On the thread, under no lock: what to wait for, and what came of it.
+  // Prepare lists descriptors to poll, Turn handles the result. Both run on the thread, unlocked.
   virtual void Prepare(std::vector<pollfd>* wanted) = 0;
   virtual void Turn(const std::vector<pollfd>& ready) = 0;
   // After which time to look again though nothing came; -1: never.
   virtual int WaitMs() const { return -1; }
   // Takes the one connection that is waited for and listens no more; -1 when none is there. `error`
-  // is set when none will be: what cannot be accepted would wake for ever.
+  // is set when accepting fails for good, because the listener would otherwise wake for ever.
   static int AcceptOnce(int* listen_fd, const std::string& path, int* error);
   static short EventsOf(const std::vector<pollfd>& ready, int fd);
 

@@ -15,7 +15,7 @@ namespace {
 
 // Enough for a chunk; fewer are told of only when QEMU pauses.
 constexpr uint64_t kTellPages = 256;
-// Of devices that say more it is not known where they end.
+// The search for the end of the device state gives up beyond this size.
 constexpr size_t kDevicesBytesMax = 16 << 20;
 
 // QEMU ends its stream with an end mark and a description of the devices, as JSON of a length that
@@ -197,8 +197,8 @@ void Source::ReadQemu() {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     const bool pauses = got < static_cast<ssize_t>(piece_.size());
-    // Of a few once, and again once they are enough: who was told of the few may have waited for
-    // more.
+    // Dirty pages are reported once when few and again when enough, because the listener may have
+    // waited for more.
     const bool is_enough = counters_.dirty_pages >= kTellPages;
     tell = (is_enough && !told_enough_) || (pauses && !told_dirty_ && counters_.dirty_pages > 0);
     told_dirty_ = told_dirty_ || tell;
@@ -223,7 +223,7 @@ void Source::EndRam() {
   writer_.bytes().clear();
 }
 
-// In what is about to go.
+// Looks for the end of the device state in the bytes about to be sent.
 void Source::SeekEnd() {
   if (!seeks_end_) return;
   devices_.insert(devices_.end(), writer_.bytes().begin(), writer_.bytes().end());
@@ -325,7 +325,7 @@ void Source::OnBytes(const uint8_t* bytes, size_t count) {
   TakePage(page_, false);
 }
 
-// The page is written: only now it may be sent, so that what is sent last is whole.
+// A page may be sent only once fully written, so that the last version sent is whole.
 void Source::TakePage(uint64_t page, bool zero) {
   // A shadow begins as zeros, and so does its twin: such a page need not travel, nor be touched.
   const bool untouched = zero && !ever_.Has(page);

@@ -1,5 +1,5 @@
-// The source's end: QEMU writes its migration into a socket of ours. Its pages go into a shadow of
-// its RAM, one block behind the other, and into a set of what has to be sent; all else goes, in
+// The source's end: QEMU writes its migration into a socket of ours. Pages go into a shadow of the
+// guest's RAM, one block behind the other, and into the dirty set. All other bytes go, in
 // order, into the control stream. A stream that is not understood is passed through as it is, which
 // is decided before its first page.
 #pragma once
@@ -29,16 +29,16 @@ class Source final : public Relay, private TokenSink {
          const std::string& control_path, uint64_t backlog_bytes);
   ~Source() override;
 
-  // Moves what has to be sent into `pages`, of as many pages as the shadow. Returns how many.
+  // Moves the dirty set into `pages`, which must have the shadow's size. Returns the number moved.
   uint64_t TakeDirty(PageSet* pages);
-  // While it does not read, QEMU stands still in its writing.
+  // QEMU's writes block while the source does not read.
   void SetReading(bool reading);
   uint64_t page_count() const { return shadow_->page_count(); }
   void EndRound();
   // Every page that was taken so far has landed.
   void Settle();
-  // The last page was taken: the devices may follow. Whoever feeds the waiting QEMU is told what
-  // was taken since the last Settle, and waits for it there.
+  // The last page was taken, so the devices may follow. The Target is told which pages were taken
+  // since the last Settle, and waits for those pages.
   void Release();
   SourceCounters counters();
 
@@ -69,7 +69,7 @@ class Source final : public Relay, private TokenSink {
   Peer control_;
   std::vector<uint8_t> piece_;
 
-  // Of the thread alone.
+  // State that only the relay thread touches.
   StreamParser parser_;
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
@@ -84,7 +84,7 @@ class Source final : public Relay, private TokenSink {
   size_t page_bytes_ = 0;
   bool in_page_ = false;
 
-  std::mutex mutex_;  // of what follows
+  std::mutex mutex_;  // guards the fields below
   PageSet dirty_;
   PageSet unsettled_;
   uint64_t dirty_with_bytes_ = 0;

@@ -122,7 +122,7 @@ size_t StreamParser::ReadCapability(FieldReader* in) {
   if (token.text == "x-ignore-shared") {
     shares_memory_ = true;
   } else {
-    // mapped-ram lays pages out in a file; of what came after it nobody knows here.
+    // mapped-ram lays pages out in a file. Newer capabilities are unknown to this parser.
     return BecomeOpaque("a capability that changes the stream");
   }
   capabilities_left_--;

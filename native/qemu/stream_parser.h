@@ -1,7 +1,7 @@
 // The main connection of QEMU's migration stream (facts of 7.2 to 10.0): header, configuration,
-// commands, the RAM section with its records, and what follows it unread.
+// commands, the RAM section with its records, and the unparsed rest.
 //
-// A section of a device has no length, so the first one ends what can be read: it and all behind it
+// A device section has no length, so everything from the first device section on
 // is opaque. The same goes for anything unknown, never guessed: a caller that changed nothing yet
 // passes the whole connection through.
 #pragma once
@@ -13,7 +13,7 @@
 namespace dwcp::qemu {
 
 constexpr size_t kRamBlocksMax = 256;
-// Of all blocks together.
+// The limit for all blocks together.
 constexpr uint64_t kRamBytesMax = uint64_t{1} << 44;
 
 struct RamBlock {
@@ -77,7 +77,7 @@ class StreamParser final : public TokenReader {
   uint32_t ram_section_ = 0;
   uint64_t unlisted_bytes_ = 0;
   std::vector<RamBlock> blocks_;
-  int current_block_ = -1;  // what a record without a name means
+  int current_block_ = -1;  // the block of a record without a name
 };
 
 }  // namespace dwcp::qemu

@@ -187,7 +187,7 @@ bool Target::ReadFrame() {
       Fail("pages that nobody has are awaited");
       return false;
     }
-    // What is due still waits for the last pages: some of it may be on its way once more.
+    // Due pages wait for the last pages, because a due page may be on its way once more.
     mode_ = Mode::kAwaitFinish;
     awaits_pages_ = true;
   } else {
@@ -212,7 +212,7 @@ void Target::AwaitPages() {
   Emit("ramEnded");
 }
 
-// The next piece of what QEMU gets, once it took the last.
+// Generates QEMU's next piece of input once QEMU has taken the previous piece.
 void Target::Generate() {
   awaits_feeding_ = false;
   while (qemu_.open() && qemu_.queued_bytes() == 0 && HasMore()) {
@@ -244,7 +244,7 @@ void Target::Generate() {
   }
 }
 
-// What is never written must not be waited for: a socket is always ready for nothing.
+// Only bytes that will be written count, because polling an idle socket for writing would spin.
 bool Target::HasMore() {
   if (mode_ == Mode::kFailed || mode_ == Mode::kPassThrough) return false;
   if (!later_.empty()) return true;
@@ -261,7 +261,7 @@ void Target::WriteRam(const RamPart& part) {
   counters_.fed_zero_pages += written.zeros;
 }
 
-// With the devices it has what nobody else has any more.
+// A QEMU that got the device state holds the only copy, and cannot be replaced.
 bool Target::MayBeReplaced() const {
   return is_kept_ && (mode_ == Mode::kUndecided || mode_ == Mode::kControl);
 }
@@ -270,7 +270,7 @@ void Target::QemuGone() {
   qemu_.Close();
   busy_since_us_ = 0;
   if (!MayBeReplaced()) {
-    // The carried stream's end hears that QEMU closed its side, behind what it said.
+    // The carried stream's end gets QEMU's last bytes first, then the close.
     control_.EndAfterQueue();
     return;
   }

@@ -1,7 +1,7 @@
 // The destination's end: a QEMU that waits for its migration gets it from here. Pages come out of a
-// staging region, in sections of our own making; the control stream says what goes before and
-// behind them. It tells the carried stream's local end nothing but what QEMU says back. A QEMU that
-// goes away before RAM has ended may be replaced: what was said beside the pages is kept, and the
+// staging region, in sections of our own making. The control stream supplies the bytes before and
+// behind the pages. The carried stream's local end gets only QEMU's replies. A QEMU that
+// goes away before RAM has ended may be replaced: the bytes beside the pages are kept, and the
 // pages are in staging.
 #pragma once
 #include <memory>
@@ -40,8 +40,8 @@ class Target final : public Relay {
   // path. Throws std::system_error.
   void Replace(const std::string& qemu_path);
   TargetCounters counters();
-  // Digests of pages of staging as QEMU got them, kNeverLanded where it did not. They stand still
-  // when it was given the last.
+  // Digests of staging's pages as QEMU got them, kNeverLanded for pages not fed. The digests are
+  // final once QEMU has the last page.
   void CopyFed(uint64_t first, uint64_t count, PageDigest* to);
 
  private:
@@ -71,10 +71,10 @@ class Target final : public Relay {
   Peer qemu_;
   std::vector<uint8_t> piece_;
 
-  // Of the thread alone.
+  // State that only the relay thread touches.
   Mode mode_ = Mode::kUndecided;
   std::vector<uint8_t> unread_;  // of the control stream: at most a piece and a frame
-  RamSections ram_;              // what it wrote is read by CopyFed as well
+  RamSections ram_;              // CopyFed also reads ram_.written()
   std::vector<uint8_t> later_;   // bytes that wait behind pages
   std::vector<uint8_t> kept_;    // all that went beside the pages so far
   bool is_kept_ = true;          // false: that was too much
@@ -84,10 +84,10 @@ class Target final : public Relay {
   bool control_ended_ = false;
   uint64_t busy_since_us_ = 0;
 
-  std::mutex mutex_;  // of what follows
+  std::mutex mutex_;  // guards the fields below
   DuePages due_;
   TargetCounters counters_;
-  bool is_last_ = false;  // nothing of RAM comes behind what is due
+  bool is_last_ = false;  // no RAM follows the due pages
   bool lost_ = false;     // nobody takes pages now
   int fresh_fd_ = -1;
 };

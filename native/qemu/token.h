@@ -52,7 +52,7 @@ struct Token {
   uint32_t normal_pages = 0;
   uint32_t zero_pages = 0;
   uint32_t next_bytes = 0;  // as a multifd packet says, whether it means it or not
-  // Bytes that follow this token. Of a kOpaque: all that come.
+  // Bytes that follow this token. A kOpaque token covers the rest of the connection.
   uint64_t payload_bytes = 0;
   std::string text;
 };
@@ -61,7 +61,7 @@ class TokenSink {
  public:
   virtual ~TokenSink() = default;
   virtual void OnToken(const Token& token) = 0;
-  // Of the last token, as they came: in any number of pieces.
+  // The payload of the last token, in any number of pieces.
   virtual void OnBytes(const uint8_t* bytes, size_t count) = 0;
 };
 

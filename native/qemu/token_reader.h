@@ -1,4 +1,4 @@
-// Cuts a stream into tokens as its bytes come, in pieces of any length. What a token may measure is
+// Cuts a stream into tokens as its bytes come, in pieces of any length. A token's size is
 // bounded, and its payload is passed on without being kept.
 #pragma once
 #include <vector>
@@ -16,9 +16,9 @@ class TokenReader {
   virtual ~TokenReader() = default;
 
   void Feed(const uint8_t* bytes, size_t count);
-  // The connection ended: what was kept of an unfinished token goes on as it is.
+  // The connection ended. The kept bytes of an unfinished token are passed on unchanged.
   void Finish();
-  // What comes is passed on unread, from here to the end of the connection.
+  // All further bytes of the connection are passed on unread.
   bool opaque() const { return opaque_; }
 
  protected:

@@ -1,4 +1,4 @@
-// What one side of a queue pair grants the other: a ring to write into, and how many receives stand
+// The grant to the other side of a queue pair: a ring to write into, and how many receives stand
 // ready for doorbells and credits. Plain bytes on the wire, without any verbs.
 #pragma once
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What was last written to each page of a disk, by a hash under a key that no guest knows.
+// The last content written to each page of a disk, as a hash under a key that no guest knows.
 // libvirt's mirror writes 64 KiB for each page that a guest changed; the ledger finds that page.
 #pragma once
 #include <openssl/rand.h>

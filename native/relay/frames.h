@@ -1,4 +1,4 @@
-// What the two transcoders of a connection say to each other: u8 kind, u32 length, body.
+// The frames between the two transcoders of a connection: u8 kind, u32 length, body.
 //
 //   hello      u8 whether the sender keeps a cache
 //   offer      the hash of each page that a later batch may leave out

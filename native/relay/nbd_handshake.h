@@ -6,7 +6,7 @@
 
 namespace dwcp::relay {
 
-// The ways into and out of whoever stands between an NBD client here and a server at the peer.
+// The queues of a relay stage between an NBD client here and a server at the peer.
 struct NbdWays {
   ByteQueue* from_client;
   ByteQueue* to_client;

@@ -15,7 +15,7 @@ namespace dwcp::relay {
 
 class NbdMirror {
  public:
-  // `handshake_bytes`: what the server has written so far.
+  // `handshake_bytes`: the number of bytes that the server has written so far.
   NbdMirror(const NbdWays& ways, uint64_t handshake_bytes, Savings* savings)
       : ways_(ways), savings_(savings), server_bytes_(handshake_bytes) {}
 
@@ -57,7 +57,7 @@ class NbdMirror {
   std::map<uint64_t, Request> unanswered_;
   // Begin and end of the unanswered requests since the last barrier. No two overlap.
   std::map<uint64_t, uint64_t> busy_;
-  // What the server will have written once it has answered everything.
+  // The server's total output once every request is answered.
   uint64_t server_bytes_;
 };
 

@@ -15,15 +15,15 @@ class Packer {
   Packer(ByteQueue* to_peer, Savings* savings);
 
   Pace& pace() { return pace_; }
-  // Whoever adds asks first, and then adds about a batch at most.
+  // A caller checks for room first, and then adds about a batch at most.
   bool HasRoom() const;
   void AddBytes(const uint8_t* bytes, size_t count);
   // `may_be_known`: asking the peer's cache for this page is worth a round trip.
   void AddPage(const uint8_t* page, bool may_be_known);
-  // What is added next waits until the peer's program has written so many bytes in all.
+  // Bytes added later wait until the peer's program has written `written_bytes` in all.
   void AddBarrier(uint64_t written_bytes);
   void End();
-  // Sends what was added and needs no answer of the peer. Stops early while `to_peer` is long, so
+  // Sends added data that needs no answer from the peer. Stops early while `to_peer` is long, so
   // that the link carries one batch while the next is compressed.
   void Flush(uint64_t now_us);
   // The peer's program has everything, and the end.

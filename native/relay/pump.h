@@ -32,7 +32,7 @@ class Pump {
   Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken);
   ~Pump();
 
-  // What the link reads and writes in place of the program's socket.
+  // The descriptor that the link reads and writes in place of the program's socket.
   int carried_fd() const { return carried_.fd; }
   PumpCounters counters();
 

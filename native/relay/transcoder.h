@@ -4,7 +4,7 @@
 //   from_program -> PageFinder, or NbdHandshake and NbdMirror -> Packer   -> to_peer
 //   to_program   <-                NbdHandshake and NbdMirror <- Unpacker <- from_peer
 //
-// Whoever speaks first tells what is carried: the sender of memory, or the server of a disk.
+// The first speaker reveals the protocol: the sender of memory, or the server of a disk.
 #pragma once
 #include <optional>
 

@@ -1,4 +1,4 @@
-// What the bulk engine adds to the addon's exports.
+// The bulk engine's exports in the addon.
 #pragma once
 #include <napi.h>
 

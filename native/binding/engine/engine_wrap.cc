@@ -69,7 +69,7 @@ void Set(Napi::Object object, const char* name, uint64_t value) {
   object.Set(name, Napi::Number::New(object.Env(), static_cast<double>(value)));
 }
 
-// Read back from the kernel: what was asked is not what is in use when it lacks the module.
+// The name is read back, because a kernel without the requested module uses another algorithm.
 std::string CongestionOf(int fd) {
   char name[16] = {};
   socklen_t size = sizeof name - 1;
@@ -94,7 +94,7 @@ void Deliver(Napi::Env env, Napi::Function listener, Engine* engine) {
   }
   if (events.empty()) return;
   listener.Call({batch});
-  // What came back over carried streams waits for us: its reader may go on.
+  // The listener has consumed the return bytes of carried streams, so their readers may go on.
   Engine::Guard guard(engine);
   for (const Event& event : events) {
     if (std::strcmp(event.type, "return") != 0) continue;

@@ -1,4 +1,4 @@
-// What the memory component adds to the addon's exports.
+// The memory component's exports in the addon.
 #pragma once
 #include <napi.h>
 

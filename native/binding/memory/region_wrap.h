@@ -17,9 +17,9 @@ class RegionWrap : public Napi::ObjectWrap<RegionWrap> {
 
   explicit RegionWrap(const Napi::CallbackInfo& info);
 
-  // Throws when it was closed. Whoever works on other threads keeps the pointer.
+  // Throws when the region is closed. Work on other threads must keep the pointer.
   std::shared_ptr<Region> region() const;
-  // The same, of memory or of a file: who lands pages takes either.
+  // Like region(), but for memory or a file, because pages can land in either.
   std::shared_ptr<Region> pages() const;
 
  private:

@@ -18,7 +18,7 @@ namespace {
 constexpr int kResolveTimeoutMs = 2000;
 constexpr int kCallsWaitingMax = 1024;
 
-// What the dialler says first: which stream it calls for, and what it grants.
+// The dialler's first message: the token of the stream, and the dialler's ring grant.
 struct Caller {
   RdmaToken token;
   RingGrant grant;
@@ -86,7 +86,7 @@ class QueuePairPath final : public RdmaPath {
     }
     if (connection_ == nullptr) return;
     if (channel_ != nullptr) connection_->Disconnect();
-    // It may stay for as long as there is memory registered by it.
+    // The connection may live on while memory is registered through it.
     connection_->Disown();
   }
 
@@ -160,7 +160,7 @@ class QueuePairPath final : public RdmaPath {
   size_t Post(Buffer* buffer, size_t offset) override {
     iovec parts[Buffer::kPartsMax];
     const int count = buffer->Parts(offset, parts);
-    // What may not be pinned goes all the same, through memory that is.
+    // A buffer that cannot be pinned is copied through pinned memory.
     if (!Pin(buffer)) return PostCopy(static_cast<uint8_t*>(parts[0].iov_base), parts[0].iov_len);
     ByteChannel::Piece pieces[Buffer::kPartsMax];
     for (int i = 0; i < count; i++) {
@@ -324,7 +324,7 @@ class CmFabric final : public RdmaFabric {
     }
   }
 
-  // Its device is gone. Should one with this address come again, it is listened there anew.
+  // The listener's device is gone. A later device with the same address gets a new listener.
   void ForgetListener(const Connection* gone) {
     for (auto it = listeners_.begin(); it != listeners_.end();) {
       it = it->second.get() == gone ? listeners_.erase(it) : std::next(it);

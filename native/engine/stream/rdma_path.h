@@ -1,5 +1,5 @@
-// A queue pair in the place of a stream's socket. What the engine sees of it has nothing of verbs
-// in it, so that it is built, and says why it has none, on machines without their headers.
+// A queue pair in the place of a stream's socket. This interface has no verbs types, so that the
+// engine builds without the verbs headers and can say why RDMA is missing.
 #pragma once
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -28,7 +28,7 @@ enum class RdmaWish : uint8_t {
 struct RdmaCounters {
   uint64_t work_requests = 0, doorbells = 0, completions = 0, arrivals = 0;
   uint64_t written_bytes = 0, copied_bytes = 0;
-  // Of these, of pages that a card read and wrote where they are.
+  // The share of the totals for pages that a card read and wrote in place.
   uint64_t direct_requests = 0, direct_bytes = 0;
 
   void Add(const RdmaCounters& other) {
@@ -46,20 +46,20 @@ struct RdmaCounters {
 constexpr size_t kRdmaTokenBytes = 16;
 using RdmaToken = std::array<uint8_t, kRdmaTokenBytes>;
 
-// One stream's. Its owner is told by Stream::RdmaConnected and RdmaFailed while it is made; once it
-// carries, by Stream::OnRdma on the stream's own loop. Gone with this object, the device touches
-// nothing of ours any more.
+// One stream's queue pair. Setup reports through Stream::RdmaConnected and RdmaFailed. A started
+// path reports through Stream::OnRdma, on the stream's own loop. The device touches none of our
+// memory once this object is destroyed.
 class RdmaPath {
  public:
   virtual ~RdmaPath() = default;
-  // Both sides have agreed to use it: from here on the stream hears of what arrives.
+  // Both sides have agreed to use the path. The stream hears of arrivals from here on.
   virtual void Start() = 0;
-  // Each takes what there is room for, and says how much. What Post took of a buffer stays as it is
-  // until `completed` reaches what `posted` was then.
+  // Both calls take as many bytes as fit and return the count. Bytes that Post took must not change
+  // until completed() reaches posted() as read after Post.
   virtual size_t Post(Buffer* buffer, size_t offset) = 0;
   virtual size_t PostCopy(const uint8_t* bytes, size_t count) = 0;
-  // One-sided, from a region here into the same place of the peer's: what was posted before is
-  // there before it, and what is posted behind it comes after it. False when there is no room now.
+  // A one-sided write from a local region to the same offset in the peer's region. The write keeps
+  // its order among earlier and later posts. False when there is no room now.
   virtual bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
                      const DirectGrant& to) = 0;
   // Null and why. Everything of `region` may be read by our card, or be written by the peer's.
@@ -70,7 +70,7 @@ class RdmaPath {
   virtual bool Flush(bool wants_completion) = 0;
   virtual uint64_t posted() const = 0;
   virtual uint64_t completed() const = 0;
-  // What the device did meanwhile. False once the path is lost.
+  // Handles the device's completions. False once the path is lost.
   virtual bool Poll() = 0;
   virtual const std::string& why() const = 0;
   virtual size_t readable() const = 0;
@@ -78,7 +78,7 @@ class RdmaPath {
   virtual RdmaCounters counters() const = 0;
 };
 
-// What an engine has of RDMA: one listener per address of this host, one source of events.
+// An engine's RDMA resources: one listener per address of this host, one source of events.
 class RdmaFabric {
  public:
   // Null and why.

@@ -229,7 +229,7 @@ ssize_t Stream::Transfer(Call call) {
   return call();
 }
 
-// Reads what the current frame lacks and, in the same call, the next header.
+// Reads the rest of the current frame and, in the same call, the next header.
 void Stream::Read() {
   for (int turn = 0; turn < kFramesPerTurn * 4 && !engine_->wanted(); turn++) {
     iovec parts[Buffer::kPartsMax];
@@ -374,7 +374,7 @@ bool Stream::OnJoinFrame() {
     announced_ = true;
     engine_->Emit(Event{"accepted", id_, "", remote_, 0, {}, {}});
   }
-  // What follows belongs to the link: it waits in the kernel until attach.
+  // Later bytes belong to the link, so they wait in the kernel until attach.
   state_ = State::kJoined;
   Want(kIn, false);
   engine_->Emit(Event{"join",

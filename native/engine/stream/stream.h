@@ -40,24 +40,24 @@ class Stream final : public Pollable {
     Arm();
   }
   bool OwesAck() const;
-  // Of this connection, as the kernel saw them; 0 while unknown. A queue pair's rate is unknown.
+  // The kernel's figures for this connection; 0 while unknown. A queue pair's rate is unknown.
   struct Pace {
     uint64_t rtt_min_us = 0;
     uint64_t bytes_per_sec = 0;
   };
   Pace Measure() const;
-  // 0, or minus errno. What the kernel lacks is refused; an empty name leaves it as it is.
+  // Returns 0, or minus errno, as for an algorithm the kernel lacks. An empty name changes nothing.
   int SetCongestion(const std::string& name);
   // A peer that stopped reading for so long, or is gone without a word, ends the stream.
   void SetUnreadTimeout(uint32_t timeout_ms);
   void SetUnsentLimit(uint32_t bytes);
   void OnEvents(uint32_t events) override;
-  // A queue pair carries it, and the socket only tells of the end.
+  // A queue pair carries the stream. The socket only signals the stream's end.
   bool by_rdma() const { return by_rdma_; }
   RdmaCounters rdma_counters() const {
     return rdma_ == nullptr ? RdmaCounters{} : rdma_->counters();
   }
-  // What its queue pair is told, see stream_rdma.cc. Each may end the path that calls it.
+  // Callbacks from the queue pair, see stream_rdma.cc. Each callback may end the calling path.
   void RdmaConnected();
   void RdmaCalled(std::unique_ptr<RdmaPath> path);
   void RdmaFailed(const std::string& why);
@@ -69,16 +69,16 @@ class Stream final : public Pollable {
   const RdmaToken& rdma_token() const { return rdma_token_; }
   // Where our card may write pages of this transfer, or null.
   const DirectGrant* GrantOf(const TransferName& name) const;
-  // A card writes by it into a region, ours or the peer's.
+  // A card writes through this stream into a region, ours or the peer's.
   bool is_direct() const;
-  // The peer wants its queue pair to be gone: its own loop ends it at its next turn.
+  // The peer wants the queue pair gone. The stream's own loop ends the stream at its next turn.
   void GiveUp() {
     given_up_ = true;
     Arm();
   }
-  // On its own loop: what arrived, and what may go out again.
+  // Reads arrivals and resumes writing. Runs on the stream's own loop.
   void OnRdma();
-  // Nobody called in time: the socket carries it.
+  // The deadline passed. A dialler's pending RDMA call fails; any other stream closes.
   void Late();
 
   uint64_t acked_bytes = 0;  // of chunks that it carried and the peer acknowledged
@@ -141,7 +141,7 @@ class Stream final : public Pollable {
   uint64_t deadline_us_;
   State state_;
   Link* link_ = nullptr;
-  // Of the session that this stream joined: it knows no others, so no frame has to name its key.
+  // The keys of the joined session. A stream has no other keys, so no frame has to name its key.
   std::shared_ptr<LinkKeys> keys_;
 
   uint8_t header_[kHeaderBytes];
@@ -162,9 +162,9 @@ class Stream final : public Pollable {
   bool given_up_ = false;
   RdmaToken rdma_token_{};
   uint32_t tx_entry_ = 0;  // of a chunk whose pages a card writes: the next run
-  // The peer's, by transfer.
+  // The peer's grants, by transfer.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
-  // What the peer was told of ours: of which receiver, by its slot.
+  // Our grants as last told to the peer, by receiver slot.
   struct Told {
     int handle = 0;
     TransferName name{};

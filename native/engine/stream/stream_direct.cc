@@ -1,5 +1,5 @@
-// What a stream says of memory that cards write into without asking: who may, by which queue pair,
-// and when nothing more comes of one.
+// A stream's frames for direct writes: grants of memory to a queue pair, and the confirmation that
+// a queue pair writes no more.
 #include <algorithm>
 #include <cstring>
 
@@ -22,7 +22,7 @@ bool Stream::is_direct() const {
   return !grants_.empty() || std::any_of(told_.begin(), told_.end(), granted);
 }
 
-// One frame per call: what the peer was told of a receiver is not what is so any more.
+// Queues one frame per call, for a receiver whose grant has changed since the peer was told.
 bool Stream::NextGrant() {
   if (!by_rdma_) return false;
   for (size_t slot = 0; slot < kReceiversMax; slot++) {
@@ -103,7 +103,7 @@ bool Stream::OnPathFrame() {
   Stream* named = link_->FindByToken(token);
   if (named == this) return Refuse("gives up the queue pair that says so");
   if (named != nullptr) {
-    // It is asked again, and answered once this one is no more.
+    // The peer asks again, and gets the answer once the named stream is gone.
     named->GiveUp();
     return true;
   }

@@ -1,5 +1,5 @@
-// What an attached stream hears: acknowledgements, refusals, and chunks, which are verified,
-// decoded and checked before anything of them is landed.
+// An attached stream's inbound frames: acknowledgements, refusals and chunks. A chunk is verified,
+// decoded and checked before any of its bytes land.
 #include <cstring>
 
 #include "engine/engine.h"
@@ -128,8 +128,8 @@ bool Stream::OnChunk() {
     return Refuse(wrong);
   }
   // A chunk that lost its stream comes again as the identical frame, and is then a duplicate for
-  // the receiver, too. One that was here and would still be news is a replay, or so late that it
-  // can not be told: its stream ends, and what it really carried is sealed anew for another one.
+  // the receiver, too. A repeated frame whose chunk is new is a replay, or too late to tell from a
+  // replay. The stream then ends, and its real chunks are sealed anew for another stream.
   if (!is_fresh && !receiver->core().Holds(frame_.seq)) {
     pool.Give(buffer);
     return Replayed();

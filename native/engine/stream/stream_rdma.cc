@@ -1,5 +1,5 @@
-// How a stream gets a queue pair, and how it is carried by one. The socket was joined before, so it
-// is the peer that is called, and it stays: whoever loses it has lost the stream.
+// A stream's upgrade to a queue pair, and its I/O afterwards. The socket joins first, so the called
+// host is known to be the peer. The socket stays open, and its loss ends the stream.
 #include <errno.h>
 #include <sys/random.h>
 #include <sys/socket.h>
@@ -16,7 +16,7 @@ namespace {
 constexpr uint64_t kCallWithinUs = 5000000;
 // The listener waits for the dialler's word, which may be that it waited in vain.
 constexpr uint64_t kWordWithinUs = 15000000;
-// Of all queue pairs of a link together, so that many of them pin no more than few.
+// The ring budget for all queue pairs of a link, so that many pairs pin no more than few.
 constexpr uint32_t kRingsBytes = 64u << 20;
 constexpr uint32_t kRingBytesMin = 128 * 1024;
 constexpr uint32_t kRingBytesMax = 4u << 20;
@@ -38,7 +38,7 @@ void Stream::RdmaNote(const std::string& why) {
 void Stream::BeginRdma() {
   state_ = State::kUpgrading;
   deadline_us_ = Engine::NowUs() + (dialled_ ? kCallWithinUs : kWordWithinUs);
-  if (dialled_) return;  // what we hear next is an offer, or why there is none
+  if (dialled_) return;  // the next frame is an offer, or the reason for none
   std::string why;
   RdmaFabric* fabric = engine_->rdma(&why);
   RdmaToken token;
@@ -122,7 +122,7 @@ void Stream::RdmaConnected() {
 
 void Stream::RdmaFailed(const std::string& why) {
   if (state_ == State::kAttached && by_rdma_) {
-    // Its loop finds out at its next turn: only it may end the stream.
+    // Only the stream's own loop may end the stream. That loop finds out at its next turn.
     Arm();
     return;
   }
@@ -208,7 +208,7 @@ void Stream::ReleaseSent() {
   }
 }
 
-// The card may read it until what was posted is done.
+// The card may read the chunk until the posted work requests complete.
 void Stream::PostedChunk() {
   sent_[(sent_first_ + sent_count_++) % kSentMax] = {rdma_->posted(), tx_};
   tx_ = nullptr;
@@ -249,7 +249,7 @@ void Stream::WriteRdma() {
       has_more = false;
       break;
     }
-    // Whose transfer ended meanwhile needs no doorbell any more.
+    // A chunk whose transfer has ended needs no doorbell.
     if (tx_ != nullptr && tx_->direct != nullptr && tx_->released && tx_offset_ == 0) {
       PostedChunk();
       continue;

@@ -1,5 +1,5 @@
 // Pages that a card reads in the region of the source and writes into that of the destination: both
-// ends of a transfer, but for what they share with copies (page_sender.cc, page_receiver.cc).
+// ends of a transfer. Code shared with copied pages is in page_sender.cc and page_receiver.cc.
 #include <algorithm>
 #include <cstring>
 
@@ -91,7 +91,7 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
   batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
 }
 
-// What was a zero page when it was looked at may go as one: it was written since, and comes again.
+// A page that was zero when scanned may still go as zero: a page written since is sent again.
 void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
@@ -150,7 +150,7 @@ Granting PageReceiver::GrantTo(Stream* stream) {
     }
     pins_.push_back(std::move(made));
     pin = pins_.end() - 1;
-    // Those who came meanwhile were sent away.
+    // Streams that asked during the pinning were put off, so they must ask again.
     for (Stream* other : link_->streams()) other->AcksDue();
   }
   out.state = Granting::State::kGranted;
@@ -178,7 +178,7 @@ bool PageReceiver::Revoke() {
   return true;
 }
 
-// Whoever finds a newer version of a page found it overwritten: it must come once more, too.
+// A page with a newer version was overwritten by the card, so that page must be resent too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
   DWCP_CHECK(takes_writes_, "cards write only where the caller allowed it");

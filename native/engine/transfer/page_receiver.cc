@@ -64,7 +64,7 @@ uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool 
   return admitted;
 }
 
-// The base is what landed here and still stands here; the result is built aside and checked, so
+// The base is the landed page, still in the region. The result is built aside and checked, so
 // that nothing but the page that the sender has is ever written.
 PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta,
                                              uint8_t* built) {

@@ -21,7 +21,7 @@ constexpr uint32_t kEncodedPagesPerChunkMax = 1024;
 // chunks after a change of the link have as many.
 constexpr uint64_t kSpreadPagesMin = 8;
 // After so many chunks that did not compress, the next is not expected to either. Fewer are found
-// in any memory, and what follows them would be encoded in small groups.
+// in any memory, and the pages after them would be encoded in small groups.
 constexpr uint8_t kRandomChunks = 4;
 
 }  // namespace
@@ -63,7 +63,7 @@ uint32_t PageSender::NextChunkBytes() {
   if (link_->tuning_progress().TakeTrial()) {
     return std::min(most, static_cast<uint32_t>(kSpreadPagesMin * kPageBytes));
   }
-  // Only what compresses gains from a large group.
+  // Only compressible pages gain from a large group.
   const bool gains = EncodesAhead() && random_chunks_ < kRandomChunks;
   return gains ? most : link_->stream_share().ChunkBytes(most);
 }
@@ -76,8 +76,8 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
 }
 
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
-  // Whatever goes unencoded is no base that a later delta could know of. They are large: what they
-  // held is given back outside.
+  // Unencoded pages cannot be bases of later deltas, so the baselines go. Baselines are large, so
+  // their memory is freed outside the lock.
   std::shared_ptr<Baselines> baselines = std::move(baselines_);
   pages_per_chunk_ = 0;
   if (auto pin = DirectPin(stream)) {
@@ -154,7 +154,7 @@ bool PageSender::AwaitsContent() {
   if (content_since_us_ == 0) content_since_us_ = now_us;
   if (link_->content().Awaits(name_, content_since_us_, now_us)) return true;
   content_settled_ = true;
-  // What it cost is part of what this transfer costs.
+  // The summary's bytes count towards the cost of this transfer.
   wire_bytes_ += link_->content().HeardBytes(name_);
   return false;
 }
@@ -167,7 +167,7 @@ bool PageSender::MayEncode() {
 void PageSender::EncodeAhead(PageEncoder* encoder) {
   sent_.reset();
   CodecChooser& chooser = this->chooser();
-  // It may be tuned while this chunk is built.
+  // The size is read once, because the link may be tuned while this chunk is built.
   const uint32_t chunk_bytes = NextChunkBytes();
   const uint64_t baseline_bytes = chooser.policy().baseline_bytes;
   if (baseline_bytes == 0) baselines_.reset();

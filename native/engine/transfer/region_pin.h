@@ -14,11 +14,11 @@ class RegionPin {
   RegionPin(const RegionPin&) = delete;
   RegionPin& operator=(const RegionPin&) = delete;
 
-  // Whose queue pairs these keys are for.
+  // The protection domain whose queue pairs may use these keys.
   virtual const void* domain() const = 0;
   virtual uint32_t local_key() const = 0;
   virtual uint32_t remote_key() const = 0;
-  // No device reaches it any more once this said so. False when the device refused.
+  // No device reaches the region after a true result. False when the device refused.
   virtual bool Revoke() = 0;
   const Region& region() const { return *region_; }
 

@@ -15,7 +15,7 @@
 
 namespace dwcp {
 
-// What is left of these parts from byte `offset` on, empty ones skipped. Returns how many.
+// Fills `parts` with the non-empty rest of `whole` from byte `offset` on. Returns the part count.
 template <size_t N>
 int PartsFrom(size_t offset, const std::array<iovec, N>& whole, iovec* parts) {
   int count = 0;
@@ -47,7 +47,7 @@ struct Buffer {
   uint64_t frame_bytes() const {
     return meta_bytes + uint64_t{payload_bytes} + (sealer == nullptr ? 0 : kSealBytes);
   }
-  // With what a card writes beside it.
+  // The frame plus the pages that a card writes directly.
   uint64_t wire_bytes() const { return frame_bytes() + (direct == nullptr ? 0 : raw_bytes); }
   // See FrameHeader::credit_bytes.
   uint64_t credit_bytes() const {
@@ -67,8 +67,8 @@ struct Buffer {
                                   {seal_tag, sealed ? kSealTagBytes : 0}}},
                                 parts);
   }
-  // Puts what lies after the header under the sealer's current key: the bytes are ciphertext from
-  // then on, and the same ones whenever the chunk is sent again.
+  // Encrypts the body under the sealer's current key. The buffer holds ciphertext from then on, so
+  // a resent chunk has identical bytes.
   void Seal(const std::shared_ptr<Sealer>& by) {
     DWCP_CHECK(sealer == nullptr, "plain bytes are sealed once");
     sealer = by;
@@ -82,21 +82,21 @@ struct Buffer {
     return true;
   }
 
-  // What lets a card read this buffer, once somebody posted it: for as long as the payload stays.
+  // Registrations that let a card read a posted buffer, kept as long as the payload.
   struct Pins {
     std::shared_ptr<const void> payload, meta;
     const void* domain = nullptr;
     uint32_t payload_key = 0, meta_key = 0;
   };
   Pins pins;
-  // Of a chunk whose pages a card reads where they are: their memory, and where they go.
+  // The source memory and the destination of a chunk whose pages a card reads in place.
   std::shared_ptr<const RegionPin> direct;
   DirectGrant grant;
   uint8_t* payload = nullptr;
   size_t capacity = 0;
   uint32_t meta_bytes = 0;  // header and map
   uint32_t payload_bytes = 0;
-  uint32_t raw_bytes = 0;          // what the payload holds before the codec
+  uint32_t raw_bytes = 0;          // the payload's length before the codec
   uint32_t page_count = 0;         // pages that this chunk names, zero pages included
   uint32_t named_pages = 0;        // of these, as a delta or by their hash
   bool end = false;                // the last chunk of a byte stream
@@ -105,7 +105,7 @@ struct Buffer {
   uint32_t tuning = 0;             // of the link, when it was named
   bool pooled = false;             // lies in the pool, for anybody to overwrite
   bool released = false;           // acknowledged: goes back to the pool with its last writer
-  std::shared_ptr<Sealer> sealer;  // of a chunk to send: what sealed it
+  std::shared_ptr<Sealer> sealer;  // set once an outgoing chunk is sealed
   uint8_t nonce[kNonceBytes];
   uint8_t seal_tag[kSealTagBytes];
   alignas(64) uint8_t meta[kHeaderBytes + kMapBytesMax];

@@ -18,7 +18,7 @@ bool Sender::WantsRoom() {
   return HasWork() && (!EncodesAhead() || !HasRoom());
 }
 
-// What a chunk will measure is known only once it is built: asks for room for the largest.
+// A chunk's size is unknown until the chunk is built, so the check assumes the largest size.
 bool Sender::HasRoom() const { return core_.MayStage(kChunkFrameOverhead + link_->chunk_bytes()); }
 
 Buffer* Sender::Pull(Stream* stream, bool* reinjected) {

@@ -1,4 +1,4 @@
-// The two ends of a transfer. The rules are in core/; here is what they move.
+// The two ends of a transfer. These classes move the bytes; the rules are in core/.
 #pragma once
 #include <array>
 #include <deque>
@@ -54,7 +54,7 @@ class Sender {
 
   const TransferName& name() const { return name_; }
   int handle() const { return handle_; }
-  // A re-injection or a new chunk for this stream, or null. It is built on the caller's thread.
+  // A re-injection or a new chunk for this stream, or null. The caller's thread builds the chunk.
   Buffer* Pull(Stream* stream, bool* reinjected);
   // A stream that asks now would get a chunk.
   bool MayPull();
@@ -66,13 +66,13 @@ class Sender {
   virtual bool MayEncode() { return false; }
   // On a worker, under the lock, after MayEncode: builds one chunk ahead. Leaves the lock.
   virtual void EncodeAhead(PageEncoder*) {}
-  // From here on no worker starts for it; it may be freed once none is `encoding`.
+  // No new worker starts for a retired sender. The sender may be freed once encoding() is false.
   void Retire() { retired_ = true; }
   bool encoding() const { return encoding_ > 0; }
-  // The receiver lacks what these pages were named by; false when it cannot.
+  // The receiver lacks the base or cached content of these pages. False for an impossible refusal.
   virtual bool OnRefused(uint64_t, const uint32_t*, size_t) { return false; }
   virtual uint64_t refusals_heard() const { return 0; }
-  // Whatever the link does, chunks of this one travel over its oldest stream only.
+  // This sender's chunks travel over the link's oldest stream only, however the link is tuned.
   void UseOneStream() { one_stream_ = true; }
   bool uses_one_stream() const { return one_stream_; }
   uint32_t StreamDown(int stream) { return core_.StreamDown(stream); }
@@ -87,10 +87,10 @@ class Sender {
  protected:
   friend class Engine;
   virtual bool HasWork() = 0;
-  // Chunks are built by workers: a pull only takes what is ready.
+  // Workers build the chunks, so a pull only takes a finished chunk.
   virtual bool EncodesAhead() const { return false; }
   virtual void Heard(const AckState&) {}
-  // What no card writes any more, as a chunk that holds its pages. Goes Outside.
+  // Turns a direct chunk that no card will write into a chunk that holds its pages. Goes Outside.
   virtual void Copy(Buffer*, Stream*) {}
   // Fills the buffer with the next chunk, names and seals it; false when there was nothing after
   // all. May go Outside, so other threads may be building at the same time.
@@ -100,7 +100,7 @@ class Sender {
   bool HasRoom() const;
   // From here on the buffer is chunk `seq`, kept until acknowledged.
   void Keep(uint64_t seq, Buffer* buffer);
-  // Header, map and tag around what Build put in; `digests` are those of the pages of a plain
+  // Header, map and tag around the payload from Build. `digests` are the page digests of a plain
   // chunk, or null.
   void Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries, uint32_t flags,
             const PageDigest* digests, const std::shared_ptr<LinkKeys>& keys) const;
@@ -124,8 +124,8 @@ class PageSender final : public Sender {
              std::shared_ptr<Region> region);
   // From the first chunk on: its own policy instead of the link's, and no known contents.
   void UsePolicy(const CodecPolicy& policy);
-  // Its pages may be read by a card where they are: before they are protected for the first time,
-  // since pinning them counts as writing.
+  // Lets a card read the pages in place. The call must precede the first write protection,
+  // because pinning counts as writing.
   void Pin();
   // False when too many batches wait.
   bool Send(const PageSet& pages);
@@ -153,7 +153,7 @@ class PageSender final : public Sender {
   void Count(const EncodedPages& built);
   void Released(const Buffer& buffer) override;
   void Advanced() override;
-  // What the peer holds is about to be told, and pages are cheaper then.
+  // The peer's cache summary is about to arrive, and makes pages cheaper to send.
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
@@ -163,17 +163,17 @@ class PageSender final : public Sender {
   SendCounters counters_;
   bool all_zero_ = false;      // so was the last chunk
   uint8_t random_chunks_ = 0;  // one after the other, as far as that counts
-  // Of encoded chunks: as many pages as filled the last one.
+  // The page count for an encoded chunk: as many pages as filled the last chunk.
   uint32_t pages_per_chunk_ = 0;
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
   std::shared_ptr<Baselines> baselines_;
-  // Of a coarse region. Any chunk that is built without these notes makes them void.
+  // Notes on the sent pages of a coarse region. A chunk built without the notes makes them void.
   std::shared_ptr<SentPages> sent_;
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per domain
 };
 
-// What one host grants to the cards of its peer.
+// A host's decision on whether the peer's cards may write into a region.
 struct Granting {
   enum class State { kNo, kRefused, kLater, kGranted };
   State state = State::kNo;
@@ -191,9 +191,9 @@ class Receiver {
   const TransferName& name() const { return name_; }
   int handle() const { return handle_; }
   ReceiveCore& core() { return core_; }
-  // Its sender may name pages by what this host has.
+  // The sender may name pages by contents that this host has.
   virtual bool takes_pages() const { return false; }
-  // Null, or what is wrong with this chunk for this transfer.
+  // The reason why the chunk is invalid for this transfer, or null.
   virtual const char* Check(const FrameHeader& header, Buffer* buffer) = 0;
   // A verified, checked and claimed chunk. True when the buffer was kept. May go Outside.
   virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
@@ -240,8 +240,8 @@ class PageReceiver final : public Receiver {
   void TakeLanded(PageSet* pages);
 
  private:
-  // Chunks land on several threads: whoever writes a page holds its stripe from the look at its
-  // version to the last byte, so an older chunk can not overtake a newer one half way.
+  // Chunks land on several threads. A thread holds a page's stripe from the version check to the
+  // last byte, so that an older chunk cannot overtake a newer chunk half way.
   static constexpr uint64_t kStripePages = 256;
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
@@ -249,7 +249,7 @@ class PageReceiver final : public Receiver {
   // The pages of one entry within one stripe. Returns how many were admitted.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source,
                    const PageDigest* digests);
-  // The same of pages that a card wrote there: those that are not what they should be are missing.
+  // LandRun for pages that a card wrote in place. Pages that fail the check go into `missing`.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);
 
@@ -327,7 +327,7 @@ class ByteReceiver final : public Receiver {
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
   bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
   void Fail(const std::string& code, const std::string& message) override;
-  // JavaScript has dealt with this much of what came back: more may be read.
+  // JavaScript has consumed this many return bytes, so more may be read.
   void ReturnTaken(size_t bytes);
 
  private:

@@ -1,4 +1,4 @@
-// What chunks of one transfer are named by, together with their sequence.
+// A transfer's name. The name and a sequence number identify a chunk.
 #pragma once
 #include <cstdint>
 

@@ -1,4 +1,4 @@
-// Pages that were still on their way when RAM ended at the source, and what each is to hold.
+// Pages that were still on their way when RAM ended at the source, with their expected digests.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -14,10 +14,10 @@ class AwaitedPages {
  public:
   // As a kControlRamEnded names them; false when one is beyond `page_count`.
   bool Read(const uint8_t* bytes, size_t count, uint64_t page_count);
-  // They are looked at where they land: whoever lands them does not know that somebody waits.
+  // The pages are checked in staging, because the landing thread does not know of the wait.
   bool HaveLanded(const Region& staging);
-  // Whether QEMU got them all as they are to be. Those that it did not are added to `due` once they
-  // are: their landing may be noted later than it can be seen, and an older version of a page may
+  // Whether QEMU got the final version of every page. Other pages are added to `due` once they are
+  // final. A landing may be noted later than it can be seen, and an older version of a page may
   // have looked like the last one and been followed by another.
   bool AreFed(const Region& staging, const PageDigests& fed, DuePages* due);
 

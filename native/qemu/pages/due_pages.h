@@ -9,7 +9,7 @@
 
 namespace dwcp::qemu {
 
-// What one section holds.
+// The pages of one RAM section.
 struct RamPart {
   std::vector<uint32_t> pages;
   std::vector<uint32_t> zeros;
@@ -20,7 +20,7 @@ class DuePages {
  public:
   explicit DuePages(uint64_t page_count) : pages_(page_count), zeros_(page_count) {}
 
-  // Those from `end` on are nobody's and are left out.
+  // Pages from `end` on belong to no RAM block and are left out.
   void Add(const PageSet& pages, const PageSet& zeros, uint64_t end);
   void Add(uint32_t page);
   bool empty() const { return page_count_ + zero_count_ == 0; }
