@@ -1,5 +1,5 @@
 /**
- * What our wrapper around nact costs: the same conversations on `createNactHost` and on raw nact.
+ * The cost of our wrapper around nact: the same conversations on `createNactHost` and on raw nact.
  * In one process by nature; every message is counted by the actor that received it.
  */
 

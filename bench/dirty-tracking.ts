@@ -1,5 +1,5 @@
 /**
- * What it costs to know which pages a guest wrote: the trackers that an agent uses, on the memory of a
+ * The cost of knowing which pages a guest wrote: the trackers that an agent uses, on the memory of a
  * guest process of its own, which writes pages that the bench names and so can look for.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -29,7 +29,7 @@ interface Figures {
   readonly idleScanMs: number;
   readonly scatteredScanMs: number;
   readonly fullScanMs: number;
-  /** What the first write to a protected page costs more than a later one. */
+  /** The extra cost of the first write to a protected page over a later write. */
   readonly firstWriteUs: number;
   /** Written and not found, and found though never written; over all scans of the run. */
   readonly missedPages: number;
@@ -72,7 +72,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
   const guest = await memoryGuest({ name: 'bench', memoryBytes, zeroShare: 0 }).open({ dataDir });
   try {
     assert(guest instanceof NativeMemoryGuest, 'a memory guest has a process to ask');
-    // Only what we ask for is written from here on.
+    // A paused guest writes only the pages that the bench names.
     await promised<void>((done) => guest.pause(done));
     const region = mapGuestMemory(guest.process);
     const { pid, address } = guest.process;

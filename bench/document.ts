@@ -1,4 +1,4 @@
-/** What `dwcp bench NAME --json` prints. Stable: people script against it. */
+/** The output of `dwcp bench NAME --json`. The shape is stable, because scripts depend on it. */
 export interface BenchDocument {
   readonly name: string;
   readonly commit: string;
@@ -13,14 +13,14 @@ export interface MachineFacts {
 }
 
 export interface BenchResult {
-  /** What was measured, readable alone: `tcp streams=8 chunk=1MiB`. */
+  /** The name of the measured case, readable alone: `tcp streams=8 chunk=1MiB`. */
   readonly case: string;
   readonly unit: string;
   readonly higherIsBetter: boolean;
   readonly ours: Summary;
   readonly peers: readonly PeerResult[];
   readonly targets: readonly Target[];
-  /** What physics or the kernel allows at best, or null where nobody knows one. */
+  /** The best value that physics or the kernel allows; null where no floor is known. */
   readonly floor: Floor | null;
 }
 
@@ -64,7 +64,7 @@ export interface BenchRunOptions {
   /** Sizes that fit inside the tests: proves that the bench runs, says nothing about speed. */
   readonly quick: boolean;
   readonly onProgress: (line: string) => void;
-  /** What `dwcp bench NAME --set KEY=VALUE` asked for; a bench refuses what it does not know. */
+  /** The settings from `dwcp bench NAME --set KEY=VALUE`. A bench refuses unknown keys. */
   readonly settings?: ReadonlyMap<string, string>;
   /** How far something is that takes minutes, between 0 and 1. */
   readonly onShare?: (what: string, share: number) => void;

@@ -1,4 +1,4 @@
-/** What codecs are tried on, by name: each a number of bytes made of whole pages. */
+/** The inputs for codecs, by name. Each corpus consists of whole pages. */
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 import { randomOf, realFiles } from './wan/guest-content.ts';

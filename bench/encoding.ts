@@ -1,6 +1,6 @@
 /**
- * `bench encoding`: what the page pipeline and each codec by itself make of memory, as sender and receiver do it
- * on one thread, every page checked after its return: made-up and real contents, and the memory of Linux guests.
+ * `bench encoding`: the page pipeline and each codec by itself encode memory, as sender and receiver do, on one
+ * thread, every page checked after its return: made-up and real contents, and the memory of Linux guests.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -65,9 +65,9 @@ const WAYS: readonly Way[] = [
 const REDUCTION_MIN = 0.75;
 const RANDOM_BYTES_MAX = 1.03;
 const RANDOM_TIME_MAX = 1.1;
-/** Of what scan and fingerprint would take one after the other. */
+/** The target is relative to a scan and a fingerprint that run one after the other. */
 const FINGERPRINT_MIN = 0.9;
-/** What a peer with a cache of 2 GiB tells of. */
+/** The pages that a peer with a cache of 2 GiB announces. */
 const PEER_PAGES = 2 ** 19;
 
 export const encodingBench: Bench = {
@@ -161,7 +161,7 @@ function measureCorpus(
   return [...judged, encode, ...decoded, zeros];
 }
 
-/** What it costs to find no page that the peer has: as every page does that it lacks. */
+/** Measures a look-up that misses. Every page that the peer lacks has this cost. */
 function measureFingerprint(
   { name, pages }: Corpus,
   { repetitions }: Settings,
@@ -214,7 +214,7 @@ function rate(bytes: number, us: number): number {
   return (bytes * 1e6) / Math.max(1, us);
 }
 
-/** What looking at it costs where nothing can be gained. */
+/** Targets for the overhead on random pages, where nothing can be gained. */
 function randomTargets(bytes: BenchResult, encode: BenchResult): readonly Target[] {
   const toRaw = ({ peers }: BenchResult): number => {
     const raw = peers.find((peer) => peer.name === RAW.name);

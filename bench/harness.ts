@@ -16,7 +16,7 @@ import type {
 } from './document.ts';
 import { assertAboveFloor, pairwise, summarize } from './statistics.ts';
 
-/** From `dist/bench` to the checkout. */
+/** The checkout's root, two levels above `dist/bench`. */
 export const checkout: string = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
 export interface Contender {
@@ -61,7 +61,7 @@ export async function measureCase(options: CaseOptions): Promise<BenchResult> {
   return { case: options.case, unit, higherIsBetter, ours, peers, targets, floor };
 }
 
-/** For a figure that fell out of another case's runs, such as CPU seconds beside throughput. */
+/** A result that fell out of another case's runs, such as CPU seconds beside throughput. */
 export function sideResult(
   caseName: string,
   unit: string,

@@ -30,12 +30,12 @@ export async function cleanedUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Pr
   }
 }
 
-/** Whoever ends a group of processes, as timeout(1) does, sends two signals: the second must not cut the first short. */
+/** Tools that end a process group, like timeout(1), send two signals. The second must not cut the clean-up short. */
 function interrupted(): void {
   ending ??= cleanUpAndExit();
 }
 
-/** The latest first: what was made last may stand on what was made before. */
+/** Clean-ups run in reverse order, because a later resource may depend on an earlier resource. */
 async function cleanUpAndExit(): Promise<never> {
   for (let cleanUp = cleanUps.pop(); cleanUp !== undefined; cleanUp = cleanUps.pop()) {
     try {

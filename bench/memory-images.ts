@@ -30,7 +30,7 @@ const LOAD_MS = 5_000;
 /** A compiler in the middle of its work. */
 const COMPILER_BYTES_MIN = 60 * MIB;
 const PART_BYTES = 256 * 1024;
-/** Of QEMU's user network, always this one. */
+/** QEMU's user network always gives the guest this address. */
 const INSIDE_ADDRESS = '10.0.2.15';
 const INSIDE_PORT = 6000;
 const SOURCE = [

@@ -9,7 +9,7 @@ export interface RawSystem {
   stop(): void;
 }
 
-/** nact's own types cannot say what we do here (its behaviours are contravariant in `this`). */
+/** nact's own types cannot express this call (its behaviours are contravariant in `this`). */
 const spawnAny = spawn as unknown as (
   parent: unknown,
   behavior: (state: unknown, message: unknown, context: { self: RawRef }) => unknown,

@@ -35,7 +35,7 @@ const TRIES_MAX = 25;
 const PERFTEST_PATIENCE_MS = 60_000;
 const HINT = 'Install it: apt-get install -y perftest';
 
-/** What the sender counted. */
+/** The sender's counters. */
 export interface ChannelRun {
   readonly seconds: number;
   readonly bytes: number;
@@ -85,7 +85,7 @@ export async function runWriteBandwidth(end: RdmaEnd, shape: WriteShape): Promis
   return (average * 1e9) / 8;
 }
 
-/** Its typical one, in microseconds. */
+/** The typical latency that `ib_write_lat` reports, in microseconds. */
 export function runWriteLatency(end: RdmaEnd, bytes: number): Promise<number> {
   return perftest(end, 'ib_write_lat', ['-s', String(bytes), '-n', String(TURNS)], 4);
 }

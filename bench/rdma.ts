@@ -52,7 +52,7 @@ const DEFAULTS = {
     region: '128MiB',
   },
 } as const;
-/** As perftest has it: fewer measure the start and the end. */
+/** The minimum is perftest's: fewer messages measure only the start and the end. */
 const MESSAGES_MIN = 5;
 /** Most work is not asked about: one completion stands for all before it. */
 const SIGNALLED_SHARE_MAX = 0.5;
@@ -147,7 +147,7 @@ function tellsSystemCalls(runs: readonly ChannelRun[]): boolean {
   return runs.every(({ systemCalls }) => systemCalls >= 0);
 }
 
-/** Of all runs together. */
+/** Targets on the counters of all runs together. */
 function countTargets(runs: readonly ChannelRun[]): readonly Target[] {
   const sum = (of: (run: ChannelRun) => number): number =>
     runs.reduce((total, run) => total + of(run), 0);
@@ -203,7 +203,7 @@ async function measureLatency(plan: Plan, bytes: number): Promise<BenchResult> {
   });
 }
 
-/** What carries a guest: the whole data plane, its checksums included, past the rings beside through them. */
+/** Measures the whole data plane that carries a guest, checksums included: direct writes beside the rings. */
 async function measureRegions(plan: Plan, sizeBytes: number): Promise<readonly BenchResult[]> {
   const { end, repetitions, options } = plan;
   const shape = { address: end.address, streams: REGION_STREAMS, sizeBytes };

@@ -26,7 +26,7 @@ import { rdmaBench } from './rdma.ts';
 import { simBench } from './sim.ts';
 import { wanMigrationBench } from './wan/migration.ts';
 
-/** By the name that `dwcp bench NAME` takes. */
+/** The benches, by the name that `dwcp bench NAME` takes. */
 export const benches: ReadonlyMap<string, Bench> = new Map(
   [
     actorsBench,

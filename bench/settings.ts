@@ -1,8 +1,8 @@
-/** What `--set KEY=VALUE` chose of what a benchmark lets one choose. */
+/** The settings of a benchmark, chosen with `--set KEY=VALUE`. */
 import { DwcpError } from '../src/util/errors.ts';
 import type { BenchRunOptions } from './document.ts';
 
-/** The defaults with what was chosen over them; throws on a key that is not among them. */
+/** Returns `defaults` overridden by `settings`. Throws on a key that `defaults` lacks. */
 export function chosen<Key extends string>(
   defaults: Readonly<Record<Key, string>>,
   settings: BenchRunOptions['settings'],

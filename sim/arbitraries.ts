@@ -30,7 +30,7 @@ export interface PlanShape extends Topology {
   readonly driftMaxPpm?: number;
   /** Default 8 s. */
   readonly faultMaxUs?: number;
-  /** Of all messages. Default 500. */
+  /** The largest share of messages that a plan loses. Default 500. */
   readonly lossMaxPermyriad?: number;
 }
 
@@ -48,7 +48,7 @@ const AIMED: ReadonlySet<FaultKind> = new Set([
   ...(['crash', 'pause', 'suspend', 'partition', 'clog', 'loss', 'disk-stall'] as const),
 ]);
 const BURST_APART_US = 3_000;
-/** A cascade hits again while what the last fault did is being repaired. */
+/** A cascade hits again while the last fault's damage is being repaired. */
 const CASCADE_APART_US = 1_500_000;
 /** A quarter of the sites, each a quarter of the time, as FoundationDB does. */
 const BUGGIFY_PERMYRIAD = 2_500;
@@ -106,7 +106,7 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
       buggify,
       faults: ofEveryModel(
         fc
-          // Which kinds a run has at all is drawn first: runs of one kind of fault find other bugs.
+          // The kinds are drawn first, because runs with a single kind of fault find other bugs.
           .subarray([...kinds], { minLength: Math.min(1, kinds.length) })
           .chain((some) =>
             fc.array(burst(some, shape, hosts), { maxLength: faultsMax, size: 'max' }),
@@ -174,11 +174,11 @@ function burst(
 /** Clocks that are all wrong alike agree with each other: every other one errs the other way. */
 function onHost(fault: Extract<Fault, { readonly host: number }>, host: number): Fault {
   if (fault.kind !== 'clock' || host % 2 === 0) return { ...fault, host };
-  // Not by a sign: a file of the plan knows no -0.
+  // Subtraction avoids -0, which a plan's file cannot hold.
   return { ...fault, host, driftPpm: 0 - fault.driftPpm };
 }
 
-/** Damage stays with a few hosts, so that what a quorum holds is never a fair loss. */
+/** Damage stays with a few hosts, so that a quorum's data is never a fair loss. */
 function faultyHosts({ hosts, faultyHostsMax }: PlanShape): fc.Arbitrary<readonly number[]> {
   const all = Array.from({ length: hosts }, (_, host) => host);
   const maxLength = Math.max(1, Math.min(hosts, faultyHostsMax ?? hosts));
@@ -249,13 +249,13 @@ function fault(
   }
 }
 
-/** What is promised up to a declared bound is tried at the bound half of the time. */
+/** Half of the draws lie at a declared bound, because the guarantee must hold there too. */
 function drift({ driftMaxPpm: maxPpm }: PlanShape): fc.Arbitrary<number> {
   if (maxPpm === undefined) return fc.integer({ min: -QUARTZ_DRIFT_PPM, max: QUARTZ_DRIFT_PPM });
   return fc.oneof(fc.integer({ min: -maxPpm, max: maxPpm }), fc.constantFrom(-maxPpm, maxPpm));
 }
 
-/** Ordinary objects, equal to what comes back from a file. */
+/** Records get an ordinary prototype, so that they equal records read from a file. */
 function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record<T>(model, { noNullPrototype: true });
 }

@@ -1,11 +1,11 @@
-/** Runs a seed twice and compares every event: what differs first is where chance got in from outside. */
+/** Runs a seed twice and compares every event. The first difference shows where chance got in from outside. */
 import { toPlain } from './world/plain.ts';
 import type { Scenario } from './world/scenario.ts';
 import { type SimulateOptions, type SimulationResult, simulate } from './world/simulate.ts';
 
 export interface DeterminismReport {
   readonly equal: boolean;
-  /** Of the first run. */
+  /** The result of the first run. */
   readonly result: SimulationResult;
   readonly difference: {
     /** Events before it were the same. */

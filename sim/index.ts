@@ -1,6 +1,6 @@
 /**
- * `dwcp/sim`: a deterministic simulator for actors and protocols, one's own as well as ours. Import it
- * before the code under test, so that what may not be touched in a simulation is guarded in time.
+ * `dwcp/sim`: a deterministic simulator for actors and protocols, yours as well as ours. Import this
+ * module before the code under test, so that calls that a simulation forbids are guarded in time.
  */
 import './tripwires.ts';
 

@@ -13,7 +13,7 @@ import type { Violation } from './world/violation.ts';
 
 export interface Replay {
   readonly format: 'dwcp-replay-1';
-  /** As it was asked for: a name of ours, or the path of a module. */
+  /** The scenario as requested: a built-in name, or the path of a module. */
   readonly scenario: string;
   readonly commit: string;
   readonly nodeVersion: string;

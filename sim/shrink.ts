@@ -1,6 +1,6 @@
 /**
  * Makes a failing run small: fewer faults, a calmer network, less work, as long as the same checker fails.
- * Chance is split by label, so a fault that is taken away does not redraw what it had nothing to do with.
+ * Chance is split by label, so a fault that is taken away does not redraw unrelated decisions.
  */
 import type { Fault, FaultPlan } from './world/fault-plan.ts';
 import { calmDisk, calmNetwork, faultCount } from './world/fault-plan.ts';
@@ -64,7 +64,7 @@ export function shrink<I, O>(
 
 type Attempt<T> = (candidate: T) => boolean;
 
-/** What comes after the violation cannot have caused it; what a final audit found may lie anywhere. */
+/** Faults after the violation cannot be its cause. The cause of a final audit's finding may lie anywhere. */
 function dropLater(
   configuration: RunConfiguration,
   { violation }: SimulationResult,

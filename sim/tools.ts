@@ -1,4 +1,4 @@
-/** What `dwcp sim` needs; the tripwires first. */
+/** The exports for `dwcp sim`. The tripwires load first. */
 import './tripwires.ts';
 
 export { type CampaignOptions, type CampaignSummary, runCampaign } from './campaign/campaign.ts';

@@ -1,7 +1,7 @@
 /**
- * What a simulation may not touch throws while a world steps, and names the caller: one forgotten
- * `Date.now()` makes a seed worthless. Patched when this module loads, before user code does, so that a
- * saved `const now = Date.now` and a named import of a built-in module are the patched ones too.
+ * A forbidden function throws while a world steps, and names the caller: one forgotten `Date.now()`
+ * makes a seed worthless. Patched when this module loads, before user code does, so that a saved `const
+ * now = Date.now` and a named import of a built-in module are patched too.
  */
 import childProcess from 'node:child_process';
 import crypto from 'node:crypto';
@@ -101,7 +101,7 @@ function functionsOf(module: object): string[] {
   });
 }
 
-/** A proxy keeps what hangs on the function: `hrtime.bigint`, `util.promisify.custom`, statics, `instanceof`. */
+/** A proxy keeps the function's properties: `hrtime.bigint`, `util.promisify.custom`, statics, `instanceof`. */
 function patch(owner: object, ownerName: string, names: readonly string[], instead: string): void {
   const record = owner as Record<string, unknown>;
   for (const name of names) {
@@ -140,7 +140,7 @@ function guarded(original: unknown, check: () => void): AnyFunction {
   });
 }
 
-/** `new Date(ms)` is arithmetic and stays legal; asking what time it is does not. */
+/** `new Date(ms)` is arithmetic and stays legal; reading the current time does not. */
 function patchDate(): void {
   const original = Date;
   const check = (what: string): void => {

@@ -14,7 +14,7 @@ const APPLIED_WITHIN_MS = 60_000;
 export interface Loaded {
   readonly operationsPerSec: number;
   readonly medianMs: number;
-  /** Of all members together, for one operation. */
+  /** The processor time of all members together, per operation. */
   readonly processorUs: number;
 }
 

@@ -75,7 +75,7 @@ let running: StandaloneMember | null = null;
 async function start({ engine, ...plan }: MemberPlan): Promise<MemberAnswer> {
   const options = { ...plan, group: 'bench', application };
   running = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
-  // Whoever has this answer is in a group that works.
+  // An answered proposal proves that the group works.
   await running.propose(VALUE.subarray(0, 1), PATIENCE_MS);
   return { type: 'started' };
 }

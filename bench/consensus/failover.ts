@@ -1,7 +1,7 @@
 /**
- * How long a group without its leader commits nothing. The leader is killed with SIGKILL, and each living
- * member proposes at once; what counts is the first moment at which any of them knows its command to be
- * applied. A planned transfer is timed by the leader that gives its place away, until the next one leads.
+ * The time in which a group without its leader commits nothing. The leader is killed with SIGKILL, and each
+ * living member proposes at once. The time ends at the first moment at which any of them knows its command to
+ * be applied. A planned transfer is timed by the leader that gives its place away, until the successor leads.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,8 +1,8 @@
 /**
- * What no commit can be faster than: a follower hears of it, makes it durable, and the leader hears of
- * that. Measured where and while the benches run: bytes that are there already are written over and
- * synced, and a second process echoes over loopback. The fastest tenth counts, so that a slow moment of
- * the disk makes no floor.
+ * The floor of a commit's latency: a follower receives the entry, syncs, and answers the leader.
+ * Measured where and while the benches run: bytes that are there already are written over and synced,
+ * and a second process echoes over loopback. The fastest tenth counts, so that a slow moment of the
+ * disk makes no floor.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

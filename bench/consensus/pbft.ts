@@ -1,5 +1,5 @@
 /**
- * What it costs to trust nobody: the same commands through PBFT and through our Raft, each member a process
+ * The cost of trusting nobody: the same commands through PBFT and through our Raft, each member a process
  * with its log on a disk. Signatures set the floor: no request can be believed faster than it is checked.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -18,10 +18,10 @@ import { signatureFloor } from './signature-floor.ts';
 
 const VALUE_BYTES = 1024;
 const OPERATIONS_MIN = 3_000;
-/** Of the latency, to Raft's in the run beside it. */
+/** The limit on PBFT's latency over Raft's latency in the adjacent run. */
 const LATENCY_RATIO_MAX = 4;
 
-/** Of the rate with silent backups, to the rate without. */
+/** The least ratio of the rate with silent backups to the rate without. */
 const FAULTY_RATIO_MIN = 0.9;
 /** The targets are set for this size. */
 const TARGET_MEMBERS = 4;

@@ -1,4 +1,4 @@
-/** What it costs to believe a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
+/** The cost of verifying a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
 import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import { certificateChecks, type Rules } from '../../src/protocols/pbft/certificate.ts';
@@ -108,7 +108,7 @@ function certificateOf(rules: Rules, keys: readonly KeyObject[], sequence: numbe
   return { vote, signatures };
 }
 
-/** As a member that has checked them before. */
+/** The gate of a member that has checked these signatures before. */
 function knowing(checks: readonly SignatureCheck[]): Gate {
   const gate = new Gate(0, () => {});
   for (const check of checks) gate.remember(check);

@@ -1,4 +1,4 @@
-/** Our replicated group as processes of this machine, and what a bench asks of them. */
+/** Our replicated group as processes of this machine, and a bench's requests to them. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ interface Member {
 
 export class RaftGroup {
   readonly #members: readonly Member[];
-  /** Of all operations that were asked for: what every member must have applied. */
+  /** The totals of all requested operations, which every member must have applied. */
   #asked: AppliedCount = { revision: 0, valueBytes: 0, operationSum: 0 };
   #next = 1;
 
@@ -84,7 +84,7 @@ export class RaftGroup {
     });
   }
 
-  /** The one that leads in its own eyes and in those of all the others that live. */
+  /** The member that all living members, itself included, take for the leader. */
   async leader(): Promise<string> {
     const untilMs = performance.now() + WITHIN_MS;
     for (;;) {
@@ -112,7 +112,7 @@ export class RaftGroup {
     return { inflight, seconds, valueBytes, first: this.#next };
   }
 
-  /** By the process of the leader itself. */
+  /** Runs the load inside the leader's own process. */
   async load(leader: string, plan: LoadPlan): Promise<LoadFigures> {
     const { figures } = await this.#ask(leader, { type: 'load', plan }, 'figures');
     await this.applied(plan, figures.operations);
@@ -139,7 +139,7 @@ export class RaftGroup {
     return (await this.#ask(from, { type: 'transfer', to }, 'transferred')).tookMs;
   }
 
-  /** Returns when every living member has applied what was asked for, and fails if it is anything else. */
+  /** Returns when every living member has applied the requested operations. Fails on any difference. */
   async applied({ first, valueBytes }: LoadPlan, operations: number): Promise<void> {
     this.#count(first, operations, valueBytes);
     await this.settled();

@@ -1,6 +1,6 @@
 /**
  * One member of a replicated group, a process of its own: the shipped replica on the shipped log and real
- * TLS links. It loads itself as an embedding process would, and serves clients over gRPC.
+ * TLS links. The member loads itself as an embedding process would, and serves clients over gRPC.
  */
 import type { dwcp as Wire } from '#wire';
 import { dwcp } from '#wire';
@@ -74,7 +74,7 @@ async function runMember({ identity, members, dataDir }: MemberPlan): Promise<vo
     random: systemRandom(),
     send: (peer, envelope) => {
       const channel = channels.get(peer);
-      // As the shipped link does: what a channel cannot hold is the end of it.
+      // A full channel is closed, as in the shipped link.
       if (channel?.send(dwcp.Envelope.encode(envelope).finish()) === 'full') channel.close();
     },
   });
@@ -88,7 +88,7 @@ async function runMember({ identity, members, dataDir }: MemberPlan): Promise<vo
   answer({ type: 'ready', grpcPort });
 }
 
-/** Whoever has the lower place dials, again and again. */
+/** The member with the lower place dials, again and again. */
 async function link(
   self: string,
   identity: NodeIdentity,

@@ -1,8 +1,8 @@
 /**
  * Commits of a replicated group: member processes on one machine and one disk, TLS between them, every
- * commit synced, against etcd on the same disk. Loaded from inside the leader's process, as one that
- * embeds dwcp does, and by a client over gRPC, as etcd's clients come. After each load every member must
- * have applied exactly what was asked for.
+ * commit synced, against etcd on the same disk. Loaded from inside the leader's process, as a program
+ * that embeds dwcp does, and by a client over gRPC, as etcd's clients come. After each load every member
+ * must have applied exactly the requested operations.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -60,12 +60,12 @@ const PEERS_WITHOUT_MIRROR: typeof PEERS = {
   libvirt: { name: "QEMU's plain migration", ratioMax: 0.6 },
   tuned: { name: 'QEMU multifd 4 with zstd 3', ratioMax: 0.6 },
 };
-/** For each repetition the moves of its run. */
+/** The moves of each repetition, by arm. */
 type Runs = ReadonlyMap<Arm, (readonly DiskMove[])[]>;
 
 const BACK_RATIO_MAX = 0.1;
 const BLOCK_BYTES = 4096;
-/** Of the guest's memory: random bytes, which nothing can spare. */
+/** The share of guest memory with random bytes, which no encoding can save. */
 const RANDOM_PERCENT = 5;
 const run = promisify(execFile);
 
@@ -147,7 +147,7 @@ async function runAll(
   });
 }
 
-/** What a failed run leaves running ends with the lab's hosts. */
+/** Processes left by a failed run end with the lab's hosts. */
 async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMove[]> {
   mkdirSync(plan.folder);
   await run('cp', ['--sparse=always', template, plan.image]);

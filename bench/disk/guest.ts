@@ -1,4 +1,4 @@
-/** The VM of `bench disk-migration`, and what is seen of its moves from the source's host. */
+/** The VM of `bench disk-migration`, and its moves as seen from the source's host. */
 import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
@@ -17,7 +17,7 @@ export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   /** Both hosts see the image, so only memory moves. */
   readonly isShared: boolean;
   readonly guest: LinuxGuest;
-  /** Of this move alone, as `image` is. */
+  /** The folder belongs to this move alone, as `image` does. */
   readonly folder: string;
   readonly image: string;
   /** In which the guest reads back every block that it writes. */

@@ -14,7 +14,7 @@ const PORTS = { disk: '10809', memory: '10810' };
 const STEP_WITHIN_MS = 3_600_000;
 const POLL_MS = 5;
 
-/** What a hand changes from the commands that libvirt gives for `--copy-storage-all`. */
+/** Manual tuning of the commands that libvirt gives for `--copy-storage-all`. */
 const TUNED = {
   node: { discard: 'unmap', 'detect-zeroes': 'unmap' },
   mirror: { granularity: 4096 },

@@ -1,4 +1,4 @@
-/** What an agent holds of its machine, and whether that grows for good. */
+/** The resources that an agent holds, and whether they grow for good. */
 import { lstatSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -31,8 +31,8 @@ export const RESOURCES: readonly Resource[] = [
 ];
 
 /**
- * By how much the least value rose from the second quarter of a run to the last; 0 unless it rose in both steps. The first
- * quarter is warm-up. Least values ignore garbage and peaks, and a single step is no leak.
+ * The rise of the least value from the second quarter of a run to the last; 0 unless the value rose in both steps. The
+ * first quarter is warm-up. Least values ignore garbage and peaks, and a single step is no leak.
  */
 export function growthOf(samples: readonly number[]): number {
   const least = (quarter: number): number =>

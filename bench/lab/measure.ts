@@ -16,7 +16,7 @@ export interface MeasuredLink {
    * is the median over short intervals of overload, and counts whole IP packets.
    */
   readonly rateShare: number;
-  /** From a to b, of packets that the queue had room for. */
+  /** The loss from a to b, among packets that the queue had room for. */
   readonly lossPercent: number;
   readonly lossPackets: number;
 }

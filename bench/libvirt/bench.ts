@@ -35,7 +35,7 @@ const CASES = {
 } as const;
 type Case = (typeof CASES)[keyof typeof CASES];
 
-/** Of the used part of the disk, so much is where the guest writes. */
+/** The share of the used disk in which the guest writes. */
 const WORK_SHARE = 1 / 6;
 const MIB = 2 ** 20;
 

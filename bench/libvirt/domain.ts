@@ -9,7 +9,7 @@ import type { ImagePlan } from './image.ts';
 export interface GuestPlan extends ImagePlan {
   /** Random bytes fill 40 % of the memory. */
   readonly memoryBytes: number;
-  /** Of 4 KiB each, scattered over `workBytes` of the disk. */
+  /** Writes of 4 KiB each, scattered over `workBytes` of the disk. */
   readonly writesPerSec: number;
 }
 

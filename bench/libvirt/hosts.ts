@@ -32,12 +32,12 @@ export interface RelayLine extends Partial<CarriageCounters> {
 
 export class LibvirtHost {
   readonly plan: HostPlan;
-  /** Where this host's QEMUs listen, and what the peer's relay forwards: two unix sockets, and ports of `loopback`. */
+  /** The endpoints of this host's QEMUs, which the peer's relay forwards: two unix sockets, and ports of `loopback`. */
   readonly sockets: { readonly ram: string; readonly nbd: string };
   readonly loopback: string;
   readonly firstPort: number;
   readonly lastPort: number;
-  /** What the relay has logged since its start. */
+  /** The lines that the relay has logged since its start. */
   relayLog: RelayLine[] = [];
   readonly #daemon: ChildProcess;
   #relay: ChildProcess | null = null;
@@ -72,7 +72,7 @@ export class LibvirtHost {
     });
   }
 
-  /** Resolves with what the command printed, and rejects with its complaint. */
+  /** Resolves with the command's output, and rejects with its complaint. */
   async run(...words: readonly string[]): Promise<string> {
     return (await run('nsenter', this.#inside(words))).stdout.trim();
   }

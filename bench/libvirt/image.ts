@@ -5,7 +5,7 @@ import { realFiles } from '../wan/guest-content.ts';
 
 const BLOCK_BYTES = 4096;
 const PIECE_BYTES = 2 ** 20;
-/** Where the guest notes in a block how often it has written the block. */
+/** The offset in a block at which the guest counts its writes to the block. */
 const TIMES_AT = 8;
 
 export interface ImagePlan {

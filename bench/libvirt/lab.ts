@@ -16,10 +16,10 @@ import { badBlocks, writeImage } from './image.ts';
 export type Way = 'sockets' | 'ports' | 'configured' | 'direct';
 
 export interface Move {
-  /** What virsh complained of; null when the VM has moved. */
+  /** The error from virsh; null when the VM has moved. */
   readonly error: string | null;
   readonly totalMs: number;
-  /** From the guest's last word at the source to its first word at the destination. */
+  /** The time from the guest's last word at the source to its first word at the destination. */
   readonly downtimeMs: number;
   /** IP packets in both directions; 0 over loopback. */
   readonly linkBytes: number;
@@ -65,7 +65,7 @@ export async function withLibvirtLab<T>(
 
 export class LibvirtLab {
   readonly wan: Wan;
-  /** Where the VM runs, and where it goes next. */
+  /** The VM's current host and its next host. */
   source: LibvirtHost;
   destination: LibvirtHost;
   readonly #guest: GuestPlan;
@@ -128,7 +128,7 @@ export class LibvirtLab {
     }
   }
 
-  /** Of the VM's disk, beside the image that the last move left behind. */
+  /** Counts the bad blocks of the VM's disk, against the image that the last move left behind. */
   async badBlocks(): Promise<number> {
     await this.source.virsh('suspend', VM);
     const bad = badBlocks(imageOf(this.destination), imageOf(this.source), this.#guest);

@@ -1,6 +1,6 @@
 /**
- * What AES-GCM costs a link: sealed beside plain over loopback, and sealed goodput over each link of the lab,
- * in the tuning of the mode for such ways. Pages are random, so no codec helps.
+ * The cost of AES-GCM on a link: sealed beside plain over loopback, and sealed goodput over each link of the
+ * lab, in the tuning of the mode for such ways. Pages are random, so no codec helps.
  */
 import { execFileSync } from 'node:child_process';
 import { cpus } from 'node:os';

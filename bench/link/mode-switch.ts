@@ -15,7 +15,7 @@ import { EFFECTIVE_WITHIN_MS, ModePair, type SwitchSample, WITHIN_MS } from './m
 
 const MIB = 2 ** 20;
 const RULES = { ...MODE_THRESHOLDS, ...MODE_LIMITS };
-/** So that a run of half a minute may see more than one change. */
+/** Short waits let a run of half a minute see more than one change. */
 const FLAPPING_RULES = { ...RULES, minStayMs: 2_000, coolDownMs: 1_000, maxPerMinute: 3 };
 const FLAPS = 8;
 const FLAP_MS = 4_000;

@@ -1,4 +1,4 @@
-/** One run of ours or of a peer: two processes, and what they say about themselves at the end. */
+/** One run of ours or of a peer: two processes, and their final reports. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

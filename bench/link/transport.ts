@@ -1,5 +1,5 @@
 /**
- * What one link carries: two processes, real sockets, every byte verified, landed in a region whose
+ * The throughput of one link: two processes, real sockets, every byte verified, landed in a region whose
  * pages are touched and cold, and counted by the receiver. After each run both memories are compared.
  */
 import { cpus, freemem } from 'node:os';

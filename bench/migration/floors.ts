@@ -27,7 +27,7 @@ async function measureTransport(regionBytes: number): Promise<number> {
   return (await runOurs(shape)).bytesPerSec;
 }
 
-/** Digesting fresh pages faults each in; digesting them again is what the digests alone cost. */
+/** Digesting fresh pages faults each in. A second pass measures the digests alone. */
 function measureFirstTouch(bytes: number): number {
   const region = createRegion({ name: 'first-touch', sizeBytes: bytes });
   const digestSeconds = (): number => {

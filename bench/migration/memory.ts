@@ -16,7 +16,7 @@ export interface MemoryCell {
 export interface MemoryMove {
   /** Longest gap between two operations from the request to the end, as the workload's clock saw it. */
   readonly downtimeMs: number;
-  /** From the request until the guest runs at its destination. */
+  /** The time from the request until the guest runs at its destination. */
   readonly movedMs: number;
   /** Until the memory was compared and the source let go of. */
   readonly totalMs: number;
@@ -35,7 +35,7 @@ const LINK_WITHIN_MS = 20_000;
 const STARVED_SHARE = 0.9;
 
 export async function withCluster<T>(work: (cluster: DemoCluster) => Promise<T>): Promise<T> {
-  // One host's loopback is trusted; what encryption costs is a bench of its own.
+  // One host's loopback is trusted. Encryption has a bench of its own.
   const cluster = await startDemoCluster({ settings: { link: { encryption: 'off' } } });
   return cleanedUp(
     () => cluster.stop(),

@@ -1,6 +1,6 @@
 /**
- * Live migration between two agents, each a process of its own. Downtime is what the guest's own
- * workload saw; a run whose guest did not get the write rate it was asked for does not count.
+ * Live migration between two agents, each a process of its own. Downtime is the pause that the guest's
+ * own workload saw; a run whose guest did not get the write rate it was asked for does not count.
  */
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { GUEST_KINDS } from '../../src/ports/guest-kinds.ts';

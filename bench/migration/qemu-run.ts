@@ -15,7 +15,7 @@ import type { VmContender } from './qemu-lab.ts';
 import { killVm, launchVm, migrated, restoreVm, type SavedVm, serialFolderOf } from './qemu-vm.ts';
 
 export interface VmMove {
-  /** From the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */
+  /** The time from the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */
   readonly totalMs: number;
   /** With the start of the twin and the end of the source, which our command always includes. */
   readonly wholeMs: number;

@@ -22,7 +22,7 @@ import { promised } from '../../src/util/promised.ts';
 
 export interface SavedVm {
   readonly qemu: QemuBinary;
-  /** Its serial port goes to `@SERIAL@`, appended, so that source and destination write one text. */
+  /** The guest's serial port goes to `@SERIAL@`, appended, so that source and destination write one text. */
   readonly args: readonly string[];
   readonly statePath: string;
   readonly memoryBytes: number;
@@ -79,7 +79,7 @@ export async function saveVm(
   }
 }
 
-/** Where {@link TickWatch} looks for the serial port of the run. */
+/** The folder in which {@link TickWatch} looks for the serial port of the run. */
 export function serialFolderOf(folder: string, name: string): string {
   const serialFolder = join(folder, `serial-${name}`);
   mkdirSync(join(serialFolder, 'qemu-guests', 'vm'), { recursive: true });

@@ -1,7 +1,7 @@
 /**
  * etcd 3.4, the peer of the consensus benches: three processes on this machine that keep their data beside
  * ours. Timing as near to ours as it lets itself be set: an election time-out of 300 ms is drawn by etcd
- * from 300 to 600. Its traffic is plain TCP, ours is TLS.
+ * from 300 to 600. etcd's traffic is plain TCP, ours is TLS.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
@@ -81,7 +81,7 @@ export class EtcdGroup {
     }
   }
 
-  /** Where a client has the shortest way. */
+  /** The leader's address, which gives a client the shortest path. */
   async leaderAddress(): Promise<string> {
     const untilMs = performance.now() + READY_WITHIN_MS;
     while (performance.now() < untilMs) {
@@ -114,7 +114,7 @@ export class EtcdGroup {
     }
   }
 
-  /** Every key on every member holds what an operation wrote there. */
+  /** Every key on every member holds a value that an operation wrote there. */
   async checkValues(): Promise<void> {
     for (const client of this.#clients) {
       for (const key of allKeys()) {

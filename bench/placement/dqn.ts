@@ -48,7 +48,7 @@ class QNetwork {
     return actions[values.indexOf(Math.max(...values))];
   }
 
-  /** One step of Huber's loss towards what `target` expects. */
+  /** One step of Huber's loss towards the values that `target` expects. */
   learn(batch: readonly Transition[], target: QNetwork): void {
     for (const { action, next } of batch) {
       const future = next.length === 0 ? 0 : Math.max(...next.map((each) => target.value(each)));

@@ -1,6 +1,6 @@
 /**
  * Forecasts of a link's mean over the next half minute, on measured traces (`DWCP_DATA`, or `--set traces=FOLDER`), beside the
- * last value, a fading mean, AR(1) and an LSTM on the same points. Every point is forecast from what came before it alone.
+ * last value, a fading mean, AR(1) and an LSTM on the same points. Every point is forecast from earlier points alone.
  */
 import { join } from 'node:path';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
@@ -47,7 +47,7 @@ function run({ quick, settings, onProgress }: BenchRunOptions) {
 }
 
 interface LinkFigures {
-  /** Sums of errors, ours and then the peers', and of what they were to hit. */
+  /** Sums of errors, ours and then the peers', and of the true values. */
   readonly errors: readonly number[];
   readonly values: number;
   readonly inside80: readonly boolean[];

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { SAMPLE_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
 
-/** By set; each trace is means of five seconds, in bytes per second. */
+/** Traces by set. A trace holds means of five seconds, in bytes per second. */
 export type TraceSets = ReadonlyMap<string, readonly (readonly number[])[]>;
 
 export function readTraces(folder: string): TraceSets {
@@ -17,7 +17,7 @@ export function readTraces(folder: string): TraceSets {
   return sets;
 }
 
-/** A rate holds until the next line; what a sample has none of is left out. */
+/** The mean rate of the lines in each sample, in bytes per second. A sample without lines is left out. */
 export function resampled(text: string): readonly number[] {
   const lines = text
     .trim()

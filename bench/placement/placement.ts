@@ -113,7 +113,7 @@ function searched(problem: Problem, seed: number, seconds: number): number {
   return evaluator.cost;
 }
 
-/** Each VM once, largest first: to the first host that costs less, or to the one that costs least. */
+/** Moves each VM once, largest first: to the first host that costs less, or to the cheapest host. */
 function fitted(problem: Problem, which: 'first' | 'best'): number {
   const evaluator = new Evaluator(problem);
   const size = (vm: number): number => problem.vms[vm]?.needs[0] ?? 0;

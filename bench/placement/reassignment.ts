@@ -1,6 +1,6 @@
 /**
- * Instances of Google's machine reassignment problem (ROADEF/EURO challenge 2012) as placement problems: what a process
- * needs, where it may run, what moving it costs, and which cost nobody can get below.
+ * Instances of Google's machine reassignment problem (ROADEF/EURO challenge 2012) as placement problems: each process's
+ * needs, allowed machines and cost of moving, and the lower bound of the cost.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 export interface Reassignment {
   readonly name: string;
   readonly problem: Problem;
-  /** As published; null where the folder does not say. */
+  /** The published costs; null where the folder does not say. */
   readonly initialCost: number | null;
   readonly lowerBound: number | null;
 }
@@ -83,7 +83,7 @@ interface Machine {
   readonly location: number;
 }
 
-/** One process of a service on a machine, enough locations, and in each neighbourhood what it depends on. */
+/** One process of a service on a machine, enough locations, and in each neighbourhood the service's dependencies. */
 function tiesOf(
   { least, needs }: { readonly least: number; readonly needs: readonly number[] },
   service: number,

@@ -3,10 +3,10 @@
 //   channel-bench bandwidth ADDRESS PAIRS MESSAGE_BYTES BYTES   until all of it was taken
 //   channel-bench latency ADDRESS MESSAGE_BYTES TURNS           half of a round trip, the median
 //
-// The sender's memory is registered and the card reads it; the receiver takes what has come out of
-// its rings. Both wait for the card on descriptors, as the engine does. One line of JSON. What the
-// sender asked of the kernel and of the allocator counts from its first message on; the kernel
-// tells root alone, and where its tracefs is mounted.
+// The sender's memory is registered and the card reads it; the receiver takes the arrived bytes
+// from its rings. Both wait for the card on descriptors, as the engine does. One line of JSON. The
+// sender's system calls and allocations count from its first message on; the kernel tells root
+// alone, and where its tracefs is mounted.
 #include <arpa/inet.h>
 #include <linux/perf_event.h>
 #include <poll.h>
@@ -38,7 +38,7 @@ std::atomic<uint64_t> allocations{0};
 
 extern "C" void* __libc_malloc(size_t bytes);
 
-// Whoever allocates in this process comes by here, the libraries of the card included.
+// Every allocation of this process passes here, including those of the card's libraries.
 extern "C" void* malloc(size_t bytes) {
   allocations++;
   return __libc_malloc(bytes);
@@ -290,7 +290,7 @@ Asked SendAll(std::vector<End>& ends, const Source& source, size_t message_bytes
   const auto send = [&](size_t index) {
     ByteChannel& channel = *ends[index].channel;
     while (sent[index] < each_bytes) {
-      // What is left of a message that met the end of a ring goes before the next one.
+      // The rest of a message that met the end of a ring goes before the next message.
       const size_t rest = message_bytes - sent[index] % message_bytes;
       const ByteChannel::Piece piece =
           source.Piece(sent[index], std::min<uint64_t>(rest, each_bytes - sent[index]));
@@ -348,7 +348,7 @@ void Bandwidth(const Plan& plan, size_t message_bytes, uint64_t bytes) {
     std::vector<End> ends = Serve(events, plan, port_pipe);
     TakeAll(ends, each_bytes);
     Check(write(word_pipe, "x", 1) == 1, "pipe");
-    // Whoever closes first takes the credits of the other one with it.
+    // The end that closes first would take the other end's credits along.
     Await(*events, RDMA_CM_EVENT_DISCONNECTED);
   });
   const auto events = OpenEvents();

@@ -16,7 +16,7 @@ import {
 import { join } from 'node:path';
 import { assert } from '../../src/util/assert.ts';
 
-/** Programs, libraries, documents and sources: what an installed system is made of. */
+/** Programs, libraries, documents and sources: the content of an installed system. */
 const ROOTS = ['/usr/bin', '/usr/lib/x86_64-linux-gnu', '/usr/share', '/usr/include'];
 const FILE_BYTES_MIN = 4096;
 const FILE_BYTES_MAX = 32 * 2 ** 20;
@@ -70,7 +70,7 @@ function isWanted(path: string): boolean {
   return size >= FILE_BYTES_MIN && size <= FILE_BYTES_MAX;
 }
 
-/** Values of a key-value server: records, texts, parts of programs, numbers, and what does not compress. */
+/** Values of a key-value server: records, texts, parts of programs, numbers, and incompressible bytes. */
 export class Values {
   readonly #seed: number;
   readonly #texts: readonly string[];

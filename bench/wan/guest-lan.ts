@@ -1,8 +1,8 @@
 /**
  * The network of a guest that moves between the two hosts of a WAN: a bridge on each of them with a TAP for
- * QEMU, both joined to a bridge on a third host, that of the guest's client. It is not the link that is
- * measured; like the switches of a data centre, its bridges learn where the guest is now from what it, and
- * QEMU for it, send after the move.
+ * QEMU, both joined to a bridge on a third host, that of the guest's client. This network is not the
+ * measured link; like the switches of a data centre, its bridges learn where the guest is now from the
+ * frames that the guest and QEMU send after the move.
  */
 import { execFileSync } from 'node:child_process';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -21,14 +21,14 @@ export const GUEST_PORT = 6000;
 export const GUEST_MAC = '52:54:00:0d:5c:70';
 const CLIENT_ADDRESS = '10.214.0.1/24';
 
-/** Removed in every case. The namespaces of the WAN take what is in them along. */
+/** The network is always removed. Devices in the WAN's namespaces end with those namespaces. */
 export async function withGuestLan<T>(wan: Wan, work: (lan: GuestLan) => Promise<T>): Promise<T> {
   const client = `dwcp-client-${process.pid}`;
   const remove = (): void => {
     try {
       ip('netns', 'delete', client);
     } catch {
-      // It was never made.
+      // The namespace was never made.
     }
   };
   return await cleanedUp(remove, async () => {

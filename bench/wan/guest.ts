@@ -1,6 +1,6 @@
 /**
  * The VM that the WAN benches move: a Linux guest with a key-value server, most of whose memory holds files and
- * values. It is booted, filled and put under load once, and saved; every move begins with that state.
+ * values. The VM is booted, filled and put under load once, and saved; every move begins with that state.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';

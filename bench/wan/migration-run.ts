@@ -12,7 +12,7 @@ import { clientOf, runs, until } from '../migration/qemu-run.ts';
 import { killVm, launchVm, migrated, restoreVm, type VmHandle } from '../migration/qemu-vm.ts';
 import { LoadProcess, type SavedGuest } from './guest.ts';
 
-/** What the destination has seen before: nothing, another VM of the same image, or this very VM. */
+/** The content that the destination has seen before: nothing, another VM of the same image, or this very VM. */
 export type SeenBefore = 'nothing' | 'image' | 'vm';
 
 /** `agents` is ours. */
@@ -28,7 +28,7 @@ export type WanArm =
     };
 
 export interface WanMove {
-  /** From the command until the source is rid of the guest and it runs at its destination. */
+  /** The time from the command until the guest has left the source and runs at its destination. */
   readonly totalMs: number;
   /** Longest time in which the guest's client had no answer. */
   readonly downtimeMs: number;

@@ -33,24 +33,24 @@ export interface AgentOptions {
   readonly chunkBytes: number;
   /** Drawn for each world when absent. */
   readonly resumeGraceMs: number | null;
-  /** What an incoming guest says that it holds. */
+  /** The hashes of the pages that an incoming guest claims to hold. */
   readonly hashes: GuestWorld['hashes'];
   /** How links follow their way; quick, so that a run sees many changes. */
   readonly modeRules: Partial<LinkModeRules>;
-  /** Spoken by the agent of a host; what ships when absent. */
+  /** The protocols that a host's agent speaks. Default: the shipped protocols. */
   readonly protocols: (host: SimHost) => readonly Protocol[];
-  /** Who found the group; the other hosts join it. All of them when empty. */
+  /** The founders of the group, which the other hosts join. Empty means all hosts. */
   readonly voters: readonly string[];
-  /** What else the configuration of a host says of its group. */
+  /** Further group options for a host's configuration. */
   readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
   readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
   /** In nobody's configuration, and with nobody in theirs: they join by an address. */
   readonly strangers: readonly string[];
-  /** The largest group in which all hosts keep links to all; what ships when absent. */
+  /** The largest group in which all hosts keep links to all. Default: the shipped limit. */
   readonly meshHostsMax?: number;
   /** Asked before each change of a record. */
   readonly failsRecord: () => boolean;
-  /** What an agent writes to its log. */
+  /** Receives each line that an agent logs. */
   readonly onLog: (
     host: SimHost,
     fields: Readonly<Record<string, unknown>>,
@@ -81,10 +81,10 @@ const DEFAULT_OPTIONS: AgentOptions = {
   onLog: () => {},
 };
 
-/** Of a link that breaks: none, less than most faults last, and longer than any. */
+/** Grace periods of a broken link: none, less than most faults last, and longer than any. */
 const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];
 
-/** Of a host, for guests. */
+/** The memory that a host offers to guests. */
 const GUEST_MEMORY_BYTES = 2 ** 30;
 const FIGURES = {
   processors: 1,
@@ -95,7 +95,7 @@ const FIGURES = {
 };
 const CONTROL_PORT = 7_000;
 const BULK_PORT = 7_001;
-/** As a service manager would. */
+/** The restart delay imitates a service manager. */
 const START_AGAIN_US = 1_000_000;
 const OPERATION_US: readonly [number, number] = [700, 12_000];
 
@@ -245,7 +245,7 @@ export class SimAgents {
     );
   }
 
-  /** What a campaign wants to have seen of the log's word. */
+  /** Counts the ownership changes that a campaign must have seen. */
   #watch({ ownership }: SpawnedNode): void {
     const moving = new Map<string, number>();
     ownership.onChange((vm, now) => {
@@ -308,7 +308,7 @@ export class SimAgents {
     },
   ): void {
     const guests = this.guests(host);
-    // An agent that ends before it noted the guest kills what it finds without a record.
+    // A restarted agent kills any guest that has no record yet.
     const history = this.log.vm(spec.vm);
     this.#launching.set(spec.vm, { host, incarnation: host.incarnation });
     const unnoted = 'its agent ended before it had noted it';
@@ -368,7 +368,7 @@ export class SimAgents {
     return found;
   }
 
-  /** It could not start, said why and exited. */
+  /** Restarts an agent that exited because its start failed. */
   #startAgain(host: SimHost): void {
     this.world.sometimes('an agent could not start');
     this.restart(host);

@@ -1,4 +1,4 @@
-/** One world of scenario `migration`: what its operators do, and the faults that hit guests. */
+/** One world of scenario `migration`: the operators' actions, and the faults that hit guests. */
 import type { ActorRef } from '../../src/actors/host/system.ts';
 import type { NodeMessage } from '../../src/actors/node/node.ts';
 import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
@@ -36,7 +36,7 @@ const SLOW = 60_000;
 const SLOW_EVERY = 3;
 const SLOW_US = 1_000_000;
 const INTERRUPTED_US = 700_000;
-/** After healing whoever still moves a VM must have come to an end by then. */
+/** The time after healing within which every running move must end. */
 const MOVES_END_US = 8_000_000;
 
 export interface MigrationInput {
@@ -55,7 +55,7 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasBadRecords?: boolean;
 }
 
-/** What is left of a scenario between its hooks: one per world. */
+/** The state that the scenario's hooks share, per world. */
 export class MigrationRun {
   readonly agents: SimAgents;
   readonly oneRunner: OneRunner;
@@ -132,14 +132,14 @@ export class MigrationRun {
     this.#claimLater();
   }
 
-  /** What only an operator can decide: the owner's copy was killed, the one it came from is still there. */
+  /** Claims a VM whose owner's copy was killed while the source's copy lives. Only an operator can decide that. */
   #claimLater(): void {
     const world = this.#world;
     world.schedule(world.nowUs + CLAIM_EVERY_US, 'claim', 'operator', null, () => {
       for (const [vm, { lostBecause, last }] of this.agents.log.vms) {
         const [copy, ...others] = this.agents.processesOf(vm);
         if (lostBecause === null || copy === undefined || others.length > 0) continue;
-        // Whoever claims an older copy throws away what the newer one did.
+        // A claim on an older copy would discard the newer copy's work.
         if (copy !== last) continue;
         const node = this.agents.node(world.hostNamed(copy.host));
         if (node?.view.guests.get(vm)?.state !== 'outcomeUnknown') continue;
@@ -277,7 +277,7 @@ export class MigrationRun {
     return hosts.find((host) => this.agents.node(host)?.view.guests.has(vm) === true) ?? null;
   }
 
-  /** No process of it is left or about to be: what an operator vouches for. */
+  /** True when no process of the VM lives or is starting. An operator vouches for that. */
   #isGone(vm: string): boolean {
     const { agents } = this;
     return agents.processesOf(vm).length === 0 && !agents.isLaunching(vm) && agents.log.vms.has(vm);
@@ -303,7 +303,7 @@ export class MigrationRun {
     this.#launch(slot, host);
   }
 
-  /** Its machine lost it: an operator takes the VM for another one and starts it there from nothing. */
+  /** An operator claims a lost VM for another host and starts the VM there from nothing. */
   #claimAndStart(slot: number, host: SimHost): boolean {
     const vm = this.vms[slot] as string;
     const node = this.agents.node(host);

@@ -13,7 +13,7 @@ import { correctRegister, registerScenario } from '../scenarios/register.ts';
 import type { Scenario } from '../world/scenario.ts';
 
 /** Scenarios of different clients live in one list. */
-// biome-ignore lint/suspicious/noExplicitAny: what clients ask differs per scenario.
+// biome-ignore lint/suspicious/noExplicitAny: the clients' input differs per scenario.
 export type AnyScenario = Scenario<any, any>;
 
 export const scenarios: ReadonlyMap<string, AnyScenario> = new Map<string, AnyScenario>(

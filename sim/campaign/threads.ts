@@ -12,7 +12,7 @@ export class Threads {
     );
   }
 
-  /** Until all jobs are done or `onResult` says false; what was begun by then is waited for. */
+  /** Runs until all jobs are done or `onResult` returns false. Started jobs are awaited. */
   async run<J, R>(jobs: readonly J[], onResult: (result: R) => boolean): Promise<void> {
     const waiting = new Map<number, R>();
     let begun = 0;

@@ -5,7 +5,7 @@ import type { TwinsRange, TwinsResult } from './twins-worker.ts';
 
 export interface TwinsOptions {
   readonly workers: number;
-  /** Of {@link TWINS_PARTS}. */
+  /** The parts to run, out of {@link TWINS_PARTS}. */
   readonly parts: readonly number[];
   readonly onProgress: (cases: number) => void;
 }

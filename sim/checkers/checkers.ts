@@ -44,7 +44,7 @@ function ownership<I, O>(
   };
 }
 
-/** Any rule of one's own: `look` answers what is wrong, after every event and at the end. */
+/** A custom rule. `look` runs after every event and at the end, and returns the violation or null. */
 function invariant<I, O>(
   name: string,
   look: (run: Run<I, O>) => string | null,

@@ -1,4 +1,4 @@
-/** Of one VM every epoch has one owner, whichever host tells of it, and no host sees epochs go back. */
+/** Each epoch of a VM has the same owner on every host. No host sees epochs go back. */
 import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
 import type { Finding } from '../world/violation.ts';
 
@@ -11,7 +11,7 @@ export class Epochs {
     return this.#finding;
   }
 
-  /** As one life of one host learns of it, in its order. */
+  /** Takes the changes in the order in which one life of one host learns them. */
   changed(life: string, vm: string, now: VmOwnership | null): void {
     if (now === null) return;
     const { owner, epoch } = now;

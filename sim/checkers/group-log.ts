@@ -1,6 +1,6 @@
 /**
- * What replicas may never differ in, as their applications and statuses show it: one command per index for
- * good, each index once per life and in order, one leader per term, a commit that never goes back.
+ * Invariants of replicas, checked on their applications and statuses: one command per index for good, each
+ * index once per life and in order, one leader per term, a commit that never goes back.
  */
 import type { Finding } from '../world/violation.ts';
 
@@ -11,7 +11,7 @@ interface Life {
 }
 
 export class GroupLog {
-  /** Of the group, by anybody. */
+  /** The highest index that any member executed. */
   highestExecuted = 0;
   #finding: Finding | null = null;
   readonly #commands = new Map<number, string>();

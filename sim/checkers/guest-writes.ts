@@ -1,6 +1,6 @@
 /**
- * A copy that begins to run goes on exactly where the one before it stood: its memory is equal, page by
- * page, and no operation of the workload is missing or was undone. Its disk is equal too, flushed, and has no other writer.
+ * A copy that begins to run goes on exactly where the previous copy stood: its memory is equal, page by page, and no
+ * operation of the workload is missing or was undone. Its disk is equal too, flushed, and has no other writer.
  */
 import type { GuestLog } from '../hypervisor/guest-log.ts';
 import type { Finding } from '../world/violation.ts';

@@ -1,13 +1,13 @@
 /**
- * Every page of a chunk lands at most once, and as exactly the bytes that its source read for that chunk, by whatever
- * name it went: whole, as zeros, by its content, or as what changed since a base.
+ * Every page of a chunk lands at most once, and as exactly the bytes that its source read for that chunk, in any
+ * encoding: whole, as zeros, by its content, or as a delta from a base.
  */
 import type { ChunkName } from '../transport/bulk/frame.ts';
 import type { TransferObserver } from '../transport/bulk/sending.ts';
 import type { Finding } from '../world/violation.ts';
 import { TransferNotes, transferText } from './transfer-notes.ts';
 
-/** What the pages of a chunk that is under way have to be; a page is taken out when it lands or is refused. */
+/** The expected pages of a chunk in flight. A page is removed once landed or refused. */
 type Chunk = Map<number, number>;
 
 export class Landings implements TransferObserver {

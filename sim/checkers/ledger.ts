@@ -1,7 +1,7 @@
 /**
  * Every page is delivered exactly as its last version: nothing older lands over something newer, nothing
- * counts as acknowledged that did not land, a round that is done has delivered all it read, and what counts as
- * held after a crash is there.
+ * counts as acknowledged that did not land, a round that is done has delivered all it read, and a page that
+ * counts as held after a crash is there.
  */
 import type { ChunkName } from '../transport/bulk/frame.ts';
 import type { TransferObserver } from '../transport/bulk/sending.ts';
@@ -32,7 +32,7 @@ export class Ledger implements TransferObserver {
 
   /**
    * After an agent died: a page that its source does not send again has to be at the destination, as it is at
-   * the source. `copies` are what else there is of the guest.
+   * the source. `copies` are that page in the guest's other copies.
    */
   held(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
     const isThere = copies.some((copy) => copy.every((byte, index) => byte === bytes[index]));
@@ -47,7 +47,7 @@ export class Ledger implements TransferObserver {
   }
 
   /**
-   * After an agent died: a page that its source sends again has to differ from what its destination holds.
+   * After an agent died: a page that its source sends again has to differ from the destination's copy.
    */
   missing(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
     const [copy, ...others] = copies;

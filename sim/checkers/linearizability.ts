@@ -1,8 +1,8 @@
 /**
  * Is there one order of these operations, each at an instant between its call and its return, in which a
- * single object would have given these answers? The search is Wing and Gong's with Lowe's memory of what
- * was tried (as in Porcupine), per key, and tells configurations apart by open operations only, so that
- * its cost follows how many operations overlap and not how long the history is.
+ * single object would have given these answers? The search is Wing and Gong's with Lowe's memory of
+ * tried configurations (as in Porcupine), per key, and tells configurations apart by open operations
+ * only, so that its cost follows how many operations overlap and not how long the history is.
  */
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Model } from './models.ts';
@@ -21,7 +21,7 @@ export interface LinearizabilityResult {
   readonly witness?: LinearizabilityWitness;
 }
 
-/** Where the search got stuck: no order of what came before lets `operation` answer as it did. */
+/** The point where the search got stuck: no order of earlier operations explains the answer of `operation`. */
 export interface LinearizabilityWitness extends Stuck {
   readonly key: string;
 }
@@ -72,7 +72,7 @@ function checkOperation(op: Operation): void {
   );
 }
 
-/** A place in the search: what was put in order, and what may still be tried from there. */
+/** A place in the search: the operations ordered so far, and the moves left to try. */
 interface Frame<S, I, O> {
   readonly state: S;
   readonly stateKey: string;
@@ -127,7 +127,7 @@ class Search<S, I, O> {
   }
 
   run(): 'linearizable' | 'unknown' | Stuck {
-    // Where an order exists the search mostly finds one at once; where none does it may go on for ever.
+    // The search mostly finds an existing order at once. Without an order, the search may never end.
     const quick = this.#search(QUICK_STEPS);
     if (quick === 'unknown' && this.#hasShortTrails()) return 'linearizable';
     if (quick !== 'unknown') return quick;
@@ -239,7 +239,7 @@ class Search<S, I, O> {
     return { ...place, by: op, moves: this.#moves(place), next: 0 };
   }
 
-  /** What may come next, likeliest first: any operation called before the first pending return. */
+  /** The possible next moves, likeliest first: any operation called before the first pending return. */
   #moves(at: Omit<Frame<S, I, O>, 'by' | 'moves' | 'next'>): Move<S, I, O>[] {
     const wanted = this.#returns[at.first];
     if (wanted === undefined) return [];
@@ -258,7 +258,7 @@ class Search<S, I, O> {
       const next = model.step(at.state, op.op.input, op.op.output);
       if (next === null) continue;
       const move = { op, state: next.state };
-      // What never changes anything and is possible now loses nothing by happening now.
+      // A read-only operation that is possible now loses nothing by happening now.
       if (model.observes?.(op.op.input, op.op.output) === true) return [move];
       if (op === wanted) direct.push(move);
       else sort(move);
@@ -276,7 +276,7 @@ class Search<S, I, O> {
     const twins = new Set<string>();
     for (const op of this.#unknown) {
       if (op.callAt > wanted.returnAt) break;
-      // Of equal ones the earliest called can do all that the later ones can.
+      // The earliest of equal operations can do all that the later operations can.
       if (at.used.includes(op.id) || twins.has(op.inputKey)) continue;
       twins.add(op.inputKey);
       const next = model.step(at.state, op.op.input, undefined);
@@ -284,7 +284,7 @@ class Search<S, I, O> {
       const stateKey = model.key(next.state);
       if (stateKey !== at.stateKey) moves.push({ op, state: next.state, stateKey });
     }
-    // What does more is kept for later where what does less is enough.
+    // A wider operation is kept for later where a narrower operation is enough.
     const { covers } = model;
     if (covers === undefined) return moves;
     return moves.filter(
@@ -313,7 +313,7 @@ class Search<S, I, O> {
   }
 }
 
-/** Of unknown outcome, and nothing to see of it. */
+/** True for an operation with an unknown outcome and no visible effect. */
 function saysNothing<S, I, O>(
   model: Model<S, I, O>,
   { returnUs, input }: Operation<I, O>,

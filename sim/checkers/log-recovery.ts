@@ -1,13 +1,13 @@
-/** What a log said is durable it has when it is opened again, or it says what it may have lost. */
+/** A reopened log holds every entry that was reported durable, or reports the possible loss. */
 import type { RaftLog, RaftWrite } from '../../src/ports/group/raft-log.ts';
 import type { LogPosition } from '../../src/protocols/raft/log.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 
 export class LogRecovery {
-  /** What the log of each host ended in when it last said that all is durable. */
+  /** The end of each host's log when the log last reported all writes durable. */
   readonly #durable = new Map<string, LogPosition>();
 
-  /** Answers what is missing. An end of a later term may be shorter: a leader wrote it over the old one. */
+  /** Describes the loss. An end of a later term may be shorter: a leader overwrote the old end. */
   opened(host: string, restored: Restored): string | null {
     const durable = this.#durable.get(host);
     const end = restored.entries.at(-1) ?? restored.compacted ?? restored.snapshot;

@@ -4,7 +4,7 @@ import type { Finding } from '../world/violation.ts';
 
 interface Changes {
   number: number;
-  /** By the clock of the host that decided. */
+  /** The times of the changes, by the clock of the host that decided. */
   atUs: number[];
 }
 

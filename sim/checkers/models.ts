@@ -15,8 +15,8 @@ export interface Model<S = unknown, I = unknown, O = unknown> {
   /** With this output the operation changes no state, whenever it happened. Output undefined: unknown. */
   observes?(input: I, output: O | undefined): boolean;
   /**
-   * Whatever `narrow` makes of any state that it changes, `wide` would make of it too, and never the other
-   * way round.
+   * True when `wide` gives the same result as `narrow` on every state that `narrow` changes. Never true in
+   * both directions.
    */
   covers?(wide: I, narrow: I): boolean;
   /** The operation as one of a plain register, where it is: such histories are checked much faster. */
@@ -43,7 +43,7 @@ export type KvInput =
       readonly value: unknown;
     };
 
-/** `read` answers the value, null at first; what `write` answers does not matter. */
+/** `read` answers the value, null at first. The answer of `write` is ignored. */
 const register: Model<unknown, RegisterInput, unknown> = {
   initial: () => null,
   step: (state, input, output) => stepRegister(state, input, output),
@@ -52,7 +52,7 @@ const register: Model<unknown, RegisterInput, unknown> = {
   asRegister: (input) => input,
 };
 
-/** And `cas` answers whether it wrote. */
+/** A register with `cas`, which answers whether the value was written. */
 const casRegister: Model<unknown, CasRegisterInput, unknown> = {
   initial: () => null,
   step: (state, input, output) => stepRegister(state, input, output),

@@ -1,11 +1,11 @@
 /**
  * No key meets a nonce twice, over the whole run, whatever crashed, restarted or connected again; each key seals for
- * one direction of one session; and what goes out again under its nonce is what was sealed under it.
+ * one direction of one session; and a resent frame equals the frame first sealed under its nonce.
  */
 import type { Seal, SealObserver } from '../transport/bulk/seal.ts';
 import type { Finding } from '../world/violation.ts';
 
-/** What a key sealed, by nonce. Small frames leave once, so only that they were sealed counts. */
+/** The frames that a key sealed, by nonce. Small frames leave once, so only that they were sealed counts. */
 interface Key {
   readonly by: string;
   readonly sealed: Map<number, number | null>;

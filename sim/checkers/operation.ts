@@ -4,7 +4,7 @@ export interface Operation<I = unknown, O = unknown> {
   /** Null: the outcome is unknown, it may happen at any time after its call, or never. */
   readonly returnUs: number | null;
   readonly input: I;
-  /** Not looked at when the outcome is unknown. */
+  /** The output is ignored when the outcome is unknown. */
   readonly output: O;
 }
 

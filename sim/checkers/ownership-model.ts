@@ -1,6 +1,6 @@
 /**
- * The table of owners as one sequential object, written anew from its description: what histories of
- * clients are checked against, VM by VM.
+ * The table of owners as one sequential object, written anew from its description. Client histories
+ * are checked against this model, VM by VM.
  */
 import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import type { Model } from './models.ts';
@@ -14,7 +14,7 @@ export type VmCommand = Extract<
   { readonly type: 'register' | 'prepare' | 'commit' | 'abort' | 'claim' }
 >;
 
-/** What a client is told. `refused` is null for what was accepted, and for reads. */
+/** The answer to a client. `refused` is null for accepted commands and for reads. */
 export interface OwnershipOutput {
   readonly refused: string | null;
   readonly owner: string | null;
@@ -26,7 +26,7 @@ interface State {
   readonly owner: string;
   readonly epoch: number;
   readonly moving: { readonly id: string; readonly to: string } | null;
-  /** What made this epoch begin: a migration's id or an operator's name. */
+  /** The cause of this epoch: a migration's id or an operator's name. */
   readonly movedBy: string | null;
   readonly claimedBy: string | null;
   /** Migrations that this epoch aborted, the last sixteen. */

@@ -1,4 +1,4 @@
-/** Who ran, judged by the guests themselves: of one VM at most one instance, and epochs only grow. */
+/** At most one instance of a VM runs, and epochs only grow. The guests themselves give the evidence. */
 export interface RunInterval {
   readonly vm: string;
   /** Names one running copy of the VM. */
@@ -6,7 +6,7 @@ export interface RunInterval {
   readonly host: string | number;
   readonly epoch: number;
   readonly fromUs: number;
-  /** Not included; null: still running. */
+  /** The exclusive end; null while the instance runs. */
   readonly toUs: number | null;
 }
 
@@ -36,7 +36,7 @@ export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResu
 
 type Witness = NonNullable<OwnershipResult['witness']>;
 
-/** Runs are in order of their start, so each is held against the one that ends last so far. */
+/** Runs are in order of their start, so each is held against the run that ends last so far. */
 function firstConflict(vm: string, runs: readonly RunInterval[]): Witness | null {
   const owners = new Map<number, RunInterval>();
   let latest: RunInterval | null = null;

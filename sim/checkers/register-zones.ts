@@ -7,17 +7,17 @@
 import { keyOf, type Model } from './models.ts';
 import { type Operation, type PlacedOperation, placed } from './operation.ts';
 
-/** What could not be put in any order, and the operations that stand in its way or came before it. */
+/** The operation that fits no order, and the operations that block or precede it. */
 export interface Stuck {
   readonly operation: Operation;
-  /** Of a search: the longest order found, its last operations. */
+  /** The last operations of the longest order that a search found. */
   readonly longestOrder: readonly Operation[];
 }
 
 interface Cluster {
   firstReturn: Place;
   lastCall: Place;
-  /** Where the write was called, before which nobody can read it. */
+  /** The position of the write's call. No earlier read can see the value. */
   readonly writtenAt: number;
 }
 
@@ -88,7 +88,7 @@ function findConflict(clusters: readonly Cluster[]): Stuck | null {
   return null;
 }
 
-/** Spans do not meet, so the last one that began is the only one that can contain a later instant. */
+/** Spans do not meet, so only the span that began last can contain a later instant. */
 function lastBegunBefore(spans: readonly Cluster[], at: number): Cluster | null {
   let low = 0;
   let high = spans.length;

@@ -1,8 +1,8 @@
 /**
  * Quick proofs that a history has no order. Operations of unknown outcome make the exact search exponential,
- * because it must remember which of them are spent. Here each may happen again and again: what has no order
- * even so has none. And where there is one, the fewest of them that any order needs are counted, all
- * together and by what they lead to: more than there are is as impossible.
+ * because it must remember which of them are spent. Here each may happen again and again: a history with no
+ * order even so has none. Where an order exists, the fewest of them that any order needs are counted, all
+ * together and by the resulting state: more than there are is as impossible.
  *
  * Level by level, a level being a return: the configurations (operations in order ahead of their return,
  * state) that are possible just before it, each with the least that it cost.
@@ -26,7 +26,7 @@ const NOTHING = -2;
 
 interface Slotted {
   readonly bit: number;
-  /** Of equal input and output. */
+  /** Operations with equal input and output share a kind. */
   readonly kind: number;
   readonly returnAt: number;
   readonly callAt: number;
@@ -42,7 +42,7 @@ export class RepeatingSearch<S, I, O> {
   readonly #model: Model<S, I, O>;
   readonly #deadlineMs: number;
   readonly #returns: readonly Slotted[] | null;
-  /** Per return, what may come before it: called by then, and not over before. */
+  /** The operations that may precede each return: called by then, and not over before. */
   readonly #open: readonly (readonly Slotted[])[];
   /** Kinds of unknown operations, and where the first of each kind was called. */
   readonly #unknownKinds: { readonly kind: number; readonly callAt: number }[] = [];
@@ -51,7 +51,7 @@ export class RepeatingSearch<S, I, O> {
   readonly #samples: { readonly input: I; readonly output: O | undefined }[] = [];
   readonly #states = new Map<string, number>();
   readonly #values: S[] = [];
-  /** By state, then by kind: the next state. */
+  /** The next state, by state and then by kind. */
   readonly #steps: number[][] = [];
   #reaches: (readonly Reach[] | undefined)[] = [];
   #reachKinds = 0;
@@ -80,7 +80,7 @@ export class RepeatingSearch<S, I, O> {
 
   run(): RepeatingVerdict {
     if (this.#returns === null) return 'unknown';
-    // What leads to a state is known only once all states are.
+    // The operations that lead to a state are known only once all states are.
     const first = this.#pass(NOTHING);
     if (first !== 'possible') return first;
     const groups = [ANYTHING, ...this.#values.keys()];
@@ -91,7 +91,7 @@ export class RepeatingSearch<S, I, O> {
     return 'possible';
   }
 
-  /** Counts what leads to `group`. */
+  /** Counts the unknown operations that lead to `group`. */
   #pass(group: number): RepeatingVerdict {
     const returns = this.#returns ?? [];
     const callsOfGroup = this.#unknown.filter(({ kind }) => this.#leadsTo(kind, group));
@@ -139,7 +139,7 @@ export class RepeatingSearch<S, I, O> {
       const cost = costs.get(key) ?? 0;
       const { bits, state } = this.#parts(key);
       const pending = open.filter(({ bit }) => (bits & bit) === 0);
-      // What never changes anything and is possible now loses nothing by happening now.
+      // A read-only operation that is possible now loses nothing by happening now.
       const free = pending.find(({ kind, observes }) => observes && this.#step(state, kind) >= 0);
       if (free !== undefined) {
         reachable(this.#keyOf(bits | free.bit, state), cost);
@@ -160,7 +160,7 @@ export class RepeatingSearch<S, I, O> {
     return next;
   }
 
-  /** Where operations of unknown outcome alone lead from a state, and the fewest of the group for it. */
+  /** The states that unknown operations alone reach from `state`, each with the fewest operations of `group` needed. */
   #reachesOf(state: number, beforeAt: number, group: number): readonly Reach[] | null {
     let kinds = this.#reachKinds;
     while ((this.#unknownKinds[kinds]?.callAt ?? Number.POSITIVE_INFINITY) < beforeAt) kinds += 1;
@@ -250,7 +250,7 @@ export class RepeatingSearch<S, I, O> {
     return this.#looks % STEPS_PER_LOOK_AT_CLOCK === 0 && performance.now() > this.#deadlineMs;
   }
 
-  /** By return, each with a bit that no other has while it is open; null when too many are. */
+  /** The operations by return, each with a bit that is unique while open; null when too many are open. */
   #slotted(completed: readonly PlacedOperation<I, O>[]): readonly Slotted[] | null {
     const free = Array.from({ length: SLOTS_MAX }, (_, slot) => slot);
     const held: { readonly returnAt: number; readonly slot: number }[] = [];

@@ -1,6 +1,6 @@
 /**
  * After healing every VM runs in exactly one place, and the agent there knows it. A VM whose last copy was
- * killed by a fault cannot: that is told apart from one that is stuck.
+ * killed by a fault cannot: that is told apart from a stuck VM.
  */
 import type { GuestLog, VmHistory } from '../hypervisor/guest-log.ts';
 
@@ -18,7 +18,7 @@ export interface SettledView {
   readonly isManaged: (host: string, vm: string) => boolean;
 }
 
-/** Null when all is settled; else what is not, for people. */
+/** Null when all is settled; else a readable description of the problem. */
 export function unsettled({ log, copies, isManaged }: SettledView): string | null {
   for (const [vm, history] of log.vms) {
     const live = copies(vm);
@@ -39,7 +39,7 @@ export function lostVms({ log, copies }: SettledView): readonly string[] {
     .map(({ vm, lostBecause }) => `${vm}: ${lostBecause}`);
 }
 
-/** The copy that ran last is gone: what is left of others, stopped for good, is older than what was done. */
+/** True when the copy that ran last is gone. Other copies are stopped for good and out of date. */
 function isLost({ lostBecause, last }: VmHistory, live: readonly LiveCopy[]): boolean {
   if (lostBecause === null) return false;
   return !live.some(({ instance, isExecuting }) => isExecuting || instance === last?.instance);

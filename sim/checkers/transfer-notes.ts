@@ -3,7 +3,7 @@ import type { ChunkName } from '../transport/bulk/frame.ts';
 /** Transfers that ended long ago are forgotten. */
 const TRANSFERS_MAX = 64;
 
-/** What a checker notes of each transfer. */
+/** A checker's notes on each transfer. */
 export class TransferNotes<T> {
   readonly #make: () => T;
   readonly #transfers = new Map<string, T>();

@@ -59,7 +59,7 @@ export class Fleet {
   readonly #cores = new Map<string, Membership>();
   /** How often each host has started on its present disk. */
   readonly #lives = new Map<string, number>();
-  /** As the log has them now. */
+  /** The rings as the log has them now. */
   #rings: Rings;
 
   constructor(world: World, options: Partial<FleetOptions> = {}) {

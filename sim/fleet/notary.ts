@@ -4,7 +4,7 @@ import { nameHash } from '../../src/protocols/membership/name-hash.ts';
 
 const SHIFTS = [0, 8, 16, 24] as const;
 
-/** `proofBytes` pads each proof, for whoever counts bytes on the wire. */
+/** `proofBytes` pads each proof, for callers that count bytes on the wire. */
 export function simNotary(self: string, proofBytes: number = SHIFTS.length): Notary {
   return {
     sign: (text) => {

@@ -1,4 +1,4 @@
-/** The shipped core of host records on each host of a fleet, beside what each host truly wrote. */
+/** The shipped core of host records on each host of a fleet, beside each host's true writes. */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
@@ -6,13 +6,13 @@ import type { SimHost } from '../world/host.ts';
 import { post } from './post.ts';
 
 export interface FleetRecordsOptions {
-  /** The body of a host's record. It may differ from life to life, and only then. */
+  /** The body of a host's record, which may change only between lives. */
   readonly bodyOf: (host: SimHost) => Uint8Array;
   readonly onSend: (message: RecordMessage) => void;
 }
 
 export class FleetRecords {
-  /** By host, while the host is up. */
+  /** The core of each host that is up. */
   readonly cores: Map<string, Records> = new Map();
   /** The highest version that each host wrote in any of its lives. */
   readonly written: Map<string, number> = new Map();

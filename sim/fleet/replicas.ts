@@ -15,7 +15,7 @@ const CHANGES_MAX = 150;
 const TURN_MAX_US = 4_000_000;
 const STATE_SHARE = 5;
 
-/** `changes` tells the model what the delta holds. */
+/** `changes` tells the model which changes the delta holds. */
 interface Parcel {
   readonly delta: Delta;
   readonly changes: readonly number[];

@@ -1,4 +1,4 @@
-/** What is true of a fleet, beside what its hosts hold for true: the notes that its checkers judge by. */
+/** The true state of a fleet beside its hosts' beliefs. The checkers judge by these notes. */
 import type { MembershipEffect } from '../../src/protocols/membership/types.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
@@ -29,7 +29,7 @@ export interface Death {
 /** An objection is under way for so long. */
 const OBJECTION_US = 4_000_000;
 const JUST_BACK_US = 2_000_000;
-/** What was lost while hosts were cut off from each other is settled by then. */
+/** The time within which the losses of a partition are repaired. */
 const AFTER_CUT_US = 30_000_000;
 
 export class FleetWatch {
@@ -42,7 +42,7 @@ export class FleetWatch {
   readonly #world: World;
   readonly #fleet: Fleet;
   readonly #truths = new Map<string, Truth>();
-  /** By member and incarnation: what others repeat, however late, is no declaration. */
+  /** Declared deaths by member and incarnation. A repetition, however late, is no declaration. */
   readonly #declared = new Set<string>();
   readonly #sent = new Map<string, number>();
   readonly #heardUs = new Map<string, number>();
@@ -64,7 +64,7 @@ export class FleetWatch {
       this.#secondUs = nowUs;
       this.#sent.clear();
     }
-    // Whoever slept answers all at once what it was asked meanwhile.
+    // A host that slept answers all waiting requests at once.
     const { absentUs, presentUs } = this.#truths.get(name) as Truth;
     if (absentUs !== null || nowUs - presentUs < JUST_BACK_US) return;
     const messages = (this.#sent.get(name) ?? 0) + 1;
@@ -95,7 +95,7 @@ export class FleetWatch {
     this.deaths.push({ member, by, atUs: nowUs, absentUs: this.#absence(member), wasCut, aloneUs });
   }
 
-  /** Whatever it was before: others know it only now. */
+  /** Restarts the member's history, because the others know the member only from now on. */
   joined(member: string): void {
     const { nowUs } = this.#world;
     const truth = this.#truths.get(member) as Truth;

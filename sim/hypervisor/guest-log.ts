@@ -1,5 +1,5 @@
 /**
- * What the guests of a world did, as an observer outside of every agent sees it: which copy executed
+ * The history of a world's guests, as an observer outside of every agent sees it: which copy executed
  * when, from which point of the workload, with which memory. Checkers judge this and nothing else.
  */
 import type { RunInterval } from '../checkers/ownership.ts';
@@ -27,7 +27,7 @@ export interface GuestStart {
   readonly doneBefore: number;
   /** The first page that differs from the copy that ran last; null when none does. */
   readonly differentPage: number | null;
-  /** What is wrong with its local disk, if anything. */
+  /** The flaw of the copy's local disk, or null. */
   readonly diskFlaw: string | null;
   /** Another copy that executes right now. */
   readonly beside: number | null;
@@ -57,7 +57,7 @@ export class GuestLog {
     return history;
   }
 
-  /** It is switched on anew: what it had in its memory was lost with its last copy. */
+  /** The VM boots anew, because its memory was lost with its last copy. */
   beginsAnew(name: string): void {
     const history = this.vm(name);
     history.last = null;

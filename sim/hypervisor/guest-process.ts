@@ -17,7 +17,7 @@ export interface GuestProcessOptions {
   readonly log: GuestLog;
   readonly instance: number;
   readonly pageCount: number;
-  /** Of a local disk; default none. */
+  /** The size of the local disk. Default: no disk. */
   readonly diskPages?: number;
   readonly epoch: number;
   /** Between two operations of the workload. */
@@ -26,7 +26,7 @@ export interface GuestProcessOptions {
 
 /** Pages that most operations write to. */
 const HOT_PAGES = 6;
-/** Of page 0: the counter, then who did which operation lately. */
+/** The layout of page 0: the counter, then who did which operation lately. */
 const COUNTER_WORD = 0;
 const LOG_WORD = 2;
 const LOG_ENTRIES = 64;
@@ -44,7 +44,7 @@ export class GuestProcess implements GuestInstance {
   readonly operationUs: number;
   readonly #host: SimHost;
   readonly #log: GuestLog;
-  /** What a hypervisor that slows it down takes of its time, in per cent. */
+  /** The share of the guest's time that a throttling hypervisor takes. */
   #throttlePercent = 0;
   readonly #exitListeners = new Set<() => void>();
   #isAlive = true;
@@ -103,7 +103,7 @@ export class GuestProcess implements GuestInstance {
     return { kind, name, pid, startTicks: instance, socketPath };
   }
 
-  /** What a new VM has in its memory: most pages filled, some zero. */
+  /** Gives a new VM its memory: most pages filled, some zero. */
   fill(): void {
     for (let page = 1; page < this.memory.pageCount; page += 1) {
       if (page % 4 === 0) continue;
@@ -151,13 +151,13 @@ export class GuestProcess implements GuestInstance {
     return () => this.#exitListeners.delete(tell);
   }
 
-  /** Who listened is gone. */
+  /** Drops the listeners and the disk writer of an agent that ended. */
   forgetAgent(): void {
     this.#exitListeners.clear();
     if (this.disk !== null) this.disk.hasWriter = false;
   }
 
-  /** Does what the workload would have done by now. */
+  /** Runs the workload's operations that are due by now. */
   catchUp(): void {
     if (!this.#executing) return;
     const { nowUs } = this.#host.world;

@@ -13,7 +13,7 @@ import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';
 import { QemuProcess } from './qemu-process.ts';
 
-/** How long a host takes for what it is asked, drawn each time. */
+/** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];
 const START_US: readonly [number, number] = [2_000, 60_000];
 
@@ -21,13 +21,13 @@ const START_US: readonly [number, number] = [2_000, 60_000];
 export interface GuestWorld {
   readonly log: GuestLog;
   nextInstance: number;
-  /** Of a VM, so that its copies agree. */
+  /** The time between operations is set per VM, so that the VM's copies agree. */
   readonly operationUs: (vm: string) => number;
-  /** What an incoming guest says that it holds. A test may let it say more. */
+  /** The hashes of the pages that an incoming guest claims to hold. A test may claim more. */
   readonly hashes: (process: GuestProcess, firstPage: number, pageCount: number) => Uint8Array;
   /** The agent of a guest that moves takes this page for held at its destination, as it is now. */
   readonly held: (process: GuestProcess, page: number) => void;
-  /** It takes this one for missing there. */
+  /** The agent takes this page for missing at the destination. */
   readonly missing: (process: GuestProcess, page: number) => void;
 }
 
@@ -89,7 +89,7 @@ export class HostGuests {
     });
   }
 
-  /** For what the agent of now asks: it is not told after its end. */
+  /** Answers a request of the current agent. An agent that has ended gets no answer. */
   answer<T>(
     done: Completion<T>,
     work: () => Outcome<T>,
@@ -112,7 +112,7 @@ export class HostGuests {
     this.answer(done, () => (process.isFrozen ? succeeded(undefined) : failed(gone(process.vm))));
   }
 
-  /** Kills what earlier attempts left behind; what is in `keep` stays. */
+  /** Kills the guests that earlier attempts left behind, except those in `keep`. */
   removeOrphans(
     kind: GuestKind,
     keep: ReadonlySet<string>,

@@ -32,7 +32,7 @@ export class SimMemory {
     return true;
   }
 
-  /** By the guest itself: the only writes that count as dirty. */
+  /** A write by the guest itself. Only these writes count as dirty. */
   write(page: number, word: number, value: number): void {
     this.words[page * WORDS_PER_PAGE + word] = value;
     this.#written[page] = 1;
@@ -42,7 +42,7 @@ export class SimMemory {
     return this.words[page * WORDS_PER_PAGE + word] as number;
   }
 
-  /** By the agent that lands a page: not a write of the guest. */
+  /** A write by the agent, which does not count as dirty. */
   land(page: number, bytes: Uint8Array | null): void {
     if (bytes === null) this.page(page).fill(0);
     else this.bytes.set(bytes, page * PAGE_BYTES);
@@ -106,7 +106,7 @@ export function digestOf(bytes: Uint8Array, from: number, into: Uint8Array, at: 
   );
 }
 
-/** What a transfer names; the pages stay in the model. */
+/** The handle by which a transfer names memory. The pages stay in the model. */
 export class SimRegion implements Region {
   readonly pageBytes: number = PAGE_BYTES;
   readonly sizeBytes: number;

@@ -1,4 +1,4 @@
-/** A simulated QEMU that comes: fed by what its source sends, and told when it may run. */
+/** An incoming simulated QEMU, which reads its source's stream and waits for permission to run. */
 import type {
   Guest,
   GuestReference,

@@ -1,9 +1,9 @@
 /**
- * QEMU 7.2 as far as a migration meets it: it finds its own dirty pages and
- * writes its own stream into a socket, switches by itself when what is left fits its limit, and waits for
- * SHUT on the return path. A source that gets SHUT with an error, or loses that path, **resumes its guest
- * by itself** unless it is stopped by a signal; a source whose guest was stopped first does not. A
- * destination that cannot load exits.
+ * QEMU 7.2 as far as a migration meets it: it finds its own dirty pages and writes its own stream into a
+ * socket, switches by itself when the remainder fits its limit, and waits for SHUT on the return path. A
+ * source that gets SHUT with an error, or loses that path, **resumes its guest by itself** unless it is
+ * stopped by a signal; a source whose guest was stopped first does not. A destination that cannot load
+ * exits.
  */
 import type { LocalEnd, LocalSockets } from '../transport/bulk/local-socket.ts';
 import { joined } from '../transport/bulk/local-socket.ts';
@@ -33,7 +33,7 @@ export class QemuProcess extends GuestProcess {
   pass = 0;
   sentPages = 0;
   downtimeLimitUs = 300_000;
-  /** It wrote its stream to the end, which whoever reads that stream can see. */
+  /** Called when QEMU has written its whole stream, which the stream's reader can see. */
   onSaidAll: () => void = () => {};
   readonly #sockets: LocalSockets;
   #listener: (event: QemuEvent) => void = () => {};
@@ -182,7 +182,7 @@ export class QemuProcess extends GuestProcess {
     this.#wasRunning = true;
     this.setRunning(false);
     this.#tell({ name: 'STOP' });
-    // What was written between the scan and the stop.
+    // The guest may have written pages between the scan and the stop.
     const more = new SimPageSet(this.memory.pageCount);
     this.memory.scan(more);
     this.#left = [...new Set([...this.#left, ...more.pages])].sort((a, b) => a - b);

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 
-/** Where simulated calendars begin, so that a wall-clock time is never mistaken for a monotonic one. */
+/** The start of simulated calendars, so that a wall-clock time is never mistaken for monotonic time. */
 const WALL_EPOCH_MS = 1_700_000_000_000;
 const PPM = 1_000_000;
 

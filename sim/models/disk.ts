@@ -16,9 +16,9 @@ import type { SimHost } from '../world/host.ts';
 const SECTOR_BYTES = 512;
 
 interface SimFile {
-  /** What reads see. */
+  /** The content that reads see. */
   bytes: Uint8Array;
-  /** What a power loss leaves. */
+  /** The content that survives a power loss. */
   durable: Uint8Array;
   /** Sectors written since the last sync. */
   readonly dirty: Set<number>;
@@ -199,7 +199,7 @@ export class SimDisk implements Disk {
     for (const go of this.#waiting.splice(0)) go();
   }
 
-  /** For the trace hash and for tests: what a power loss now would certainly leave. */
+  /** The files that would certainly survive a power loss now, for the trace hash and for tests. */
   durableState(): Record<string, Uint8Array> {
     const entries = [...this.#durableNames].sort(([a], [b]) => (a < b ? -1 : 1));
     return Object.fromEntries(entries.map(([name, file]) => [name, file.durable]));

@@ -16,7 +16,7 @@ interface Link {
   readonly losses: number[];
   /** The same for segments of connections that arrive damaged. */
   readonly damages: number[];
-  /** What the link carries while faults make it slow, in bytes per second. */
+  /** The rates to which faults slow the link, in bytes per second. */
   readonly rates: number[];
   /** Until when earlier segments occupy it. */
   busyUntilUs: number;
@@ -42,15 +42,15 @@ interface Cut {
   readonly oneWay: boolean;
 }
 
-/** Of a link that nobody slowed down. */
+/** The rate of a link that no fault slows. */
 const RATE_BYTES_PER_SEC = 250_000_000;
 
 /** Addresses kept parsed: those of servers, which recur; a client's may be new for every operation. */
 const ADDRESSES_MAX = 1_024;
 
 /**
- * Messages between hosts: late, lost, twice, out of order, cut one way, clogged. Whoever needs more sends
- * again; nothing here is a connection.
+ * Messages between hosts: late, lost, twice, out of order, cut one way, clogged. Senders must retry,
+ * because nothing here is a connection.
  */
 export class SimNetwork {
   plan: NetworkPlan = calmNetwork;
@@ -85,7 +85,7 @@ export class SimNetwork {
   }
 
   /**
-   * `actor` and `message` are what the trace shows; `arrive` is for drivers that deliver by themselves.
+   * `actor` and `message` appear in the trace; `arrive` is for drivers that deliver by themselves.
    */
   transmit(
     from: SimHost,
@@ -107,7 +107,7 @@ export class SimNetwork {
     if (stream.chance(plan.duplicatePermyriad)) this.#deliver(lane, message, arrive);
   }
 
-  /** Every link out of `side`, and unless one-way into it too; by -1 ends what by 1 began. */
+  /** Cuts every link out of `side`, and into `side` unless one-way. `by` is 1 to cut and -1 to heal. */
   cut(side: readonly number[], oneWay: boolean, by: 1 | -1): void {
     const name = `${side.join()} ${oneWay}`;
     if (by === 1) {
@@ -191,7 +191,7 @@ export class SimNetwork {
     return true;
   }
 
-  /** Whether the segment that arrives now was damaged on its way, past what TCP's checksum sees. */
+  /** Whether the segment that arrives now was damaged on its way, unnoticed by TCP's checksum. */
   damages(from: SimHost, to: SimHost): boolean {
     const { damages, stream } = this.#link(from.index, to.index);
     return damages.length > 0 && stream.chance(Math.max(...damages));
@@ -230,7 +230,7 @@ export class SimNetwork {
 
   #schedule(atUs: number, lane: Lane, message: unknown, happen: SimEvent['run']): void {
     const { label, to } = lane;
-    // A late packet reaches whoever runs there by then: a restarted process has to cope.
+    // A late packet reaches the host's current process: a restarted process has to cope.
     this.#world.schedule(atUs, 'deliver', label, message, happen, to, ANY_INCARNATION, lane);
   }
 

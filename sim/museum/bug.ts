@@ -2,10 +2,10 @@
 export interface Bug {
   readonly id: string;
   readonly story: string;
-  /** Where it really happened, or was found to be possible. */
+  /** The place where the bug really happened, or was found to be possible. */
   readonly source: string;
   /** The campaign that has to find it, as it runs for clean code. */
   readonly scenario: string;
-  /** What may catch it; anything else is a find too, and reported as a surprise. */
+  /** The checkers expected to catch the bug. A catch by another checker counts, and is reported as a surprise. */
   readonly checkers: readonly string[];
 }

@@ -12,9 +12,9 @@ import { type Copy, plant } from './workshop.ts';
 
 export interface MuseumOptions {
   readonly bugs: readonly Bug[];
-  /** Which of the disjoint ranges, from 0. */
+  /** The numbers of the disjoint seed ranges, from 0. */
   readonly ranges: readonly number[];
-  /** Of one range; a bug not found within them counts as missed there. */
+  /** Seeds per range. A bug not found within these seeds counts as missed in that range. */
   readonly seedsMax: number;
   readonly workers: number;
   readonly commit: string;
@@ -43,11 +43,11 @@ export interface BugReport extends Bug {
   readonly ok: boolean;
   /** Median over the ranges; null when most of them missed it. */
   readonly seedsToFind: number | null;
-  /** By range; null where it was missed. */
+  /** The seeds needed per range; null where the bug was missed. */
   readonly seeds: readonly (number | null)[];
-  /** By range, how many were tried: fewer than asked for when it was found, or time was up. */
+  /** Seeds tried per range: fewer than asked for when the bug was found or time was up. */
   readonly tried: readonly number[];
-  /** Which checker caught it how often. */
+  /** The number of catches, by checker. */
   readonly caughtBy: Readonly<Record<string, number>>;
   /** Caught only by checkers that were expected to. */
   readonly asExpected: boolean;
@@ -128,7 +128,7 @@ async function exhibit(bug: Bug, copy: Copy, options: MuseumOptions): Promise<Bu
       tried.push(context.tried);
       if (run === null) continue;
       found.set(range, run);
-      // At once: what comes after it may be cut off.
+      // The find is reported at once, because the later steps may be cut off.
       if (run.replay !== null) options.onFind(bug, { ...run.replay, bug: bug.id });
     }
     const smaller = shrinkMs === null ? [] : await shrinkAll(buggy, [...found.values()], shrinkMs);
@@ -156,7 +156,7 @@ interface Search {
   readonly clean: Threads;
   readonly cleanFails: number[];
   readonly options: MuseumOptions;
-  /** What is left of the budget goes to the next range. */
+  /** Unused budget goes to the next range. */
   readonly endMs: number;
   tried: number;
 }

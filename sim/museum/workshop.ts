@@ -1,6 +1,6 @@
 /**
  * Plants bugs into copies of this checkout. Shipped code has no switch for any of them, so a copy is
- * patched and compiled; what runs is the simulator of the copy. Loads nothing of the simulator itself.
+ * patched and compiled. The copy's simulator runs. Loads nothing of the simulator itself.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -74,7 +74,7 @@ export function plant(id: string): Copy {
     }
     if (isNative) copy(root, 'native', { preserveTimestamps: true });
     must(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
-    // What this checkout built is newer than all but what was patched.
+    // This checkout's build is newer than all but the patched files.
     if (isNative) must(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
     const sources = files.filter((file) => file.endsWith('.ts'));
     if (sources.length > 0) compile(root, sources);
@@ -94,8 +94,8 @@ function copy(
 }
 
 /**
- * Types were checked before the bug came in, so that only JavaScript is made here, and only of what was
- * patched: the rest is what this checkout made.
+ * Emits JavaScript only, because types were checked before the bug came in. Only the patched files are
+ * compiled; the rest comes from this checkout's build.
  */
 function compile(root: string, files: readonly string[]): void {
   const project = join(root, 'tsconfig.copy.json');
@@ -124,7 +124,7 @@ function must(cwd: string, command: string, args: readonly string[]): void {
   });
 }
 
-/** Which bug a replay file was recorded with; null for one of clean code. */
+/** The bug that a replay file was recorded with; null for a replay of clean code. */
 export function bugOfReplay(text: string): string | null {
   try {
     const bug: unknown = (JSON.parse(text) as { readonly bug?: unknown } | null)?.bug;

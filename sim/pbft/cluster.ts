@@ -1,4 +1,4 @@
-/** The members of one run: who lies and how, and what goes between them. */
+/** The members of one run, their lies and the messages between them. */
 import { faultyMax } from '../../src/protocols/pbft/quorum.ts';
 import type {
   MemberId,
@@ -20,9 +20,9 @@ import { Outages } from './outages.ts';
 import { PbftStore } from './store.ts';
 
 export interface PbftClusterOptions {
-  /** For planted bugs, between a core and its driver. */
+  /** A hook for planted bugs, between a core and its driver. */
   readonly mutate: (pbft: Pbft, id: MemberId) => Pbft;
-  /** Of so many runs of 10,000 one member more lies than may: they must fork or stand, and be found out. */
+  /** The share of runs with one liar too many. The group must fork or stall, and the liars be found out. */
   readonly conspiracyPermyriad: number;
   /** The lies to draw from; default all. */
   readonly lies: readonly string[];
@@ -61,7 +61,7 @@ export class PbftCluster {
     this.watch = new PbftWatch(world, this.members, new Set(this.liars.keys()));
   }
 
-  /** Those whom clients can ask: a lying host lies to its own. */
+  /** The hosts that clients can ask. A lying host lies to its own clients too. */
   get honest(): readonly SimHost[] {
     return this.#world.hosts.filter(({ index }) => !this.liars.has(index + 1));
   }
@@ -141,7 +141,7 @@ export class PbftCluster {
     return [...this.#stores].map(([name, { records }]) => [name, records.length]);
   }
 
-  /** Which of two twins a member hears. */
+  /** The twin that a member hears. */
   #sideOf(member: MemberId): number {
     return member % 2;
   }

@@ -33,7 +33,7 @@ export interface GroupOptions {
   /** Messages that are lost, of 10,000. */
   readonly lossPermyriad?: number;
   readonly latencyUs?: { readonly min: number; readonly max: number };
-  /** What really goes to whom in place of what a core sends; null: as it is. */
+  /** The messages that replace a core's message; null leaves the message unchanged. */
   readonly forge?: (from: Core, to: Core, message: Message) => readonly Message[] | null;
   readonly mutate?: (pbft: Pbft, core: Core) => Pbft;
 }
@@ -67,7 +67,7 @@ export interface Core {
   records: readonly PbftRecord[];
   readonly answers: Map<number, string>;
   readonly convictions: Conviction[];
-  /** What ran where, in every life. */
+  /** The executed digests by sequence number, over all lives. */
   readonly executed: Map<number, string>;
   timers: Map<string, number>;
 }
@@ -135,7 +135,7 @@ export class PbftGroup {
     this.step(core, { type: 'start' });
   }
 
-  /** What was not durable is gone. */
+  /** A crash loses all state that was not durable. */
   crash(core: Core): void {
     core.isUp = false;
   }

@@ -1,4 +1,4 @@
-/** Members that lie: what they send in place of what their core says. They have their own key and no other. */
+/** Lying members replace their cores' messages. A liar has only its own key. */
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import { decodeStatement, encodeStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Body, MemberId, Message, Said, Statement } from '../../src/protocols/pbft/types.ts';
@@ -15,7 +15,7 @@ export function said(member: MemberId, body: Body, beside: Partial<Said> = {}): 
   return { type: 'said', signed, batch: null, proposalSignature: null, ...beside };
 }
 
-/** What the member says in its own name; null for all else. */
+/** The statement that the member makes in its own name; null for any other message. */
 export function ownWord(member: MemberId, message: Message): Statement | null {
   if (message.type !== 'said') return null;
   const statement = decodeStatement(DOMAIN, message.signed.statement);

@@ -1,4 +1,4 @@
-/** How members lie: what leaves in place of what their cores say. They have their own key and no other. */
+/** The lies with which members replace their cores' messages. A liar has only its own key. */
 import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
@@ -9,7 +9,7 @@ import { sha256, simulatedSignature } from './signing.ts';
 export interface Lie {
   /** Each of its two cores talks to a half of the others. */
   readonly hasTwin: boolean;
-  /** What goes to `to`, and how much later. */
+  /** The messages that go to `to`, and their delay. */
   readonly tell: (random: LabelledStream, self: MemberId, to: MemberId, message: Message) => Told;
 }
 
@@ -70,7 +70,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
       return { messages: [message], delayUs: isProposal ? 250_000 : 0 };
     },
   },
-  /** Forgets in a VIEW-CHANGE what it committed. */
+  /** The liar omits its commits from a VIEW-CHANGE. */
   forgetful: {
     hasTwin: false,
     tell: (_random, self, _to, message) =>
@@ -160,7 +160,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
           : message,
       ),
   },
-  /** One field of what it signs is another, whichever the schema has there. */
+  /** The liar changes one field of a signed statement, any field that the schema has. */
   mutating: {
     hasTwin: false,
     tell: (random, self, _to, message) => {

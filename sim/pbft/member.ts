@@ -16,7 +16,7 @@ import { PbftKv } from './kv.ts';
 import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
 import type { PbftStore } from './store.ts';
 
-/** Only its timing, its stalls and its failures are used: what is written is in the {@link PbftStore}. */
+/** The file supplies only timing, stalls and failures. The data is in the {@link PbftStore}. */
 const FILE = 'pbft-log';
 const SIGN_US = 60;
 const VERIFY_US = 110;

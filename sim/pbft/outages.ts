@@ -13,7 +13,7 @@ const OUTAGE_MAX_US = 8_000_000;
 
 export class Outages {
   readonly #world: World;
-  /** By view, the one member that the lost phase still reaches. */
+  /** The only member that the lost phase still reaches, by view. */
   readonly #spared = new Map<number, MemberId>();
   #phase: Body['type'] | null = null;
   #untilUs = CALM_US;
@@ -31,7 +31,7 @@ export class Outages {
     const body = decodeStatement(DOMAIN, message.signed.statement)?.body;
     if (body === undefined || body.type === 'request') return false;
     const { view } = 'vote' in body ? body.vote : body;
-    // Every other view is founded without what the spared member alone knows.
+    // Every other view is founded without the facts that only the spared member knows.
     if (body.type === 'viewChange') return view % 2 === 0 && from === this.#spared.get(view - 1);
     return body.type === this.#phase && to !== this.#sparedIn(view);
   }

@@ -1,4 +1,4 @@
-/** What a whole agent needs for PBFT on a simulated host: the shipped log on its disk, and keys that cost no time. */
+/** The PBFT parts of a whole agent on a simulated host: the shipped log on its disk, and keys that cost no time. */
 import type { Keyring, OpenedKeys, PbftParts } from '../../src/actors/pbft/options.ts';
 import type { VoterCard } from '../../src/ports/group/signatures.ts';
 import type { Storage } from '../../src/ports/storage.ts';

@@ -1,4 +1,4 @@
-/** What one member has on its disk, record by record: a crash keeps a prefix of what was under way. */
+/** One member's disk, record by record. A crash keeps a prefix of the pending writes. */
 import type { Effect, PbftRecord } from '../../src/protocols/pbft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { LabelledStream } from '../world/decisions.ts';

@@ -15,7 +15,7 @@ const CORES = [1, 2, 3, 4, 1];
 const ROUND_US = 5_000;
 const PROGRESS_US = 60_000_000;
 
-/** What went wrong, or null. `number` is below {@link TWINS_CASES}. */
+/** Returns the violation, or null. `number` is below {@link TWINS_CASES}. */
 export function runTwinsCase(number: number): string | null {
   const group = new PbftGroup({
     cores: CORES,
@@ -29,7 +29,7 @@ export function runTwinsCase(number: number): string | null {
     group.isConnected = (from, to) => isInside(split, from) === isInside(split, to);
     for (const core of group.cores) group.propose(core, `${core.index} in ${group.nowUs}`);
     group.run(ROUND_US);
-    // What this brings about travels in the next round.
+    // The resulting messages travel in the next round.
     for (const core of group.cores) group.step(core, { type: 'timer', id: 'view' });
   }
   group.isConnected = () => true;
@@ -40,7 +40,7 @@ export function runTwinsCase(number: number): string | null {
   return disagreement(honest) ?? wronged(honest);
 }
 
-/** As a reader finds the case again: who is cut off from the twin, round by round. */
+/** Describes a case for a reader: the members cut off from the twin, round by round. */
 export function describeTwinsCase(number: number): string {
   const parts = splitsOf(number).map((split) =>
     CORES.flatMap((member, index) => ((split >> index) & 1 ? [member] : [])).join('+'),

@@ -1,4 +1,4 @@
-/** What the replicas of one run share: their disks, who asked what, and the checkers. */
+/** The state that the replicas of one run share: disks, client requests and checkers. */
 import { checkedTiming } from '../../src/protocols/raft/limits.ts';
 import type {
   ConfigurationChange,
@@ -23,7 +23,7 @@ import { RaftReplica } from './replica.ts';
 import { RaftStore } from './store.ts';
 import { DRIFT_MAX_PPM, type Operator } from './variation.ts';
 
-/** What a client sends to any replica. */
+/** A client's request, which may go to any replica. */
 export interface ClientRequest extends KvCommand {
   readonly attempt: number;
   readonly guarantee: ReadGuarantee | null;
@@ -43,7 +43,7 @@ export interface ClientAnswer {
 export interface ClusterOptions {
   readonly timing: Partial<RaftTiming>;
   readonly limits: Partial<RaftLimits>;
-  /** For planted bugs, between a core and its driver. */
+  /** A hook for planted bugs, between a core and its driver. */
   readonly mutate: (raft: Raft, id: number) => Raft;
   /** Without the checkers a run says only how fast the simulator is; a name leaves that one alone. */
   readonly checks: boolean | string;
@@ -110,7 +110,7 @@ export class RaftCluster {
     if (address !== undefined) from.send(address, message);
   }
 
-  /** A replica whose disk failed is started again from what the disk really holds. */
+  /** A replica whose disk failed is started again from the disk's real content. */
   halted(host: SimHost): void {
     this.#world.sometimes('a replica halted');
     const { incarnation } = host;
@@ -143,7 +143,7 @@ export class RaftCluster {
     });
   }
 
-  /** Of all that say so, only the first one counted. */
+  /** Only the first replica to announce a commit has counted the majority. */
   committed(leader: RaftReplica, term: number, through: number): void {
     if (through <= this.#committedThrough) return;
     const from = this.#committedThrough + 1;
@@ -213,7 +213,7 @@ export class RaftCluster {
     this.watch.tell('leased', { leader, term, index, configuration, isProtectedBy });
   }
 
-  /** Somebody stands, or leads: whoever else believes to lead is asked when its lease has to be over, or soon. */
+  /** A replica stands or leads. Every other self-declared leader is asked when its lease has to be over, or soon. */
   stands(replica: RaftReplica): void {
     for (const other of this.replicas.values()) {
       if (other.leads && other !== replica) this.#askByLease(other);
@@ -231,7 +231,7 @@ export class RaftCluster {
     });
   }
 
-  /** Whoever waited for a leader to change things asks the new one before it has done anything. */
+  /** An operator who waited for a leader asks the new leader before that leader has done anything. */
   elected(host: SimHost, replica: RaftReplica): void {
     const random = host.random('impatient operator');
     if (!random.chance(this.#operator?.waitingPermyriad ?? 0)) return;

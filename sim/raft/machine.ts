@@ -1,7 +1,7 @@
 import type { Entry } from '../../src/protocols/raft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
 
-/** One command of the log. Ids of a session only grow, so the last one tells what was done already. */
+/** One command of the log. Ids of a session only grow, so the last id tells which commands are done. */
 export interface KvCommand {
   readonly session: string;
   readonly id: number;
@@ -11,7 +11,7 @@ export interface KvCommand {
 export interface Done {
   readonly command: NamedCommand;
   readonly output: unknown;
-  /** Not answered from the session's memory. */
+  /** False when the answer comes from the session's memory. */
   readonly isFirst: boolean;
 }
 
@@ -26,7 +26,7 @@ export class KvMachine {
   #values = new Map<string, unknown>();
   #sessions = new Map<string, Session>();
 
-  /** What the client is told; undefined when a later command of its session was done before. */
+  /** The client's output is undefined when a later command of its session was done before. */
   apply(entry: Entry): Done | null {
     this.index = entry.index;
     if (entry.kind !== 'command') return null;
@@ -84,7 +84,7 @@ interface NamedCommand extends KvCommand {
   readonly name: string;
 }
 
-/** Replicas share the bytes of a command, so that nobody has to read what is known. */
+/** Replicas share the bytes of a command, so that a known command needs no decoding. */
 type CommandBytes = Uint8Array & { command?: NamedCommand };
 
 export function encodeCommand(command: KvCommand): Uint8Array {

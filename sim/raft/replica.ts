@@ -27,10 +27,10 @@ import { KvMachine } from './machine.ts';
 import type { RaftStore } from './store.ts';
 import { WrittenLog } from './written-log.ts';
 
-/** Only its timing, its stalls and its failures are used: what is written is in the {@link RaftStore}. */
+/** The file supplies only timing, stalls and failures. The data is in the {@link RaftStore}. */
 const FILE = 'raft-log';
 
-/** Whoever says one of these leads the term that it says it in. */
+/** The sender of such a message leads the message's term. */
 const OF_LEADERS: ReadonlySet<Message['type']> = new Set([
   ...(['appendRequest', 'heartbeat', 'snapshotOffer', 'snapshotChunk'] as const),
 ]);
@@ -45,7 +45,7 @@ export class RaftReplica implements Replica {
   /** Until when, by this clock, the replica may give no new vote. */
   #promisedUntilUs = 0;
   readonly #timers = new Map<TimerId, Timer>();
-  /** Who waits for the entry at an index, and in which term it was proposed. */
+  /** The request that waits for each index, and the term of its proposal. */
   readonly #waiting = new Map<number, { readonly term: number; readonly requestId: number }>();
   readonly #machineQueue: Effect[] = [];
   readonly #inputs: Timed<Input>[] = [];
@@ -57,10 +57,10 @@ export class RaftReplica implements Replica {
   #machineBusy = false;
   #stepping = false;
   firstIndex: number;
-  /** As its effects told. */
+  /** True while the core's effects say that the replica leads. */
   leads = false;
   #leadsIn = 0;
-  /** As it was written last. */
+  /** The term that was written last. */
   #term: number;
   readonly #startedUs: number;
   /** The last leader that spoke to it, and when by this clock. */
@@ -93,7 +93,7 @@ export class RaftReplica implements Replica {
     return this.#written.termAt(index);
   }
 
-  /** What its log ends in, durable or not. */
+  /** The end of the replica's log, durable or not. */
   get last(): LogEnd {
     return this.#written.last;
   }
@@ -144,7 +144,7 @@ export class RaftReplica implements Replica {
     this.#stepping = false;
   }
 
-  /** Of this host's own clock; it stands still while an event happens. */
+  /** The time on this host's own clock, which stands still during an event. */
   get nowUs(): number {
     return this.#host.clock.nowUs();
   }
@@ -233,7 +233,7 @@ export class RaftReplica implements Replica {
     this.#cluster.committed(this, this.#leadsIn, through);
   }
 
-  /** A read that waits for the state machine is none: its index stays good, whoever leads by then. */
+  /** A read that waits for the state machine is no lease read: its index stays good, under any leader. */
   #tellLease(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.type !== 'readReady' || effect.guarantee !== 'lease') continue;
@@ -315,7 +315,7 @@ export class RaftReplica implements Replica {
     if (watch.cares('vowed')) watch.tell('vowed', this, this.store.newestHardState(), hardState);
   }
 
-  /** What waited for the disk leaves, in order. */
+  /** Sends the messages that waited for the disk, in order. */
   #letGo(token: number): void {
     const held = this.#held;
     if (held.length === 0) return;
@@ -354,7 +354,7 @@ export class RaftReplica implements Replica {
     const waiting = this.#waiting.get(entry.index);
     this.#waiting.delete(entry.index);
     if (waiting !== undefined) {
-      // Another leader's entry came to this place: nobody can say what becomes of the own one.
+      // Another leader's entry took this index, so the proposal's outcome is unknown.
       if (waiting.term !== entry.term) this.#cluster.refused(this.id, waiting.requestId, null);
       else this.#cluster.done(this.id, waiting.requestId, done?.output);
     }

@@ -1,6 +1,6 @@
 /**
- * What one replica has on its disk, record by record: the fastest of the three depths. Writes become
- * durable in order, many at once; a crash keeps a prefix of what was under way.
+ * One replica's disk, record by record: the fastest of the three depths. Writes become durable in
+ * order, many at once; a crash keeps a prefix of the pending writes.
  */
 import type {
   Effect,
@@ -35,7 +35,7 @@ export class RaftStore {
     this.#entries = [...founding.entries];
   }
 
-  /** Of what was written, durable or not; after a crash what is left of it. */
+  /** The newest written state, durable or not. After a crash, the state that survived. */
   newestHardState(): HardState {
     const newest = this.#pending.findLast(({ type }) => type === 'persist');
     return newest?.type === 'persist' ? newest.hardState : this.#hardState;

@@ -1,15 +1,15 @@
-/** What differs from seed to seed at depth `raft` beside the faults: sizes, speeds, and what is asked. */
+/** The settings that vary by seed at depth `raft`, beside the faults: sizes, speeds and requests. */
 import type { RaftLimits, RaftTiming, ReadGuarantee } from '../../src/protocols/raft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
 import type { Workload } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { Variation } from '../world/scenario.ts';
 
-/** What clients ask for, and how. */
+/** The mix of client requests. */
 export interface Traffic {
   readonly keys: number;
   readonly readPermyriad: number;
-  /** Of reads: the rest are commands of the log. */
+  /** Shares of all reads. The remaining reads are commands of the log. */
   readonly leasePermyriad: number;
   readonly linearizablePermyriad: number;
 }
@@ -35,11 +35,11 @@ export interface RaftVariation {
   readonly traffic: Traffic;
 }
 
-/** As long as a client of the scenario asks again. */
+/** The time for which a client of the scenario retries. */
 export const GIVE_UP_US = 1_500_000;
 /** Worse than any clock, so that a lease that ignores it is wrong for long enough to be noticed. */
 export const DRIFT_MAX_PPM = 200_000;
-/** What an operation takes while things break, about. */
+/** The approximate duration of an operation under faults. */
 const LATENCY_US = 40_000;
 const CHAOS_US = 60_000_000;
 

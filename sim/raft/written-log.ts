@@ -1,4 +1,4 @@
-/** What checkers know of a replica's log: the terms and memberships that its effects wrote, durable or not. */
+/** The checkers' view of a replica's log: the terms and memberships that its effects wrote, durable or not. */
 import type {
   Configuration,
   ConfigurationEntry,

@@ -1,4 +1,4 @@
-/** The card of a host: its queue pairs and what is registered with it, whatever becomes of the agent. */
+/** The card of a host. Its queue pairs and registered regions do not depend on the agent. */
 import { assert } from '../../src/util/assert.ts';
 import type { SimHost } from '../world/host.ts';
 import type { VersionedMemory } from './memory.ts';
@@ -50,7 +50,7 @@ export class RdmaCard {
     pair.destroy(done);
   }
 
-  /** One that works, for faults. */
+  /** Draws a working queue pair for a fault to hit. */
   anyOf(draw: (count: number) => number): QueuePair | null {
     const up = [...this.#queuePairs].filter(({ state }) => state === 'RTS' || state === 'RTR');
     return up.length === 0 ? null : (up[draw(up.length)] ?? null);

@@ -4,7 +4,7 @@ import { assert } from '../../src/util/assert.ts';
 export class VersionedMemory {
   readonly pageCount: number;
   readonly versions: number[];
-  /** Its guest executes here. */
+  /** True while the guest executes in this memory. */
   isRunning = false;
   /** Until when a card places writes that it has accepted. */
   busyUntilUs = 0;
@@ -25,7 +25,7 @@ export class VersionedMemory {
     return this.versions[page] as number;
   }
 
-  /** By a card, or by the agent for it. */
+  /** A write by a card, or by the agent on the card's behalf. */
   place(page: number, version: number): void {
     this.versions[page] = version;
   }

@@ -1,4 +1,4 @@
-/** What two agents say over TCP, beside their queue pairs. The names follow `native/engine/frame.h`. */
+/** The messages of two agents over TCP, beside their queue pairs. The names follow `native/engine/frame.h`. */
 import type { LinkAck } from '../../src/native.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
@@ -6,7 +6,7 @@ import type { RdmaRegion } from './region.ts';
 export const CONTROL_PORT = 7_100;
 export const SMALL_BYTES = 128;
 export const PAGES_PER_CHUNK = 4;
-/** What every chunk takes of the window. */
+/** Each chunk's share of the window. */
 export const CHUNK_BYTES: number = PAGES_PER_CHUNK * 4_096;
 
 /** A page's version stands for its bytes in a copy, and for its digest in a doorbell. */

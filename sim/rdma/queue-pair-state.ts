@@ -5,7 +5,7 @@
  *                              |       |
  *                             SQE -----+      any -> ERROR, any -> RESET
  *
- * A reliable connection goes to ERROR and not to SQE; SQE is there for whoever asks for what is legal.
+ * A reliable connection goes to ERROR and not to SQE; SQE is there for callers that ask which changes are legal.
  */
 export type QueuePairState = 'RESET' | 'INIT' | 'RTR' | 'RTS' | 'SQD' | 'SQE' | 'ERROR';
 
@@ -32,12 +32,12 @@ export function mayPostReceive(state: QueuePairState): boolean {
   return state !== 'RESET';
 }
 
-/** Answers what comes over the wire. Whoever does not is silent, and its peer tries again until it gives up. */
+/** True in states that answer packets. In other states the peer retries and finally gives up. */
 export function responds(state: QueuePairState): boolean {
   return state === 'RTR' || state === 'RTS' || state === 'SQD' || state === 'SQE';
 }
 
-/** Whether what is posted is flushed instead of done. */
+/** True in states that flush posted work instead of executing the work. */
 export function flushes(state: QueuePairState): boolean {
   return state === 'ERROR' || state === 'SQE';
 }

@@ -1,5 +1,5 @@
 /**
- * A reliable-connected queue pair. The card works without its process: what was posted leaves, arrives and lands
+ * A reliable-connected queue pair. The card works without its process: posted work leaves, arrives and lands
  * whatever the agent does, is read when it leaves and not when it was posted, and still lands when the end that sent
  * it is in ERROR. Only the end that receives can put a stop to it.
  */
@@ -30,7 +30,7 @@ export type Work =
 
 export type WorkStatus = 'ok' | 'flushed' | 'retriesExhausted' | 'receiverNotReady' | 'accessError';
 
-/** What the process hears from its completion queue and of asynchronous events, in the order of this queue pair. */
+/** Completions and asynchronous events for the process, in the order of this queue pair. */
 export type QueuePairEvent =
   | { readonly type: 'completed'; readonly work: Work; readonly status: WorkStatus }
   | ({ readonly type: 'rung' } & Chunk)
@@ -38,14 +38,14 @@ export type QueuePairEvent =
   /** In ERROR, and nothing of it is left to complete. */
   | { readonly type: 'flushed' };
 
-/** What checkers see of a card. */
+/** The checkers' view of a card. */
 export interface CardObserver {
   /** Memory is read by a card. */
   left(region: RdmaRegion): void;
   placed(region: RdmaRegion, page: number, version: number, seq: number): void;
 }
 
-/** What a card put on its wire, whichever queue pair it was. */
+/** A card's wire, which all its queue pairs share. */
 export interface Wire {
   lastArrivalUs: number;
 }
@@ -69,7 +69,7 @@ const ON_WIRE_MAX = 16;
 const HELD_PERMYRIAD = 30;
 /** Up to more than the retries take. */
 const HELD_US: readonly [number, number] = [20_000, 1_000_000];
-/** A switch drops what would have to wait longer. */
+/** A switch drops packets that would have to wait longer. */
 const QUEUE_US = 200_000;
 
 export class QueuePair {
@@ -88,12 +88,12 @@ export class QueuePair {
   #retries = 0;
   #notReady = 0;
   #timer: SimEvent | null = null;
-  /** Of what the card receives. */
+  /** The next packet sequence number that the card expects to receive. */
   #expectedPsn = 0;
   #receives = 0;
   #lastPlacedUs = 0;
   #lastCompletedUs = 0;
-  /** Its process is gone, or gave it back. */
+  /** True once the process has ended or released the queue pair. */
   isDestroyed = false;
 
   constructor(host: SimHost, number: number, observer: CardObserver, wire: Wire) {
@@ -190,7 +190,7 @@ export class QueuePair {
     if (this.#timer === null && this.#onWire > 0) this.#retryIn(RETRY_US);
   }
 
-  /** The way of one queue pair is not the way of others: a switch on it may hold what it has, and let it go late. */
+  /** Each queue pair has its own path, on which a switch may hold packets and release them late. */
   #heldUs(): number {
     const random = this.host.random('way');
     return random.chance(HELD_PERMYRIAD) ? random.between(...HELD_US) : 0;
@@ -211,7 +211,7 @@ export class QueuePair {
     });
   }
 
-  /** From the oldest that was not acknowledged on. */
+  /** Retransmits from the oldest unacknowledged work request on. */
   #again(): void {
     if (this.state !== 'RTS' || this.#sendQueue.length === 0) return;
     this.#retries += 1;
@@ -258,7 +258,7 @@ export class QueuePair {
     this.breaks();
   }
 
-  /** What is posted completes, in order, and nothing says how much of it went out. */
+  /** Posted work completes in order. No completion says how much was sent. */
   #flush(): void {
     if (this.#timer !== null) this.#timer.cancelled = true;
     this.#timer = null;
@@ -333,7 +333,7 @@ export class QueuePair {
 
   // -------------------------------------------------------------------------------------------------
 
-  /** After what was placed before, and after what was told before. */
+  /** An event follows all earlier placements and all earlier events. */
   #tell(event: QueuePairEvent): void {
     const { world } = this.host;
     if (this.isDestroyed) return;

@@ -26,7 +26,7 @@ export interface SourceSurroundings {
   readonly tcp: SimTcp;
   readonly card: RdmaCard;
   readonly watch: RdmaWatch;
-  /** Whose turn it is; another one after a commit. */
+  /** The current move, which changes after a commit. */
   readonly move: () => RdmaMove;
   readonly committed: (move: RdmaMove) => void;
 }

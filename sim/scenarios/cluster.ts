@@ -47,7 +47,7 @@ const DEFAULT_OPTIONS: Partial<GroupOptions> = {
   },
 };
 
-/** What to ask is chosen when it is asked, from what the asked host knows. */
+/** The operation is chosen at the time of the call, from the asked host's knowledge. */
 interface Asked {
   readonly draw: number;
   readonly serial: number;
@@ -81,8 +81,8 @@ class ClusterRun {
 
   #serve(host: SimHost, member: Member): void {
     host.on<Question>('owner', ({ from, input }) => {
-      // Whoever embeds the runtime calls it once: a command that is repeated unasked has two effects, and
-      // no order of single operations explains its answer.
+      // An embedding program calls the runtime once: a command that is repeated unasked has two effects,
+      // and no order of single operations explains its answer.
       if (this.#heard.has(from)) return;
       this.#heard.add(from);
       if (input.op === 'read') return this.#read(host, member, input.vm, from);
@@ -142,12 +142,12 @@ class ClusterRun {
     });
   }
 
-  /** Clients are answered again, and every member that can has what the group had executed by then. */
+  /** Clients are answered again, and every member that can has the commands that the group had executed by then. */
   progressed({ clients }: Run<Asked>): boolean {
     this.#answeredBefore ??= clients.answered;
     if (clients.answered < this.#answeredBefore + ANSWERS_AFTER_HEALING) return false;
     const { group } = this;
-    // Clients go on asking: what is executed from here on may be on its way to a member for ever.
+    // Clients go on asking: a member may always lag behind the newest commands.
     this.#executedBefore ??= group.log.highestExecuted;
     const executed = this.#executedBefore;
     return this.#world.hosts.every((host) => {
@@ -216,7 +216,7 @@ export function clusterScenario(
         runOf(node.world).perform(node, id, input, done);
       },
     },
-    // Enough for 1,000 operations although whoever asks a host that is out of service waits in vain.
+    // Enough for 1,000 operations although a client of a host that is out of service waits in vain.
     workload: { timeoutUs: 800_000, thinkMaxUs: 200_000 },
     vary: (random) => ({
       hosts: HOSTS[random.below(HOSTS.length)] as number,

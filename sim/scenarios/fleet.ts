@@ -9,7 +9,7 @@ import type { Run, Scenario } from '../world/scenario.ts';
 import type { Checker, Finding } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
 
-/** Large groups are dear, and what goes wrong in them mostly does in small groups. */
+/** Large groups are costly, and most of their bugs show in small groups too. */
 const SMALL = [3, 5, 8, 12, 20, 30] as const;
 const LARGE = [50, 100, 200, 1_000] as const;
 const LARGE_SHARE = 8;

@@ -20,7 +20,7 @@ import type { World } from '../world/world.ts';
 export type { MigrationInput, MigrationOptions };
 
 const HOSTS = [3, 3, 3, 4, 5];
-/** As many for each of 3, 4 and 5 hosts. */
+/** The count divides evenly among 3, 4 and 5 hosts. */
 const TARGETS = 60;
 const MODELS: readonly (readonly FaultKind[])[] = [
   ['partition', 'clog', 'loss', 'slow'],

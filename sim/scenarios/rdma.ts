@@ -21,7 +21,7 @@ const FAULTS: readonly FaultKind[] = [
 ];
 const PAGES: readonly [number, number] = [8, 32];
 const WRITE_EVERY_US: readonly [number, number] = [500, 5_000];
-/** At its new place, where what comes late would hit it. */
+/** The time that a guest runs at its destination, where late writes would hit its memory. */
 const RUNS_ON_US = 1_000_000;
 /** Commits after healing that count as progress. */
 const PROGRESS_COMMITS = 2;
@@ -101,7 +101,7 @@ class RdmaRun {
     this.#nextMove();
   }
 
-  /** Its guest writes, wherever it executes. */
+  /** The guest writes on whichever host it executes. */
   #runs(memory: VersionedMemory): void {
     memory.isRunning = true;
     const random = this.#world.random('guest');

@@ -45,7 +45,7 @@ type ReplicaMessage =
 interface Replica {
   /** Null until the disk was read: a replica that forgot must not answer. */
   readonly stored: Stored | null;
-  /** What is certainly on the disk: all that may be acknowledged. */
+  /** The value that is certainly on the disk. Nothing newer may be acknowledged. */
   readonly durable: Stored;
   readonly writes: number;
 }

@@ -6,7 +6,7 @@ export class MemoryStorage implements Storage {
   readonly #records = new Map<string, Uint8Array>();
   readonly #defer: (run: () => void) => void;
 
-  /** `defer` decides when an operation happens; what never runs was lost in a crash. */
+  /** `defer` decides when an operation happens. An operation that never runs was lost in a crash. */
   constructor(defer: (run: () => void) => void) {
     this.#defer = defer;
   }

@@ -32,7 +32,7 @@ interface Segment {
 
 const RETRY_MIN_US = 200_000;
 const RETRY_MAX_US = 1_600_000;
-/** As `TCP_USER_TIMEOUT` of the real transports. */
+/** The limit mirrors `TCP_USER_TIMEOUT` of the real transports. */
 const GIVE_UP_US = 15_000_000;
 const SYN_RETRY_US = 1_000_000;
 const SEGMENT_OVERHEAD_BYTES = 66;

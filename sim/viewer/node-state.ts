@@ -1,4 +1,4 @@
-/** What the viewer shows of a whole agent. */
+/** The state of a whole agent, as the viewer shows it. */
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 
 /** Null while the agent starts. */

@@ -6,7 +6,7 @@ import type { World } from './world.ts';
 /** How much clients ask, as data. */
 export interface Workload {
   readonly clients: number;
-  /** Of all clients together. */
+  /** The number of operations of all clients together. */
   readonly operations: number;
   /** Between an answer and the next call of one client: every other time close to the minimum. */
   readonly thinkMinUs: number;
@@ -16,13 +16,13 @@ export interface Workload {
 }
 
 export interface ClientRules<I> {
-  /** What to ask next; `serial` is different for every operation of the run. */
+  /** Draws the next input. `serial` is different for every operation of the run. */
   readonly next: (random: LabelledStream, serial: number, world: World) => I;
-  /** Whom to ask: `host-1/replica`. The server gets a {@link Request} and answers with `host.reply`. */
+  /** The server's address: `host-1/replica`. The server gets a {@link Request} and answers with `host.reply`. */
   readonly to?: (random: LabelledStream, world: World, input: I) => Address;
   /**
-   * For clients with a protocol of their own, instead of `to`: `done` is called at most once, and not at
-   * all when nothing is known. `node` is the client's machine, which never crashes.
+   * The alternative to `to` for clients with a protocol of their own. `done` is called at most once, and
+   * not at all when nothing is known. `node` is the client's machine, which never crashes.
    */
   readonly perform?: (node: SimHost, call: ClientCall<I>, done: (output: unknown) => void) => void;
 }
@@ -34,8 +34,8 @@ export interface ClientCall<I> {
 }
 
 /**
- * One client at a time asks one thing: the history of all is what checkers judge. An operation without an
- * answer stays unknown, and its client goes on under a new name, as nobody can wait for two things at once.
+ * Each client has one open operation at a time. Checkers judge the history of all clients. An operation without
+ * an answer stays unknown, and its client goes on under a new name, as nobody can wait for two things at once.
  */
 export class Clients<I, O> {
   readonly history: Operation<I, O | undefined>[] = [];
@@ -49,7 +49,7 @@ export class Clients<I, O> {
   #limit: number;
   /** Clients that found nothing left to ask. */
   readonly #idle: (() => void)[] = [];
-  /** How many were answered since the last look: what progress means to a client. */
+  /** The count of answered operations, which is a client's measure of progress. */
   answered = 0;
 
   constructor(world: World, workload: Workload, rules: ClientRules<I>) {

@@ -1,13 +1,13 @@
 /**
  * Every draw of a run by label: `choose the 7th latency of a>b`. A seed replays only the code that drew
- * it; a log of decisions still fits after a small change, because what a label has no record of is drawn
- * from that label's own stream, and is counted.
+ * it; a log of decisions still fits after a small change, because an unrecorded decision is drawn from
+ * its label's own stream, and is counted.
  */
 import type { Random, RandomStream } from '../../src/ports/random.ts';
 import { assert } from '../../src/util/assert.ts';
 import { Xoshiro } from './random.ts';
 
-/** What each label drew, in order. */
+/** The draws of each label, in order. */
 export type DecisionLog = Readonly<Record<string, readonly number[]>>;
 
 export interface DecisionOptions {

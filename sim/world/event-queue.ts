@@ -10,7 +10,7 @@ export interface SimEvent {
   readonly actor: string;
   readonly data: unknown;
   readonly run: (event: SimEvent) => void;
-  /** For `run`, beside the data: one function then serves many events, without a closure for each. */
+  /** An extra argument for `run`. One function then serves many events, without a closure for each. */
   readonly context: unknown;
   /** The host whose crash cancels this event. */
   readonly owner: EventOwner | null;
@@ -21,7 +21,7 @@ export interface SimEvent {
 /** The incarnation of events that survive a crash, such as a packet on its way. */
 export const ANY_INCARNATION = 0;
 
-/** What an event needs to know of its host. */
+/** An event's view of its host. */
 export interface EventOwner {
   readonly incarnation: number;
   readonly paused: boolean;

@@ -1,5 +1,5 @@
 /**
- * What goes wrong in a run, as data: drawn by `arbitraries`, kept in a replay file, made smaller by the
+ * The faults of a run, as data: drawn by `arbitraries`, kept in a replay file, made smaller by the
  * shrinker. Nodes are numbers: hosts first, then clients. Times count from the start of the chaos phase.
  */
 export interface FaultPlan {
@@ -57,7 +57,7 @@ export type Fault = FaultSpan &
         readonly kind: 'clock';
         readonly host: number;
         readonly driftPpm: number;
-        /** Of the wall clock alone: the monotonic clock never jumps. */
+        /** The jump of the wall clock. The monotonic clock never jumps. */
         readonly jumpUs: number;
       }
     /** Breaks the connections of two hosts; sometimes only one host notices. */
@@ -100,14 +100,14 @@ export const faultKinds: readonly FaultKind[] = [
   ...(['disk-stall', 'disk-full', 'disk-fsync-error', 'disk-bit-rot'] as const),
 ];
 
-/** Whatever a plan may name. */
+/** Every fault kind that a plan may name. */
 export const knownFaultKinds: readonly FaultKind[] = [
   ...faultKinds,
   ...(['reset', 'damage', 'slow', 'guest-kill', 'power-loss', 'disk-misdirect'] as const),
   'suspend',
 ];
 
-/** Nothing goes wrong: set-up, the time after healing, and what a plan is shrunk towards. */
+/** A network without faults: for set-up, after healing, and as the shrinker's goal. */
 export const calmNetwork: NetworkPlan = {
   latencyMinUs: 500,
   latencyMaxUs: 1_000,
@@ -126,7 +126,7 @@ export const calmPlan: FaultPlan = {
   faults: [],
 };
 
-/** What a plan does that a calm run does not; the shrinker reduces this. */
+/** Counts the differences between a plan and a calm run. The shrinker reduces this count. */
 export function faultCount(plan: FaultPlan): number {
   const { lossPermyriad, duplicatePermyriad, reorderPermyriad } = plan.network;
   const network = [lossPermyriad, duplicatePermyriad, reorderPermyriad].filter((each) => each > 0);

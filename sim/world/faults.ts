@@ -35,7 +35,7 @@ export class Faults {
     }
   }
 
-  /** Everything works from here on: what is down starts, what is cut is joined. */
+  /** Ends all faults: crashed hosts start, and cut links are joined. */
   heal(): void {
     this.#healed = true;
     this.#world.network.plan = calmNetwork;
@@ -123,12 +123,12 @@ export class Faults {
     };
   }
 
-  /** What only the scenario's own models know how to break. */
+  /** Applies a fault that only the scenario's own models implement. */
   #ofScenario(fault: Fault): (() => void) | null {
     return this.#world.faultHandlers.get(fault.kind)?.(fault) === true ? () => {} : null;
   }
 
-  /** Nobody is told: not even what a kernel says for a process that ended gets out. */
+  /** No peer is told: even the kernel's messages for an ended process stay on the host. */
   #losePower(fault: Fault, index: number): (() => void) | null {
     const { network } = this.#world;
     network.cut([index], false, 1);

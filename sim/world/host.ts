@@ -7,10 +7,10 @@ import type { LabelledStream } from './decisions.ts';
 import type { EventOwner, SimEvent } from './event-queue.ts';
 import type { World } from './world.ts';
 
-/** Where a message goes: `host-1/replica`. */
+/** A message's destination: `host-1/replica`. */
 export type Address = string;
 
-/** What a client asks; a server answers with {@link SimHost.reply}. */
+/** A client's request. A server answers with {@link SimHost.reply}. */
 export interface Request<I = unknown> {
   readonly type: 'request';
   readonly id: number;
@@ -29,7 +29,7 @@ export type Handler = (message: never, from: Address) => void;
 
 /**
  * One simulated machine. A crash ends its incarnation: no event, timer or completion of that incarnation happens
- * any more, and only what its disk holds comes back.
+ * any more, and only the disk's content comes back.
  */
 export class SimHost implements EventOwner {
   readonly index: number;
@@ -44,7 +44,7 @@ export class SimHost implements EventOwner {
   state: unknown = null;
   readonly #held: SimEvent[] = [];
   readonly #streams = new Map<string, LabelledStream>();
-  /** The kernel and what else outlives the processes of this machine. */
+  /** The crash listeners of the kernel and of other models that outlive this machine's processes. */
   readonly #whenCrashed: (() => void)[] = [];
   readonly #handlers = new Map<string, Handler>();
   readonly #actors = new Map<string, ActorRef<never>>();
@@ -81,7 +81,7 @@ export class SimHost implements EventOwner {
     return world.schedule(atUs, kind, name, data, run, this, incarnation, context);
   }
 
-  /** Receives what is sent to `NAME-OF-HOST/name`, without an actor around it. */
+  /** Receives messages sent to `NAME-OF-HOST/name`, without an actor. */
   on<M>(name: string, handler: (message: M, from: Address) => void): void {
     this.#handlers.set(name, handler as Handler);
   }
@@ -106,7 +106,7 @@ export class SimHost implements EventOwner {
     this.send(request.from, { type: 'reply', id: request.id, output } satisfies Reply<O>);
   }
 
-  /** For the network: a message nobody takes is lost, and counted. */
+  /** The network's entry point. A message without a receiver is lost, and counted. */
   receive(name: string, message: unknown, from: Address): void {
     const handler = this.#handlers.get(name);
     if (handler !== undefined) return handler(message as never, from);
@@ -128,7 +128,7 @@ export class SimHost implements EventOwner {
     for (const tell of this.#whenCrashed) tell();
   }
 
-  /** For models of what outlives a process, such as its sockets' peers: told at every crash. */
+  /** Calls `tell` at every crash, for models that outlive a process, such as its sockets' peers. */
   whenCrashed(tell: () => void): void {
     this.#whenCrashed.push(tell);
   }

@@ -2,7 +2,7 @@ import type { Decisions } from './decisions.ts';
 import type { FaultPlan } from './fault-plan.ts';
 
 /**
- * What a campaign must have seen (`sometimes`) and where rare paths are made common (`buggify`): a site
+ * Events that a campaign must see (`sometimes`) and sites that make rare paths common (`buggify`). A site
  * is on for a whole run or off, as in FoundationDB, so that runs differ in kind and not only in luck.
  */
 export class Probes {

@@ -6,21 +6,21 @@ import type { SimHost } from './host.ts';
 import type { Checker } from './violation.ts';
 import type { World } from './world.ts';
 
-/** What runs, who asks, what must hold. Everything else has a default. */
+/** The code to run, its clients and its invariants. Everything else has a default. */
 export interface Scenario<I = unknown, O = unknown> {
   readonly name: string;
   readonly describe?: string;
-  /** How much of what ships takes part, from the kernel of the simulator alone to whole agents. */
+  /** The shipped code that takes part, from the kernel of the simulator alone to whole agents. */
   readonly depth?: string;
   /** How many machines, `host-0` and on. */
   readonly hosts: number;
-  /** Starts what runs on one machine: at the beginning, and again after every restart. */
+  /** Starts the software of one machine: at the beginning, and again after every restart. */
   readonly boot: (host: SimHost) => void;
   readonly clients?: ClientRules<I>;
   readonly workload?: Partial<Workload>;
-  /** What differs from seed to seed beside the faults; the options of a run outrank the variation. */
+  /** The settings that vary by seed, beside the faults. The options of a run outrank the variation. */
   readonly vary?: (random: LabelledStream) => Variation;
-  /** Which faults a drawn plan may hold. Default: all but rotting bits and failing disks. */
+  /** The faults that a drawn plan may hold. Default: all but rotting bits and failing disks. */
   readonly faults?: readonly FaultKind[];
   /** Groups of fault kinds, such as a network's. Every drawn plan holds a fault of each group. */
   readonly models?: readonly (readonly FaultKind[])[];
@@ -33,11 +33,11 @@ export interface Scenario<I = unknown, O = unknown> {
   /** Index of the host that matters most now, for faults that are aimed; null: nobody. */
   readonly focus?: (world: World) => number | null;
   readonly checkers?: readonly Checker<Run<I, O>>[];
-  /** What counts as progress after healing. Default: ten more operations answered, if there are clients. */
+  /** The test for progress after healing. Default: ten more operations answered, if there are clients. */
   readonly progressed?: (run: Run<I, O>) => boolean;
   /** Why this run cannot be expected to recover; then no progress is no violation. */
   readonly unrecoverable?: (run: Run<I, O>) => string | null;
-  /** What the run ended with, for the trace hash. */
+  /** The run's last state, for the trace hash. */
   readonly finalState?: (run: Run<I, O>) => unknown;
   /**
    * Fields of a running host, which `dwcp sim view` shows before and after each event. Must change nothing and draw no
@@ -59,7 +59,7 @@ export interface Variation {
 export interface Timing {
   readonly setUpUs: number;
   readonly chaosUs: number;
-  /** By when after healing there must be progress. */
+  /** The time after healing within which the run must make progress. */
   readonly progressUs: number;
 }
 

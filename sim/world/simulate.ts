@@ -145,7 +145,7 @@ export function simulate<I, O>(
   let unrecoverable: string | null = null;
   if (world.violation === null) unrecoverable = demandProgress(scenario, run, faults, timing);
   if (world.violation === null) world.audit();
-  // What a checker finds at the end belongs to the run as much as its events.
+  // A checker's final finding belongs to the run as much as its events.
   world.hash.value([world.violation, scenario.finalState?.(run) ?? null]);
   for (const host of world.hosts) world.hash.value(host.disk.durableState());
   return {

@@ -5,14 +5,14 @@
 import { createHash } from 'node:crypto';
 import { assert } from '../../src/util/assert.ts';
 
-/** Where values are written as words; a message type may write itself, faster than by its keys. */
+/** A sink that takes values as words. A message type may write itself, faster than by its keys. */
 export interface DigestSink {
   int(value: number): void;
   text(value: string): void;
 }
 
 const WORDS = 16 * 1024;
-/** What a word holds beside its lowest three bits, so that `1` and `'1'` differ. */
+/** A word's lowest three bits give the value's type, so that `1` and `'1'` differ. */
 const TAG = {
   int: 0,
   name: 1,
@@ -158,7 +158,7 @@ export class TraceHash implements DigestSink {
     else if (value === false) this.#word(TAG.constant, CONSTANT.false);
     else if (value === true) this.#word(TAG.constant, CONSTANT.true);
     else if (typeof value === 'bigint') this.text(`${value}n`);
-    // Code has no canonical form; what it does shows in later events.
+    // Code has no canonical form. Its effects show in later events.
   }
 
   #string(value: string): void {

@@ -1,6 +1,6 @@
-/** What a checker found; the run ends there. */
+/** A checker's finding, which ends the run. */
 export interface Violation {
-  /** The checker's name: what a shrunk plan has to fail again. */
+  /** The checker's name. A shrunk plan has to fail the same checker. */
   readonly checker: string;
   readonly message: string;
   readonly atUs: number;

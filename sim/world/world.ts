@@ -42,7 +42,7 @@ export class World {
   /** Hosts first, then clients. */
   readonly nodes: readonly SimHost[];
   readonly checkers: Checker<World>[] = [];
-  /** By kind, for faults of models that a scenario brings; false when the fault does not apply now. */
+  /** Handlers for the faults of a scenario's own models. A handler returns false when the fault does not apply now. */
   readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean> = new Map();
   /** Freezing shows who writes to a shared message. Freezing costs time, so one seed in four does so. */
   readonly freezesMessages: boolean;
@@ -158,7 +158,7 @@ export class World {
     if (this.violation === null && done === null) this.nowUs = Math.max(this.nowUs, untilUs);
   }
 
-  /** Asks every checker; also what user code throws outside events is kept. */
+  /** Asks every checker. Errors that user code throws outside events are kept too. */
   audit(): void {
     for (const { name, audit } of this.checkers) {
       if (this.violation !== null) return;

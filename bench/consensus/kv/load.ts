@@ -4,7 +4,7 @@ import { quantile } from '../../statistics.ts';
 export interface LoadPlan {
   readonly inflight: number;
   readonly seconds: number;
-  /** Number of the first operation: what is written says which one wrote it. */
+  /** The number of the first operation. Each value names the operation that wrote it. */
   readonly first: number;
   readonly valueBytes: number;
 }
@@ -58,7 +58,7 @@ export function runLoad(
   });
 }
 
-/** Few enough keys that what is kept stays small, however long it runs. */
+/** Few keys keep the store small, however long the load runs. */
 const KEYS = 64;
 const NUMBER_BYTES = 8;
 
@@ -77,7 +77,7 @@ export function madeValue(operation: number, bytes: number): Buffer {
   return value;
 }
 
-/** The operation that wrote it; null when it is not what one wrote. */
+/** The operation that wrote `value`; null when no operation writes such a value. */
 export function operationOf(value: Uint8Array, bytes: number): number | null {
   if (value.length !== bytes) return null;
   const view = Buffer.from(value.buffer, value.byteOffset, value.byteLength);

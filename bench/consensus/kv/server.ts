@@ -11,7 +11,7 @@ const PATIENCE_MS = 20_000;
 const DONE = Buffer.alloc(0);
 
 export function serveKv(replica: ActorRef<ReplicaMessage>, store: KvStore): Promise<number> {
-  // The request is the command: nobody on the way needs to know what is in it.
+  // The request is the command, so nothing on the way has to decode the request.
   const put: UnaryMethod = (command, answer) => {
     replica.tell({
       type: 'propose',

@@ -1,4 +1,4 @@
-/** What the members of a bench replicate: keys and values, as etcd does, and a count of what was applied. */
+/** The store that a bench replicates: keys and values, as in etcd, and a count of applied operations. */
 import type { Application } from '../../../src/protocols/consensus/application.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { operationOf } from './load.ts';
@@ -8,7 +8,7 @@ export interface AppliedCount {
   /** Puts, as etcd counts revisions. */
   readonly revision: number;
   readonly valueBytes: number;
-  /** Of the numbers of the operations: one that came twice or never shows here. */
+  /** The sum of the operations' numbers, which reveals a repeated or missing operation. */
   readonly operationSum: number;
 }
 

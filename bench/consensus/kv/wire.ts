@@ -16,7 +16,7 @@ export interface PutRequest {
 
 export interface RangeRequest {
   readonly key: Uint8Array;
-  /** Answered from what the asked member has applied, which may be old. */
+  /** True for a read from the asked member's applied state, which may be stale. */
   readonly isSerializable: boolean;
 }
 

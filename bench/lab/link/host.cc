@@ -22,7 +22,7 @@
 
 namespace dwcp::lab {
 namespace {
-/** Where `ip netns` looks. */
+/** The folder in which `ip netns` looks. */
 const std::string kNamespaces = "/run/netns";
 const std::string kPrefix = "dwcp-lab-";
 constexpr char kDevice[] = "wan";
@@ -141,7 +141,7 @@ uint64_t DeviceDrops(const Host& host) {
   text[length] = '\0';
   const char* line = strstr(text, kDevice);
   unsigned long long dropped = 0;
-  // Eight columns of what was received, then bytes, packets, errors and drops of what was sent.
+  // Eight receive columns come first, then the transmit bytes, packets, errors and drops.
   if (line == nullptr ||
       sscanf(line, "wan: %*u %*u %*u %*u %*u %*u %*u %*u %*u %*u %*u %llu", &dropped) != 1) {
     return 0;

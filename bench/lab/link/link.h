@@ -20,7 +20,7 @@ class Link {
   Link(const Link&) = delete;
   Link& operator=(const Link&) = delete;
 
-  /** Where the hosts are, as a line of JSON. */
+  /** The hosts' locations, as a line of JSON. */
   std::string Introduction() const;
   /** `set [ab|ba] KEY=VALUE...` or `stats`; answers with a line of JSON. */
   std::string Obey(const std::string& command);

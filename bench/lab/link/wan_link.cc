@@ -5,7 +5,7 @@
 //   stdout
 //
 // Two processes: one carries packets, the other waits for its end, however that comes, and removes
-// what is left. Killed both at once, the next link finds the names and removes them.
+// the remains. Killed both at once, the next link finds the names and removes them.
 #include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>

@@ -1,4 +1,4 @@
-/** What was said about the length of moves, beside what the moves took: by plans before, and by the page meanwhile. */
+/** Estimated durations of moves beside the real durations. Plans estimate before a move, and the page meanwhile. */
 import { MoveTeller } from '../../../src/agent/page/move-story.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../../src/api.ts';
 import type { Interval, PlannedMove } from '../../../src/ports/placement.ts';

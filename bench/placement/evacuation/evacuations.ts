@@ -14,7 +14,7 @@ import { Estimates } from './estimates.ts';
 export const DESTINATIONS: readonly string[] = ['b', 'c'];
 
 export class Evacuations {
-  /** Of the moves that plans ran. */
+  /** The downtimes of the moves that plans ran. */
   readonly downtimesMs: number[] = [];
   readonly estimates: Estimates = new Estimates();
   readonly #cluster: DemoCluster;

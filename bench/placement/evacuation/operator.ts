@@ -12,7 +12,7 @@ import type { Star } from './star.ts';
 
 export interface Course {
   readonly star: Star;
-  /** Of each link, headers included. */
+  /** The rate of each link, headers included. */
   readonly bytesPerSec: number;
   readonly roundTripMs: number;
   readonly guests: number;

@@ -10,7 +10,7 @@ import { ip } from '../../wan/guest-lan.ts';
 
 export interface Star {
   readonly addresses: Readonly<Record<string, string>>;
-  /** By host, the words before a command that make the command run there. */
+  /** The prefix that runs a command on each host. */
   readonly enter: Readonly<Record<string, readonly string[]>>;
 }
 

@@ -16,7 +16,7 @@ export function unknownDeath(fleet: Fleet): Finding | null {
   const away = watch.awayFor(withinUs);
   if (away.length === 0) return null;
   const there = watch.thereFor(withinUs);
-  // Whoever is alone cannot tell.
+  // A lone host cannot tell who died.
   if (there.length < 2) return null;
   for (const member of away) {
     for (const host of there) {

@@ -1,4 +1,4 @@
-/** A replica reads what the slow model reads from the same changes. Replicas that agree on a wrong value fail here. */
+/** A replica must read like the slow model after the same changes. Replicas that agree on a wrong value fail here. */
 import { KEYS, type Wish } from '../../fleet/changes.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Site } from '../../fleet/replicas.ts';

@@ -3,7 +3,7 @@ import { weakQuorumOf } from '../../../src/protocols/pbft/quorum.ts';
 import { courtOf } from './court.ts';
 import { otherRun, type PbftChecker } from './facts.ts';
 
-/** Where honest members disagree, what they hold convicts more members than may lie, and nobody honest. */
+/** Where honest members disagree, their evidence convicts more members than may lie, and nobody honest. */
 export const enoughCulprits: PbftChecker = {
   name: 'enough-culprits',
   executed: (facts, _by, certificate) => {

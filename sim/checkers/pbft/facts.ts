@@ -1,4 +1,4 @@
-/** What the checkers of a group with liars see: what honest members ran, and whom they accuse. */
+/** The facts for the checkers of a group with liars: the executions and accusations of honest members. */
 import { faultyMax } from '../../../src/protocols/pbft/quorum.ts';
 import type {
   Body,
@@ -13,15 +13,15 @@ import type {
 export interface PbftFacts {
   readonly members: number;
   readonly liars: ReadonlySet<MemberId>;
-  /** By sequence number, what honest members hold for it. */
+  /** The certificates that honest members hold, by sequence number. */
   readonly ran: ReadonlyMap<number, readonly Certificate[]>;
   /** Every NEW-VIEW that an honest member has entered, its own too. */
   readonly newViews: ReadonlySet<Signed>;
-  /** By view, the honest members that signed a VIEW-CHANGE to it. */
+  /** The honest members that signed a VIEW-CHANGE, by target view. */
   readonly changedTo: ReadonlyMap<number, ReadonlySet<MemberId>>;
 }
 
-/** Follows one life of an honest member. Answers say what the member did wrong. */
+/** Follows one life of an honest member. Each hook returns the member's violation, or null. */
 export interface Observer {
   readonly name: string;
   /** Before the step. */
@@ -31,7 +31,7 @@ export interface Observer {
   signs?(body: Body): string | null;
 }
 
-/** Answers say what is wrong. */
+/** Each hook returns a description of the violation, or null. */
 export interface PbftChecker {
   readonly name: string;
   readonly executed?: (facts: PbftFacts, by: MemberId, certificate: Certificate) => string | null;
@@ -43,7 +43,7 @@ export function isBearable({ members, liars }: PbftFacts): boolean {
   return liars.size <= faultyMax(members);
 }
 
-/** What an honest member ran at that place, when it was something else. */
+/** The certificate of a different batch that an honest member ran at the same sequence number. */
 export function otherRun({ ran }: PbftFacts, { vote }: Certificate): Certificate | null {
   return ran.get(vote.sequence)?.find((each) => each.vote.digest !== vote.digest) ?? null;
 }

@@ -1,4 +1,4 @@
-/** Tells every checker of a group with liars, and the world what they find. */
+/** Passes events to every checker of a group with liars, and their findings to the world. */
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type {
   Certificate,

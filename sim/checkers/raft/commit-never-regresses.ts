@@ -1,6 +1,6 @@
 import type { RaftChecker } from './watch.ts';
 
-/** What a replica said is committed stays so, as long as it lives. */
+/** A replica's commit index never falls within one life. */
 export function commitNeverRegresses(): RaftChecker {
   const commits = new Map<number, number>();
   return {

@@ -2,8 +2,8 @@ import { isOfMajority } from './majority.ts';
 import type { Candidate, RaftChecker } from './watch.ts';
 
 /**
- * What a leader committed nobody can be elected without. It tells at the commit what the other rules
- * tell only once the wrong one is elected, for which much more has to go wrong.
+ * No candidate can be elected without a committed entry. This rule fails at the commit. The other
+ * rules fail only once the wrong candidate is elected, which takes many more faults.
  */
 export function commitment(): RaftChecker {
   return {
@@ -21,7 +21,7 @@ export function commitment(): RaftChecker {
   };
 }
 
-/** By the membership that it knows itself, and by what the logs of all end in. */
+/** Judges by the candidate's own membership and by the ends of all logs. */
 function couldWin(candidate: Candidate, all: readonly Candidate[]): boolean {
   const { configuration, replica } = candidate;
   if (!configuration.voters.has(replica.id)) return false;

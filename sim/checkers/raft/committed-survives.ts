@@ -2,8 +2,8 @@ import { isOfMajority } from './majority.ts';
 import type { RaftChecker } from './watch.ts';
 
 /**
- * A leader counts an entry only when all could lose power and a majority would still have it, and only one of
- * its own term: a log with a newer last term can still push out what is older (Raft, 5.4.2 and figure 8).
+ * A leader counts an entry only when all could lose power and a majority would still have it, and only an entry
+ * of its own term: a log with a newer last term can still push out an older entry (Raft, 5.4.2 and figure 8).
  */
 export function committedSurvives(): RaftChecker {
   return {

@@ -1,9 +1,9 @@
 import type { RaftChecker } from './watch.ts';
 
 interface Committed {
-  /** Of the entry. */
+  /** The entry's term. */
   readonly term: number;
-  /** Of the leader that counted: what is older is committed with an entry of its own. */
+  /** The committing leader's term: older entries commit with an entry of that term. */
   readonly inTerm: number;
 }
 

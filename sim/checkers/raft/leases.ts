@@ -3,8 +3,8 @@ import type { RaftChecker } from './watch.ts';
 
 /**
  * A lease rests on a majority that elects nobody else for an election time-out after it heard the leader, each by
- * its own clock (Raft thesis, 6.4.1). Whoever answers by one that is over tells what was true once, as soon as
- * another leads and has committed a write. The answer also has to hold all that any replica has applied.
+ * its own clock (Raft thesis, 6.4.1). An expired lease gives stale answers as soon as another leader has
+ * committed a write. The answer also has to hold all that any replica has applied.
  */
 export function leases(): RaftChecker {
   let newest = { id: 0, term: 0 };

@@ -5,13 +5,13 @@ import type { RaftChecker } from './watch.ts';
 interface Known {
   readonly entry: Entry;
   readonly previousTerm: number;
-  /** Of the same index and another term. */
+  /** An entry with the same index and another term. */
   readonly older: Known | null;
 }
 
 /** Index and term name one entry for all replicas, and with it everything before. */
 export function logMatching(): RaftChecker {
-  /** By index; nearly always there is one term for each. */
+  /** Entries by index. An index nearly always has a single term. */
   const known = new Map<number, Known>();
   return {
     name: 'log-matching',

@@ -3,7 +3,7 @@ import type { RaftChecker } from './watch.ts';
 /** A leader changes the membership only once its change before is committed: majorities two changes apart need not meet. */
 export function oneChange(): RaftChecker {
   let committed = 0;
-  /** By term, the index of its newest change. */
+  /** The index of each term's newest change. */
   const changes = new Map<number, number>();
   return {
     name: 'one-change',

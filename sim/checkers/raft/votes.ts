@@ -1,7 +1,7 @@
 import type { HardState } from '../../../src/protocols/raft/types.ts';
 import type { RaftChecker } from './watch.ts';
 
-/** What two leaders of one term come from, before they do: a vote that changes, or that a crash takes back. */
+/** Catches the causes of two leaders in one term early: a vote that changes, or that a crash takes back. */
 export function votes(): RaftChecker {
   return {
     name: 'votes',

@@ -1,4 +1,4 @@
-/** What checkers of Raft see: what replicas put out and what their disks hold, never what they believe. */
+/** Raft's checkers see the replicas' outputs and disks, never their internal state. */
 import type {
   Configuration,
   Entry,
@@ -25,11 +25,11 @@ import { votes } from './votes.ts';
 export interface Replica {
   readonly id: number;
   readonly firstIndex: number;
-  /** Of what it wrote, durable or not; null where there is nothing or it is compacted. */
+  /** The term of a written entry, durable or not; null for a missing or compacted entry. */
   termAt(index: number): number | null;
 }
 
-/** Answers say what is wrong. */
+/** Each hook returns a description of the violation, or null. */
 export interface RaftChecker {
   readonly name: string;
   readonly started?: (replica: Replica) => string | null;
@@ -38,7 +38,7 @@ export interface RaftChecker {
   readonly saidCommit?: (replica: Replica, commit: number) => string | null;
   readonly applied?: (replica: Replica, entry: Entry) => string | null;
   readonly committed?: (commit: Commit) => string | null;
-  /** What it writes of term and vote, and what it wrote before, or found when it started. */
+  /** A replica writes term and vote. `before` is the previous write, or the state found at the start. */
   readonly vowed?: (replica: Replica, before: HardState, after: HardState) => string | null;
   /** A vote leaves while the disk has `durable`. */
   readonly promised?: (replica: Replica, durable: HardState, vote: Vote) => string | null;
@@ -60,7 +60,7 @@ export interface RaftChecker {
   readonly did?: (replica: Replica, index: number, command: string) => string | null;
 }
 
-/** What a leader is the first to say, to its disk, a follower or its state machine. */
+/** A commit that a leader is the first to announce, to its disk, a follower or its state machine. */
 export interface Commit {
   readonly leader: Replica;
   /** In which it leads. */
@@ -68,7 +68,7 @@ export interface Commit {
   /** The first and the last entry that nobody called committed before. */
   readonly from: number;
   readonly through: number;
-  /** By which it counted. */
+  /** The membership by which the leader counted. */
   readonly configuration: Configuration;
   readonly isDurableOn: (id: number, index: number, term: number) => boolean;
   readonly candidates: readonly Candidate[];
@@ -118,7 +118,7 @@ interface Look<H extends Hook> {
   readonly look: NonNullable<RaftChecker[H]>;
 }
 
-/** Tells every checker, and the world what they find. */
+/** Passes events to every checker, and their findings to the world. */
 export class RaftWatch {
   readonly #world: World;
   readonly #looks: { readonly [H in Hook]: readonly Look<H>[] };
@@ -143,7 +143,7 @@ export class RaftWatch {
     };
   }
 
-  /** Whether anybody looks at it: what nobody looks at need not be put together. */
+  /** True when a checker uses `hook`. Callers need not build the arguments of an unused hook. */
   cares(hook: Hook): boolean {
     return this.#looks[hook].length > 0;
   }

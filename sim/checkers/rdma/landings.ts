@@ -1,4 +1,4 @@
-/** A round that counts as landed is in the destination's memory, and a guest resumes with exactly what it had. */
+/** A round that counts as landed is in the destination's memory, and a guest resumes with exactly its old pages. */
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { RdmaMove } from '../../rdma/move.ts';
 

@@ -3,7 +3,7 @@ import type { Chunk } from '../../rdma/messages.ts';
 
 export class RdmaPaths {
   finding: string | null = null;
-  /** By session and page, the last departure. */
+  /** The last departure, by session and page. */
   readonly #last = new Map<string, { readonly seq: number; readonly isDirect: boolean }>();
 
   posted(session: number, { seq, pages }: Chunk, isDirect: boolean): void {

@@ -1,4 +1,4 @@
-/** What the checkers of the `rdma` scenario see of a world: cards, and both agents. */
+/** The checkers of the `rdma` scenario watch the cards and both agents. */
 
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { Chunk } from '../../rdma/messages.ts';

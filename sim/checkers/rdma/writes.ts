@@ -1,6 +1,6 @@
 /**
  * Nothing is written into a region once nothing may be, or once its guest resumed; nothing of an earlier session is
- * written in a later one; and nothing older is written over what is newer.
+ * written in a later one; and nothing older is written over a newer version.
  */
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';

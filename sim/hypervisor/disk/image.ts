@@ -1,4 +1,4 @@
-/** The image of a simulated QEMU's local disk: pages as in memory, and what a file system knows beside them. */
+/** The image of a simulated QEMU's local disk: pages as in memory, and the file system's state. */
 import { SimMemory } from '../memory.ts';
 
 export class SimImage extends SimMemory {

@@ -16,7 +16,7 @@ export class DiskIncoming extends QemuIncoming {
   readonly #guest: QemuGuestModel;
   readonly #image: SimImage;
   readonly #receiver: PageReceiver;
-  /** Of the image as it was closed. */
+  /** The image's page digests, taken when the image was closed. */
   #landed: Uint8Array = new Uint8Array(0);
 
   constructor(guest: QemuGuestModel, options: IncomingOptions, image: SimImage) {

@@ -49,7 +49,7 @@ import { PageSending } from './page-sending.ts';
 import { SEAL_BYTES, type Seal, type SealObserver, SimLinkKeys } from './seal.ts';
 import type { Ack, Receiving, Sending, Staged, TransferHost, TransferObserver } from './sending.ts';
 
-/** What a link needs of a stream that carries its chunks. */
+/** A link's view of a stream that carries its chunks. */
 export interface Carrier {
   readonly id: number;
   readonly congestionControl: string;

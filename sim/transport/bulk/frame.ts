@@ -147,7 +147,7 @@ function readRecord(frame: Uint8Array, view: DataView, at: number, kind: number)
   return { kind: 'delta', base: view.getFloat64(at), result: view.getFloat64(at + 8), changes };
 }
 
-/** For traces: equal for equal frames. */
+/** A tag for traces. Equal frames have equal tags. */
 export function tagOfFrame(frame: Uint8Array): number {
   return viewOf(frame).getUint32(TAG_AT);
 }

@@ -13,7 +13,7 @@ export interface Seal {
   readonly counter: number;
 }
 
-/** What a checker sees of every encryption and of every chunk that leaves. */
+/** A checker's view of every encryption and of every chunk that leaves. */
 export interface SealObserver {
   /** `by` names the sealer: one direction of one session in one life of an agent. */
   sealed(by: string, seal: Seal, tag: number | null): void;

@@ -7,7 +7,7 @@ import type { SimContentCache } from './content-cache.ts';
 import type { ByteChunk, ChunkName, PageChunk } from './frame.ts';
 import type { Seal, SimSealer } from './seal.ts';
 
-/** As `kChunkFrameOverhead` of the native side. */
+/** The value mirrors the native `kChunkFrameOverhead`. */
 const OVERHEAD_BYTES = 48 + 4096 * 8;
 
 export interface Ack extends LinkAck {
@@ -15,7 +15,7 @@ export interface Ack extends LinkAck {
   readonly refused: number;
 }
 
-/** What checkers see of every transfer of a world. */
+/** The checkers' view of every transfer of a world. */
 export interface TransferObserver {
   /** A transfer begins, possibly under a name that was used on an earlier link. */
   begins(name: ChunkName): void;
@@ -109,7 +109,7 @@ export abstract class Sending {
     return { staged, reinjected: false };
   }
 
-  /** False when the peer acknowledges what was never sent. */
+  /** False when the peer acknowledges a chunk that was never sent. */
   acked(ack: Ack): boolean {
     if (this.failed) return true;
     const released = this.core.acked(ack.cumulative, ack.creditBytes, ack.landed);
