@@ -44,7 +44,7 @@ export function vmsListeningOn(place: Place): readonly ListeningVm[] {
     orElse([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
       sockets.has(orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
     );
-  return readdirSync('/proc')
+  return orElse([], () => readdirSync('/proc'))
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
       const command = textOf(`/proc/${pid}/cmdline`);

@@ -65,7 +65,7 @@ export function addRelayCommand(program: Command): void {
     )
     .option(
       '--handshake-timeout <seconds>',
-      "how long a guest may wait for a disk's server; auto: 1 s and 15 round trips",
+      "how long a guest may wait for a disk's server; auto: 2.5 s and 15 round trips",
       'auto',
     )
     .option(

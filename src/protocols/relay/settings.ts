@@ -21,8 +21,8 @@ export const RELAY_DEFAULTS: RelaySettings = {
   maxCutMs: 300_000,
 };
 
-/** A handshake takes two round trips encoded and five plain. The rest is for lost packets and busy hosts. */
-const HANDSHAKE = { roundTrips: 15, slackUs: 1_000_000, maxUs: 5_000_000 };
+/** A handshake takes two round trips encoded and five plain. The rest is for lost packets, and the gate's question. */
+const HANDSHAKE = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 };
 
 export function handshakeTimeoutUs(
   { handshakeTimeoutMs }: RelaySettings,
@@ -30,7 +30,7 @@ export function handshakeTimeoutUs(
 ): number {
   if (handshakeTimeoutMs !== 'auto') return handshakeTimeoutMs * 1000;
   const { roundTrips, slackUs, maxUs } = HANDSHAKE;
-  return Math.min(maxUs, slackUs + roundTrips * (path?.rttMinUs ?? 0));
+  return path?.rttMinUs ? Math.min(maxUs, slackUs + roundTrips * path.rttMinUs) : maxUs;
 }
 
 /** A way that is shorter lies within one building, where wires are mostly faster than a codec. */
