@@ -20,6 +20,9 @@ before(async () => {
   });
   await client('a').startGuest('memory', 'vm', { memoryBytes: 16 * 2 ** 20 });
   while (!(await client('a').status()).peers.every((peer) => peer.connected)) await delay(20);
+  for (const each of cluster.clients.values()) {
+    while ((await each.status()).owners.length === 0) await delay(20);
+  }
 });
 
 after(() => cluster.stop());
@@ -30,15 +33,27 @@ function client(node: string): AdminClient {
   return found;
 }
 
-/** For as long as it takes, the data directory of `node` lies on a full disk. */
+/** The data directory of `node` lies on a full disk meanwhile. The log stays in sight, or its next file would halt the agent. */
 async function withFullDisk(node: string, use: () => Promise<void>): Promise<void> {
   const path = join(cluster.directory, node, 'data');
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=64k', 'tmpfs', path]);
+  const disk = join(cluster.directory, node, 'full');
+  execFileSync('mount', [
+    '--mkdir',
+    '--make-private',
+    '-t',
+    'tmpfs',
+    '-o',
+    'size=64k',
+    'tmpfs',
+    disk,
+  ]);
+  execFileSync('mount', ['--mkdir', '--bind', join(path, 'raft'), join(disk, 'raft')]);
+  execFileSync('mount', ['--rbind', disk, path]);
   try {
     assert.throws(() => writeFileSync(join(path, 'everything'), Buffer.alloc(2 ** 20)), /ENOSPC/);
     await use();
   } finally {
-    execFileSync('umount', [path]);
+    execFileSync('umount', ['--lazy', path, disk]);
   }
 }
 
