@@ -104,7 +104,7 @@ size_t Link::direct_streams() const {
 
 bool Link::SetKeys(std::shared_ptr<LinkKeys> keys) {
   const bool is_other_kind = (keys == nullptr) != (keys_ == nullptr);
-  if (is_other_kind && (!senders_.empty() || HasReceivers())) return false;
+  if (is_other_kind && HasTransfers()) return false;
   while (!streams_.empty()) streams_.back()->Close("", "");
   keys_ = std::move(keys);
   return true;
