@@ -93,6 +93,7 @@ class Link {
     rdma_wish_ = wish;
     is_direct_ = is_direct;
     direct_fallback_.clear();
+    direct_refusal_.clear();
     rdma_fallback_.clear();
     if (!why_off.empty()) RdmaFellBack(why_off);
   }
@@ -103,7 +104,12 @@ class Link {
   bool MayWriteDirectly() const { return is_direct_ && keys_ == nullptr; }
   // Pages of a transfer go through rings, though they might not.
   void DirectFellBack(const std::string& why) { direct_fallback_ = why; }
-  const std::string& direct_fallback() const { return direct_fallback_; }
+  void PeerRefusedDirect(const std::string& why) { direct_refusal_ = "the peer says: " + why; }
+  // Both ends may have a reason, and the operator has to remove both.
+  std::string direct_fallback() const {
+    const bool has_both = !direct_fallback_.empty() && !direct_refusal_.empty();
+    return direct_fallback_ + (has_both ? "; " : "") + direct_refusal_;
+  }
   size_t direct_streams() const;
   // Under a Guard.
   void CloseRdmaStreams();
@@ -183,6 +189,7 @@ class Link {
   RdmaCounters rdma_gone_;
   bool is_direct_ = false;
   std::string direct_fallback_;
+  std::string direct_refusal_;
   HeldPaths<RdmaToken> held_paths_;
   size_t ask_turn_ = 0;
   void AskPaths();

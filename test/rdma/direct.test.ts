@@ -74,6 +74,7 @@ test('what may not be pinned goes through the ring, and both sides say why', {
     await transfer.send(64);
     transfer.assertEqual(64);
     await until(() => pair.source.counters().rdma.directFallback.includes('peer'), PATIENCE_MS);
+    assert.match(pair.source.counters().rdma.directFallback, /pinned.*; the peer says: .*pinned/);
     for (const { rdma } of [pair.source.counters(), pair.target.counters()]) {
       assert.match(rdma.directFallback, /would be pinned/);
       assert.equal(rdma.directStreams + rdma.directChunks, 0);

@@ -81,7 +81,7 @@ bool Stream::OnDirectFrame() {
                                   [&name](const auto& each) { return each.first == name; });
   if (known != grants_.end()) grants_.erase(known);
   if (frame_.type == FrameType::kDirectRefused) {
-    if (frame_.plain_bytes() > 0) link_->DirectFellBack("the peer says: " + ReasonText());
+    if (frame_.plain_bytes() > 0) link_->PeerRefusedDirect(ReasonText());
     return true;
   }
   DirectGrant grant;
