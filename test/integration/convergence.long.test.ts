@@ -28,7 +28,8 @@ test('encoding harder moves a guest whose pages change little but all the time',
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
     // Unencoded, a round takes a second whatever the machine's speed is.
-    const limits = { maxDowntimeMs: 200, maxBandwidth: 16 * MIB };
+    // An encoded round takes a tenth of that on an idle machine.
+    const limits = { maxDowntimeMs: 200, maxDowntimeCeilingMs: 900, maxBandwidth: 16 * MIB };
     const receipt = await a.migrate('vm', { to: 'b', ...limits }, () => {});
     assert.equal(receipt.verified, true);
     assert.equal(receipt.steps[0], 'encode harder');

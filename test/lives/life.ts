@@ -2,7 +2,10 @@
  * One VM from its first start to its end, on real hosts: a seed decides what its operator does, where it moves and what
  * happens meanwhile. After each step exactly one host has it, it is what its model says, and it lost no write.
  */
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { comesTo } from '../integration/operator.ts';
 import { ACTS, type Act, type Files } from './acts.ts';
@@ -179,6 +182,7 @@ export class Life {
   async #settled(): Promise<void> {
     await comesTo(
       async () => {
+        if (this.#hosts.all.some((host) => hasMoveRecord(host, this.name))) return false;
         const asked = this.#hosts.all.map(({ client }) => client.guests().catch(() => null));
         const lists = await Promise.all(asked);
         // An agent is dead just now.
@@ -236,6 +240,15 @@ export class Life {
   #tell(what: string): void {
     this.story.push(what);
   }
+}
+
+/** A restarted agent goes on with a recorded move, but at first lists the guest without that move. */
+function hasMoveRecord({ dataDir }: Host, vm: string): boolean {
+  return ['waiting', 'outgoing'].some((kind) => {
+    const folder = join(dataDir, kind);
+    const names = existsSync(folder) ? readdirSync(folder) : [];
+    return names.some((name) => textOf(join(folder, name)).includes(`"${vm}"`));
+  });
 }
 
 function assertNever(): never {

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { namespacesLeft, processesWith, until } from '../../lab/host-state.ts';
 
 const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
@@ -33,9 +33,7 @@ async function startDemo(sizeBytes: number): Promise<InternetDemo> {
     if (line.startsWith('guest "demo" works on a')) break;
   }
   demo.stderr.resume();
-  const inside = processesWith('--inside').map((pid) =>
-    readFileSync(`/proc/${pid}/cmdline`, 'utf8'),
-  );
+  const inside = processesWith('--inside').map((pid) => textOf(`/proc/${pid}/cmdline`));
   const own = inside.find((line) => line.includes(`\0${sizeBytes}\0`));
   const guardian = Number(/dwcp-lab-(\d+)-b/.exec(own ?? '')?.[1]);
   assert.equal(namespacesLeft(guardian).length, 2, 'it runs on two hosts');

@@ -83,7 +83,7 @@ export class FaultyMoves {
     const isHeld = scenario.action === 'kill' && scenario.delayMs > 0;
     if (!isHeld) armFailPoint(path, { ...scenario, pid: this.#cluster.pid(victim) });
     let ending = 'none';
-    const pace = isHeld ? HELD_BYTES_PER_SEC : PACE_BYTES_PER_SEC;
+    const pace = isHeld || needsRunningGuest(scenario) ? HELD_BYTES_PER_SEC : PACE_BYTES_PER_SEC;
     const moving = this.#migrate(home.node, away, pace).then((result) => {
       ending = describe(result);
       return result;
@@ -94,6 +94,7 @@ export class FaultyMoves {
       () => !isArmed(path),
       () => `the step, before this ending: ${ending}`,
     );
+    if (needsRunningGuest(scenario)) await this.#hurry(home.node);
     if (scenario.action === 'kill') {
       await this.#cluster.exited(victim);
       if (victim === away) await this.#withoutDestination(scenario, home, moving);
@@ -128,6 +129,12 @@ export class FaultyMoves {
     }, 'pages arrive, and both hosts have noted the move');
     await this.#cluster.crash(victim);
     if (victim === to) await this.#client(from).limitMigration(id, PACE_BYTES_PER_SEC);
+  }
+
+  async #hurry(source: string): Promise<void> {
+    const client = this.#client(source);
+    const held = (await client.migrations()).findLast(({ phase }) => phase === 'precopy');
+    if (held !== undefined) await client.limitMigration(held.migrationId, PACE_BYTES_PER_SEC);
   }
 
   /** Sometimes the other agent is killed, too, and either may be the first to come back. */
@@ -313,6 +320,11 @@ export class FaultyMoves {
       await delay(POLL_MS);
     }
   }
+}
+
+/** A late cut may find the guest stopped, and a source then waits only for the allowed downtime. */
+function needsRunningGuest({ action, delayMs, ends }: Scenario): boolean {
+  return action === 'cutLink' && delayMs > 0 && ends === 'destination';
 }
 
 function dwcp(...args: readonly string[]): Promise<{ readonly stdout: string }> {

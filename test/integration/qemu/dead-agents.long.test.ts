@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
@@ -35,9 +37,10 @@ async function moveUnderWay(
     hasStarted = resolve;
   });
   const saidWhileStopped: string[] = [];
-  const onProgress = ({ phase, wireBytes, reason }: MigrationProgress): void => {
+  const onProgress = ({ migrationId, phase, wireBytes, reason }: MigrationProgress): void => {
     if (phase === 'stopAndCopy') saidWhileStopped.push(reason);
     const isUnderWay = phase === 'precopy' || phase === 'stopAndCopy';
+    if (!isNoted(hosts, 'a/data/outgoing', migrationId)) return;
     if (isUnderWay && wireBytes > 100_000) hasStarted();
   };
   const move = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
@@ -47,6 +50,11 @@ async function moveUnderWay(
   await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'its twin waits');
   return { rejected, saidWhileStopped };
+}
+
+/** A move outlives an agent only by that agent's record, and the rounds do not wait for the record. */
+function isNoted({ cluster }: Hosts, folder: string, migrationId: string): boolean {
+  return existsSync(join(cluster.directory, folder, migrationId));
 }
 
 async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
@@ -99,7 +107,8 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
   let crashing: Promise<void> | null = null;
   // A busy machine may load too slowly for less.
   const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
-  const moving = a.migrate('vm', terms, ({ phase, ackedBytes }) => {
+  const moving = a.migrate('vm', terms, ({ migrationId, phase, ackedBytes }) => {
+    if (road === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
   await comesTo(() => crashing !== null, 'pages come');

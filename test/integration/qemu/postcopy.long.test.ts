@@ -104,7 +104,11 @@ test('a guest that does not converge is moved by post-copy where that is allowed
 
 test('a link that is cut in the middle of post-copy costs time, and neither the guest nor a page', () =>
   withGuest(async (hosts) => {
-    const hasFailed = hosts.fail({ step: 'before postcopy', action: 'cutLink', delayMs: 250 });
+    // The destination's step times the cut, because a timer may fire after the move's end.
+    const hasFailed = hosts.fail(
+      { step: 'after send resumed', action: 'cutLink', delayMs: 0 },
+      'b',
+    );
     judge(await hosts.a.migrate(GUEST, HURRIED, () => {}));
     assert.ok(hasFailed());
     await countsOn(hosts);
