@@ -36,6 +36,7 @@ using dwcp::kPageBytes;
 using Random = std::mt19937_64;
 
 constexpr uint64_t kRoundMaxUs = 10000000;
+constexpr uint64_t kOvertimeUs = 30000000;
 constexpr size_t kIoThreads = 2, kEncodeThreads = 2;
 // So many rounds in a row move contents that are partly the same.
 constexpr uint64_t kAlike = 16;
@@ -51,6 +52,7 @@ struct Tally {
   uint64_t sealed = 0, resealed = 0, forged = 0, replayed = 0;
   uint64_t deltas = 0, compressed = 0, damaged = 0, known = 0, unknown = 0;
   uint64_t cached = 0, duplicates = 0;
+  bool IsEnough() const { return kills > 0 && reinjected > 0 && deltas > 0; }
 };
 
 // A hostile connection: blocking, with a time-out so that the engine can never hold us.
@@ -560,7 +562,11 @@ int main(int count, char** arguments) {
   auto caches = std::unique_ptr<Caches>(
       new Caches{Cache(folder + std::string("/a")), Cache(folder + std::string("/b"))});
   const uint64_t end_us = Engine::NowUs() + static_cast<uint64_t>(seconds * 1e6);
-  while (Engine::NowUs() < end_us) {
+  // Few rounds have deltas, so a slow machine may need longer to meet every case.
+  const auto goes_on = [&] {
+    return Engine::NowUs() < end_us + (tally.IsEnough() ? 0 : kOvertimeUs);
+  };
+  while (goes_on()) {
     // New engines now and then, stopped with whatever hangs on them.
     Side listening;
     Side dialling;
@@ -570,7 +576,7 @@ int main(int count, char** arguments) {
       port = listening->Listen("127.0.0.1", 0);
     }
     if (port <= 0) Die("cannot listen", seed);
-    for (int i = 0; i < 10 && Engine::NowUs() < end_us; i++) {
+    for (int i = 0; i < 10 && goes_on(); i++) {
       Round(listening, dialling, *caches, port, seed++, tally).Run(folder);
     }
   }
@@ -586,6 +592,5 @@ int main(int count, char** arguments) {
          tally.rounds, tally.kills, tally.hostile, tally.reinjected, tally.corrupt, tally.refused,
          tally.sealed, tally.resealed, tally.forged, tally.replayed, tally.deltas, tally.compressed,
          tally.damaged, tally.known, tally.unknown, tally.cached, tally.duplicates);
-  const bool met = tally.kills > 0 && tally.reinjected > 0 && tally.deltas > 0;
-  return tally.rounds > 0 && met ? 0 : 1;
+  return tally.IsEnough() ? 0 : 1;
 }

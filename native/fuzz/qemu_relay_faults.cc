@@ -100,6 +100,16 @@ double CpuSeconds() {
   return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
 }
 
+// Queued work may reach into the first intervals. An end that spins is busy in all of them.
+bool ComesToRest() {
+  for (int interval = 0; interval < 10; interval++) {
+    const double before = CpuSeconds();
+    usleep(100000);
+    if (CpuSeconds() - before <= 0.02) return true;
+  }
+  return false;
+}
+
 struct Tally {
   uint64_t rounds = 0, failed = 0, loaded = 0, passed = 0, rests = 0, replaced = 0;
 };
@@ -183,10 +193,8 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
     tally->loaded += finished;
     if (one_in(16)) {
       usleep(20000);
-      const double before = CpuSeconds();
-      usleep(100000);
       tally->rests++;
-      if (CpuSeconds() - before > 0.02) {
+      if (!ComesToRest()) {
         fprintf(stderr, "qemu_relay_faults: it does not rest (seed %llu)\n",
                 static_cast<unsigned long long>(seed));
         abort();

@@ -107,28 +107,31 @@ test('ten thousand connections that say nothing cost little, stop nobody and are
 test('strangers that never finish a TLS handshake do not keep the peer out', async () => {
   const authority = await createAuthority();
   const a = createTlsControlTransport({ identity: await issueNode(authority, 'a') });
-  const b = createTlsControlTransport({
-    identity: await issueNode(authority, 'b'),
-    handshakeTimeoutMs: 1000,
-  });
+  const identity = await issueNode(authority, 'b');
   const accepted: ControlChannel[] = [];
   const refused: RefusedConnections[] = [];
-  const listener = await new Promise<ControlListener>((resolve, reject) => {
-    const done = (outcome: Outcome<ControlListener>): void => {
-      if (outcome.ok) resolve(outcome.value);
-      else reject(outcome.error);
-    };
-    const onChannel = (channel: ControlChannel): number => accepted.push(channel);
-    const onRefused = (report: RefusedConnections): number => refused.push(report);
-    b.listen({ host: '127.0.0.1', port: 0 }, onChannel, done, onRefused);
-  });
+  const listen = (handshakeTimeoutMs: number, into: RefusedConnections[]) =>
+    new Promise<ControlListener>((resolve, reject) => {
+      const done = (outcome: Outcome<ControlListener>): void => {
+        if (outcome.ok) resolve(outcome.value);
+        else reject(outcome.error);
+      };
+      const onChannel = (channel: ControlChannel): number => accepted.push(channel);
+      const onRefused = (report: RefusedConnections): number => into.push(report);
+      const b = createTlsControlTransport({ identity, handshakeTimeoutMs });
+      b.listen({ host: '127.0.0.1', port: 0 }, onChannel, done, onRefused);
+    });
+  // The peer dials the patient listener, because a stall would make the hasty one drop the peer too.
+  const patient = await listen(DEADLINE_MS, []);
+  const hasty = await listen(1000, refused);
   const count = Math.min(500, affordable());
   const channels: ControlChannel[] = [];
   try {
-    const { reports } = strangers(listener.port, count);
-    await until(() => reports.length > 0, DEADLINE_MS);
+    const { reports } = strangers(hasty.port, count);
+    const staying = strangers(patient.port, count);
+    await until(() => staying.reports.length > 0, DEADLINE_MS);
     const dialled = await new Promise<Outcome<ControlChannel>>((resolve) => {
-      a.dial({ host: '127.0.0.1', port: listener.port }, 'b', resolve);
+      a.dial({ host: '127.0.0.1', port: patient.port }, 'b', resolve);
     });
     assert.ok(dialled.ok, dialled.ok ? '' : dialled.error.message);
     channels.push(dialled.value);
@@ -136,7 +139,8 @@ test('strangers that never finish a TLS handshake do not keep the peer out', asy
     await until(() => reports.length === 2, DEADLINE_MS);
     await assertTold(refused, count);
   } finally {
-    listener.close();
+    patient.close();
+    hasty.close();
     for (const channel of [...channels, ...accepted]) channel.close();
   }
 });

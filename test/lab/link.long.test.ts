@@ -5,6 +5,8 @@ import { link, PROFILES, type WanProfile, type WanShape } from '../../bench/lab/
 import { type WanDirectionStats, withWan } from '../../bench/lab/wan.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
+/** The limit holds three measurements, each with TCP time-outs on a lossy link. */
+const timeout = 240_000;
 const EFFORT = { pings: 40, rateSeconds: 2, lossSeconds: 2 };
 const BRIEFLY = { pings: 20, rateSeconds: 1, lossSeconds: 1 };
 
@@ -15,7 +17,7 @@ function faults({ overruns, refused, deviceDrops }: WanDirectionStats): number {
 
 describe('a link of the lab', { skip: needsRoot }, () => {
   for (const profile of Object.keys(PROFILES) as WanProfile[]) {
-    it(`is what the profile ${profile} says, by ping and iperf3`, { timeout: 60_000 }, async () => {
+    it(`is what the profile ${profile} says, by ping and iperf3`, { timeout }, async () => {
       await withWan({ profile }, async (wan) => {
         let measured = await measureLink(wan, EFFORT);
         // A busy machine makes a measurement worse, not a link better.
@@ -39,7 +41,7 @@ describe('a link of the lab', { skip: needsRoot }, () => {
     ['twice as lossy as it claims', { lossPercent: 6 }, /loss/],
   ];
   for (const [what, lie, found] of lied) {
-    it(`is caught when it is ${what}`, { timeout: 60_000 }, async () => {
+    it(`is caught when it is ${what}`, { timeout }, async () => {
       await withWan({ profile: honest }, async (wan) => {
         await wan.set(lie);
         // On a busy machine a fast link may look honest now and then, never again and again.

@@ -5,7 +5,8 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { rdmaPorts } from '../../src/native.ts';
 import { NO_RDMA, PATIENCE_MS } from '../rdma/device.ts';
-import { DirectTransfer } from '../rdma/direct-transfer.ts';
+import { DirectTransfer, upgraded } from '../rdma/direct-transfer.ts';
+import { step, stepUntil } from '../rdma/steps.ts';
 import {
   assertEqualMemory,
   dialJoined,
@@ -87,18 +88,20 @@ test('what a device carried whose port goes down is sent over the streams that a
   try {
     await dialJoined(dialling, source, port, '10.6.0.2', '10.6.0.1');
     await until(() => source.counters().rdma.streams === 1, PATIENCE_MS);
+    step(source);
+    const moving = move(pair, 8 * MIB);
+    await stepUntil(source, () => source.counters().rdma.writtenBytes >= MIB);
+    await cut('busy');
+    // The queue pair is still the only stream, so the next chunk is certain to be lost.
+    const { chunksSent } = source.counters();
+    await stepUntil(source, () => {
+      const now = source.counters();
+      return now.chunksSent > chunksSent || now.streams === 0;
+    });
     // No device has this address.
     await dialJoined(dialling, source, port, '127.0.0.1');
-    await until(() => source.counters().streams === 2, PATIENCE_MS);
-    source.setMaxBandwidth(4 * MIB);
-    const moved = await move(pair, 8 * MIB, () => {
-      const timer = setInterval(() => {
-        if (source.counters().rdma.writtenBytes < MIB) return;
-        clearInterval(timer);
-        void cut('busy').then(() => source.setMaxBandwidth(0));
-      }, 1);
-    });
-    assertEqualMemory(moved);
+    source.setMaxBandwidth(0);
+    assertEqualMemory(await moving);
     const { streams, rdma, chunksReinjected } = source.counters();
     assert.deepEqual([streams, rdma.streams], [1, 0]);
     assert.ok(chunksReinjected > 0, 'nothing was under way');
@@ -141,11 +144,12 @@ test('what cards were writing from region to region when theirs was removed goes
   const dial = () => dialJoined(pair.dialling, pair.source, pair.port, device.address);
   try {
     for (let index = 0; index < 2; index += 1) await dial();
+    await upgraded(pair, 2);
     const transfer = DirectTransfer.open(pair, 16 * MIB);
     await until(() => pair.source.counters().rdma.directStreams === 2, PATIENCE_MS);
-    pair.source.setMaxBandwidth(4 * MIB);
+    step(pair.source);
     const sent = transfer.send();
-    await until(() => pair.source.counters().rdma.directChunks > 8, PATIENCE_MS);
+    await stepUntil(pair.source, () => pair.source.counters().rdma.directChunks > 8);
     pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
     spawn('rdma', ['link', 'delete', device.name], { stdio: 'ignore' }).unref();
     await until(() => pair.source.counters().streams === 0, PATIENCE_MS);
@@ -175,23 +179,16 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
     await until(() => pair.source.counters().rdma.streams === 2, PATIENCE_MS);
     // While one is on its way out, none comes in.
     await add(second);
-    pair.source.setMaxBandwidth(4 * MIB);
-    let isRemoved = false;
-    const moved = await move(pair, 8 * MIB, () => {
-      const timer = setInterval(() => {
-        const { chunksSent, streams } = pair.source.counters();
-        if (!isRemoved && chunksSent > 8) {
-          isRemoved = true;
-          pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
-          // Ends when nobody has the device open any more, which is after this test.
-          spawn('rdma', ['link', 'delete', first.name], { stdio: 'ignore' }).unref();
-        }
-        if (!isRemoved || streams > 0) return;
-        clearInterval(timer);
-        void dial(first).then(() => pair.source.setMaxBandwidth(0));
-      }, 1);
-    });
-    assertEqualMemory(moved);
+    step(pair.source);
+    const moving = move(pair, 8 * MIB);
+    await stepUntil(pair.source, () => pair.source.counters().chunksSent > 8);
+    pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
+    // Ends when nobody has the device open any more, which is after this test.
+    spawn('rdma', ['link', 'delete', first.name], { stdio: 'ignore' }).unref();
+    await until(() => pair.source.counters().streams === 0, PATIENCE_MS);
+    const overTcp = await dial(first);
+    pair.source.setMaxBandwidth(0);
+    assertEqualMemory(await moving);
     const { streams, rdma } = pair.source.counters();
     assert.deepEqual([streams, rdma.streams], [1, 0]);
     console.log(`removed: ${rdma.fallback}`);
@@ -201,6 +198,8 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
     // What was staged is still registered with the device that is gone.
     await dial(second);
     await until(() => pair.source.counters().rdma.streams === 1, PATIENCE_MS);
+    // The socket could take every chunk while the queue pair's thread waits for a processor.
+    overTcp.close();
     assertEqualMemory(await move(pair, 8 * MIB, () => {}, 43));
     assert.ok(pair.source.counters().rdma.writtenBytes > rdma.writtenBytes);
   } finally {

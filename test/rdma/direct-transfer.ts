@@ -73,12 +73,22 @@ export async function granted(pair: Pair): Promise<void> {
   await until(() => pair.source.counters().rdma.directStreams === length, PATIENCE_MS);
 }
 
-export function directPair(options: Partial<PairOptions> = {}): Promise<Pair> {
-  return pairUp({
+/** A queue pair comes about after its stream has joined. A sender that opens earlier pins nothing. */
+export async function upgraded({ source, target }: Pair, streams: number): Promise<void> {
+  await until(
+    () => [source, target].every((end) => end.counters().rdma.streams === streams),
+    PATIENCE_MS,
+  );
+}
+
+export async function directPair(options: Partial<PairOptions> = {}): Promise<Pair> {
+  const pair = await pairUp({
     streams: 2,
     host: RDMA_ADDRESS ?? '',
     rdma: 'require',
     direct: true,
     ...options,
   });
+  await upgraded(pair, pair.streams.length);
+  return pair;
 }

@@ -6,11 +6,13 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { dialJoined, MIB, someKeys, until } from '../transports/bulk-pair.ts';
 import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
 import { DirectTransfer, directPair, granted } from './direct-transfer.ts';
+import { step, stepUntil } from './steps.ts';
 
 const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
@@ -117,17 +119,21 @@ test('pages that are written while they go are refused where they tore, and come
   try {
     const transfer = DirectTransfer.open(pair, 8 * MIB);
     await granted(pair);
-    let isAcked = false;
-    const acked = transfer.send().then(() => {
-      isAcked = true;
-    });
-    for (let seed = 10; !isAcked; seed += 1) {
-      fillRegion(transfer.from, seed, 4);
-      await new Promise(setImmediate);
+    // A page tears only if the scheduler runs the writer between the page's digest and the card's read.
+    const endMs = performance.now() + PATIENCE_MS;
+    let seed = 10;
+    while (pair.target.counters().rdma.directRefusedPages === 0) {
+      assert.ok(performance.now() < endMs, 'no page was refused');
+      let isAcked = false;
+      const acked = transfer.send().then(() => {
+        isAcked = true;
+      });
+      for (; !isAcked; seed += 1) {
+        fillRegion(transfer.from, seed, 4);
+        await new Promise(setImmediate);
+      }
+      await acked;
     }
-    await acked;
-    const { directRefusedPages } = pair.target.counters().rdma;
-    assert.ok(directRefusedPages > 0, 'nothing was written in time');
     await transfer.send();
     transfer.assertEqual();
     transfer.close();
@@ -171,7 +177,8 @@ test('while the destination stands still, what a lost queue pair carried goes no
   const peer = spawn(process.execPath, [PEER, host, String(sizeBytes), 'direct'], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
-  const transport = createNativeBulkTransport({ ioThreads: 2 });
+  // One thread serves both streams, so the scheduler cannot leave the first stream without a chunk.
+  const transport = createNativeBulkTransport({ ioThreads: 1 });
   try {
     const port = Number(((await once(peer.stdout, 'data')) as [Buffer])[0]);
     const link = transport.openLink({ peer: 'b', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });
@@ -189,14 +196,17 @@ test('while the destination stands still, what a lost queue pair carried goes no
         if (event.type === 'failed') reject(event.error);
         else resolve(sender);
       });
-      link.setMaxBandwidth(4 * MIB);
+      step(link);
       sender.send(pages);
     });
-    await until(() => link.counters().rdma.directChunks > 8, PATIENCE_MS);
+    await stepUntil(link, () => link.counters().rdma.directChunks > 4);
     peer.kill('SIGSTOP');
-    // Each of the two gets more than it is told of.
+    const { pid = 0 } = peer;
+    const identity = { pid, startTicks: readStartTicks(pid) ?? 0 };
+    await until(() => allThreadsStopped(identity), PATIENCE_MS);
+    // These chunks stay unacknowledged. The window has room for about thirty.
     const { directChunks } = link.counters().rdma;
-    await until(() => link.counters().rdma.directChunks > directChunks + 8, PATIENCE_MS);
+    await stepUntil(link, () => link.counters().rdma.directChunks > directChunks + 8);
     first.close();
     link.setMaxBandwidth(0);
     await sleep(2000);
@@ -207,7 +217,9 @@ test('while the destination stands still, what a lost queue pair carried goes no
     peer.kill('SIGCONT');
     await sent;
     // What had arrived before its queue pair was ended is acknowledged; the rest came as a copy.
-    assert.equal(link.counters().rdma.pathsGone, 1);
+    // A path whose chunks were all acknowledged is forgotten without the peer's answer.
+    const { rdma, chunksReinjected } = link.counters();
+    assert.ok(rdma.pathsGone === 1 || chunksReinjected === 0, 'a copy went before the answer');
     peer.stdin.write('?');
     const said = String(((await once(peer.stdout, 'data')) as [Buffer])[0]).trim();
     const digests = digestPages(from, 0, sizeBytes / PAGE_BYTES);

@@ -9,6 +9,8 @@ import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { assertEqualMemory, MIB, move, pairUp, someKeys, until } from '../transports/bulk-pair.ts';
 import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
+import { upgraded } from './direct-transfer.ts';
+import { step, stepUntil } from './steps.ts';
 
 const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
@@ -18,6 +20,7 @@ test('sealed chunks over queue pairs arrive bit-exact, and none of them in plain
 }, async () => {
   const pair = await pairUp({ streams: 2, host, rdma: 'require', keys: someKeys() });
   try {
+    await upgraded(pair, 2);
     assertEqualMemory(await move(pair, 8 * MIB));
     const { keyBits, rdma, framesForged } = pair.source.counters();
     assert.equal(keyBits, 128);
@@ -33,17 +36,14 @@ test('what was under way on a queue pair that ends is sent over the others, and 
 }, async () => {
   const pair = await pairUp({ streams: 2, host, rdma: 'require', chunkBytes: 65_536 });
   try {
-    pair.source.setMaxBandwidth(4 * MIB);
-    const moved = await move(pair, 8 * MIB, () => {
-      const timer = setInterval(() => {
-        if (pair.source.counters().chunksSent < 8) return;
-        clearInterval(timer);
-        // Of the listener: the dialler's card finds out, or its socket does.
-        for (const stream of pair.accepted) stream.close();
-        void pair.redial().then(() => pair.source.setMaxBandwidth(0));
-      }, 1);
-    });
-    assertEqualMemory(moved);
+    step(pair.source);
+    const moving = move(pair, 8 * MIB);
+    await stepUntil(pair.source, () => pair.source.counters().chunksSent >= 8);
+    // Of the listener: the dialler's card finds out, or its socket does.
+    for (const stream of pair.accepted) stream.close();
+    await pair.redial();
+    pair.source.setMaxBandwidth(0);
+    assertEqualMemory(await moving);
     assert.ok(pair.source.counters().rdma.streams > 0);
   } finally {
     pair.close();

@@ -15,10 +15,12 @@ namespace {
 constexpr uid_t kNobody = 65534;
 
 void BothWays(Scene scene, uint64_t bytes) {
-  const Peer peer = Fork([&](int port_pipe, int) {
+  const Peer peer = Fork([&](int port_pipe, int word_pipe) {
     std::vector<End> ends = Serve(scene, port_pipe);
     Converse(ends[0], bytes / 2, bytes);
     // Who is done first stays for what the other one still has to be told.
+    Say(word_pipe);
+    Await(*ends[0].events, RDMA_CM_EVENT_DISCONNECTED);
     ends[0].connection->Disconnect();
     AwaitBroken(*ends[0].channel);
   });
@@ -27,6 +29,7 @@ void BothWays(Scene scene, uint64_t bytes) {
   const ByteChannelCounters counters = ends[0].channel->counters();
   Check(counters.completions * 2 <= counters.work_requests, "most work requests are signalled");
   Check(counters.doorbells <= counters.work_requests, "more doorbells than work");
+  peer.AwaitWord();
   ends[0].connection->Disconnect();
   AwaitBroken(*ends[0].channel);
   peer.AwaitEnd();

@@ -158,7 +158,10 @@ inline void Run(ByteChannel& channel, Exchange* exchange, const uint8_t* source,
                 size_t source_bytes, uint32_t key) {
   std::vector<uint8_t> out(256 * 1024);
   const uint64_t end_ms = NowMs() + 4 * kPatienceMs;
-  while (exchange->sent < exchange->to_send || exchange->taken < exchange->to_take) {
+  // The card reads the source until the last write completes, and the caller frees the source.
+  uint64_t last_write = 0;
+  while (exchange->sent < exchange->to_send || exchange->taken < exchange->to_take ||
+         channel.completed() < last_write) {
     Check(NowMs() < end_ms, "the exchange stands still");
     bool moved = false;
     while (exchange->sent < exchange->to_send) {
@@ -177,9 +180,10 @@ inline void Run(ByteChannel& channel, Exchange* exchange, const uint8_t* source,
       }
       if (posted == 0) break;
       exchange->sent += posted;
+      last_write = channel.posted();
       moved = true;
     }
-    Check(channel.Flush(), channel.why());
+    Check(channel.Flush(exchange->sent == exchange->to_send), channel.why());
     if (!moved) Readable(channel.fd(), 1000);
     Check(channel.Poll(), channel.why());
     while (channel.readable() > 0) {

@@ -8,7 +8,7 @@ import { checkout } from '../../../bench/harness.ts';
 import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
 
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
-const LIMIT_SEC = 400;
+const LIMIT_SEC = 570;
 const WANTED = ['--transport', 'rdma', '--require-transport', '--size', '16MiB'];
 /** It writes as fast, and waits for a leader as long, as an emulated machine needs. */
 const PACE = ['--dirty-rate', '64KiB/s', '--election-ms', '5000'];

@@ -68,7 +68,9 @@ describe('the RDMA lab', () => {
   it('ends a command that does not end, with 124', { timeout }, async () => {
     const lab = startLab(2, 'echo begun; sleep 86400');
     assert.equal(await lab.status, 124, lab.said.stderr);
-    assert.deepEqual(lab.said, { stdout: 'begun\n', stderr: '' });
+    // The limit may run out before a stalled guest has started its shell.
+    assert.match(lab.said.stdout, /^(begun\n)?$/);
+    assert.equal(lab.said.stderr, '');
     await assertNothingLeft(lab);
   });
 
