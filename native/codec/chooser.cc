@@ -168,6 +168,8 @@ void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) 
     wire_rate_ = std::max(grown, wire_rate_ + kWireWeight * (rate - wire_rate_));
     return;
   }
+  // A first rate of 0 would make every codec look useless.
+  if (bytes == 0 && !wire_measured_) return;
   wire_rate_ = wire_measured_ ? wire_rate_ + kWireWeight * (rate - wire_rate_) : rate;
   wire_measured_ = true;
 }
