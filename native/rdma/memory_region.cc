@@ -27,9 +27,11 @@ PinBudget& PinBudget::Process() {
 }
 
 bool PinBudget::Take(size_t bytes) {
-  const size_t before = pinned_.fetch_add(bytes);
-  if (before + bytes <= limit_) return true;
-  pinned_ -= bytes;
+  // A refused request never counts, or a concurrent small request would be refused too.
+  size_t before = pinned_;
+  while (before + bytes <= limit_) {
+    if (pinned_.compare_exchange_weak(before, before + bytes)) return true;
+  }
   return false;
 }
 
