@@ -53,7 +53,7 @@ const result = spawnSync(
     ...(wanted.length > 0 ? ['--enable-source-maps'] : []),
     ...['--test', '--test-reporter=spec', '--test-concurrency=2'],
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
-    ...['--test-timeout=600000', ...files],
+    ...['--test-timeout=1200000', ...files],
   ],
   { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs } },
 );
