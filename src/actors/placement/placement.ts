@@ -77,8 +77,8 @@ export interface PlacementOptions extends OrderedMovesParts {
 type Context = ActorContext<PlacementNews>;
 
 const BEAT_US = 250_000;
-/** Hosts that have not answered by then are planned without. */
-const ANSWER_WITHIN_US = 2_000_000;
+/** Hosts that have not answered by then are planned without. The other answers must still be fresh by then. */
+const ANSWER_WITHIN_US = 4_000_000;
 const MAILBOX_LIMIT = 1_024;
 
 export function placementActor(
