@@ -21,7 +21,7 @@ import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.t
 import { DwcpError } from '../../../util/errors.ts';
 import { holdRoom } from '../../room.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
-import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
+import { digestsIn, type LandedDigests } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** The interval between feeds during the first round, which may take minutes. */
@@ -108,21 +108,13 @@ export class QemuFeeder {
   }
 
   /**
-   * A snapshot of the digests of the landed RAM, which is QEMU's first block. A page that QEMU was not fed in its
-   * landed form gets `NEVER`. Null when the RAM was not staged. The snapshot outlives `close`.
+   * A snapshot of the digests of the RAM as QEMU was fed, which outlives `close`. Null when the RAM was not staged.
+   * Staging is no witness: a page that changed and changed back may still be landing there after QEMU has loaded.
    */
   landedDigests(pageCount: number): LandedDigests | null {
     if (this.#feeding === null || (this.#target.counters()?.pages ?? 0) < pageCount) return null;
-    const landed = digestsIn(this.#pages.digests(0, pageCount));
     const fed = digestsIn(this.#target.fed(0, pageCount) ?? new Uint8Array(0));
-    return (firstPage, count) => {
-      const digests = landed.slice(firstPage, firstPage + count);
-      for (const [index, digest] of digests.entries()) {
-        const expected = zerosIfNever(digest);
-        digests[index] = fed[firstPage + index] === expected ? expected : NEVER;
-      }
-      return new Uint8Array(digests.buffer);
-    };
+    return (firstPage, count) => new Uint8Array(fed.slice(firstPage, firstPage + count).buffer);
   }
 
   close(): void {
