@@ -192,12 +192,8 @@ class QueuePairPath final : public RdmaPath {
   bool Flush(bool wants_completion) override { return channel_->Flush(wants_completion); }
   uint64_t posted() const override { return channel_->posted(); }
   uint64_t completed() const override { return channel_->completed(); }
-  bool Poll() override {
-    const bool stands = channel_->Poll();
-    if (!stands && why_.empty()) why_ = channel_->why();
-    return stands && why_.empty();
-  }
-  const std::string& why() const override { return why_; }
+  bool Poll() override { return channel_->Poll() && why_.empty(); }
+  const std::string& why() const override { return why_.empty() ? channel_->why() : why_; }
   size_t readable() const override { return channel_->readable(); }
   size_t Read(const iovec* parts, int count) override { return channel_->Read(parts, count); }
   RdmaCounters counters() const override {
