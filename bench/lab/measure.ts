@@ -46,6 +46,8 @@ const HINT = 'apt-get install -y iperf3 iputils-ping';
 const EAGER = ['nice', '-n', '-20'];
 const SAID_MAX = 500;
 const SERVER_WITHIN_MS = 5000;
+const UNGREETED = 'unable to read from stream socket';
+const GREETINGS_MAX = 3;
 
 export async function measureLink(wan: Wan, effort: MeasureEffort): Promise<MeasuredLink> {
   const roundTripMs = await ping(wan, effort.pings);
@@ -143,7 +145,9 @@ async function udp(wan: Wan, plan: UdpRun): Promise<UdpReport> {
     '--get-server-output',
   ];
   const client = [...wan.enter.a, ...EAGER, 'iperf3', '-c', wan.addresses.b, ...words];
-  const said = await withServer(wan, ['-J', '-i', `${INTERVAL_SEC}`], () => run(client));
+  const said = await untilGreeted(() =>
+    withServer(wan, ['-J', '-i', `${INTERVAL_SEC}`], () => run(client)),
+  );
   const { end, intervals, server_output_json: server } = iperfSchema.parse(JSON.parse(said));
   return {
     packets: end.sum.packets,
@@ -154,6 +158,18 @@ async function udp(wan: Wan, plan: UdpRun): Promise<UdpReport> {
       return [{ sent: sum.bits_per_second, received: there.bits_per_second }];
     }),
   };
+}
+
+/** iperf3 sends its UDP greeting only once, and a lossy link may drop that packet like any other. */
+async function untilGreeted(iperf: () => Promise<string>): Promise<string> {
+  for (let greetings = 1; greetings < GREETINGS_MAX; greetings += 1) {
+    const said = await iperf().catch((error: Error) => {
+      if (!error.message.includes(UNGREETED)) throw error;
+      return UNGREETED;
+    });
+    if (!said.includes(UNGREETED)) return said;
+  }
+  return iperf();
 }
 
 const intervalsSchema = z.array(z.object({ sum: z.object({ bits_per_second: z.number() }) }));
