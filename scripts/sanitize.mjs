@@ -51,6 +51,13 @@ const runs = [
     args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
   },
   {
+    name: 'busy_bytes_property',
+    sanitize: 'address,undefined',
+    files: ['native/fuzz/busy_bytes_property.cc'],
+    seconds: 1,
+    args: () => [],
+  },
+  {
     name: 'ring_window_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/ring_window_fuzz.cc'],

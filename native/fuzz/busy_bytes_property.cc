@@ -1,0 +1,41 @@
+// BusyBytes on made-up machines: each has another best size, and noisy rates that lag by a tick.
+// Built with sanitizers by scripts/sanitize.mjs.
+#include <cmath>
+#include <cstdio>
+#include <random>
+
+#include "core/busy_bytes.h"
+#include "core/check.h"
+
+namespace {
+
+using dwcp::BusyBytes;
+
+constexpr int kTicks = 2000;
+
+// The share of ticks at `watched` bytes. Each doubling away from `best` costs 15 % of the rate.
+double ShareAt(uint64_t watched, uint64_t best, double top_rate) {
+  std::mt19937 random(1);
+  std::uniform_real_distribution<double> noise(0.9, 1.1);
+  BusyBytes busy;
+  uint64_t effective = busy.bytes();
+  int hits = 0;
+  for (int tick = 0; tick < kTicks; tick++) {
+    const double doublings = std::abs(std::log2(static_cast<double>(effective) / best));
+    effective = busy.bytes();
+    busy.Measure(top_rate * std::pow(0.85, doublings) * noise(random));
+    hits += effective == watched;
+  }
+  return static_cast<double>(hits) / kTicks;
+}
+
+}  // namespace
+
+int main() {
+  int machines = 0;
+  for (uint64_t best = BusyBytes::kMin; best <= BusyBytes::kMax; best *= 2, machines++) {
+    DWCP_CHECK(ShareAt(best, best, 5000) > 0.8, "a fast link finds its best size");
+    DWCP_CHECK(ShareAt(BusyBytes::kFirst, best, 100) == 1, "a slow link tries nothing");
+  }
+  std::printf("busy_bytes_property: machines=%d\n", machines);
+}
