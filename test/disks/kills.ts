@@ -87,7 +87,10 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   const moving = clientOf(cluster, home)
     .migrate('vm', { to, disks: 'copy', maxDowntimeMs: 5_000 }, () => {})
     .then(
-      ({ differentPages }) => `moved, ${differentPages} pages differ`,
+      (receipt) => {
+        const details = receipt.differentPages > 0 ? ` ${JSON.stringify(receipt)}` : '';
+        return `moved, ${receipt.differentPages} pages differ${details}`;
+      },
       ({ code, message }: DwcpError) => `${code} ${message.slice(0, 100)}`,
     );
   const hasFailed = (): boolean =>
