@@ -1,6 +1,7 @@
 /** Queries for the current configuration of a running QEMU. */
 import { resolve } from 'node:path';
 import type { DeviceDefinition, DriveDefinition, VmDefinition } from './definition.ts';
+import { withoutSizeLimit } from './disks/images/devices.ts';
 import type { Qmp } from './qmp.ts';
 
 interface BlockImage {
@@ -77,7 +78,7 @@ function driveOf(block: BlockInfo, folder: string): DriveDefinition {
   return {
     ...shared,
     medium: {
-      file: placed(file, folder),
+      file: placed(withoutSizeLimit(file), folder),
       format: drv,
       isReadOnly: ro,
       sizeBytes: image['virtual-size'],

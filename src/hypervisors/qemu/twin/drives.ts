@@ -6,7 +6,7 @@ import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
 const OF_MEDIUM =
-  /^(?:file|filename|format|driver|readonly|read-only|snapshot)$|^(?:file|backing)\./;
+  /^(?:file|filename|format|driver|readonly|read-only|snapshot|size)$|^(?:file|backing)\./;
 
 export function withDrives(
   options: readonly CommandOption[],
