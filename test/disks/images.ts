@@ -1,6 +1,6 @@
 /** Images for tests, and what is in them as QEMU itself reads them. */
-import { execFileSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { CopiedDisk } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
 import { Qcow2Server } from '../../src/hypervisors/qemu/disks/images/qcow2-server.ts';
@@ -45,6 +45,18 @@ export async function makeQcow2(file: string, sizeBytes: number, base?: string):
   const below = base === undefined ? null : { file: base, format: 'raw', likeness: '' };
   await server.create(file, copiedDisk({ sizeBytes }), below).finally(() => server.end());
   return file;
+}
+
+/** A block device that lasts as long as this process. Null where this user cannot have loop devices. */
+export function loopDevice(file: string, content: Buffer): string | null {
+  writeFileSync(file, content);
+  const { status, stdout } = spawnSync('losetup', ['--find', '--show', file], { encoding: 'utf8' });
+  if (status !== 0) return null;
+  const device = stdout.trim();
+  // The kernel puts the detachment off until the last descriptor is closed.
+  openSync(device, 'r');
+  execFileSync('losetup', ['--detach', device]);
+  return device;
 }
 
 /** A command of qemu-io, through the device as its guest would. */

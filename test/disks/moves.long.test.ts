@@ -1,7 +1,7 @@
 /** A VM with disks of every kind between real agents. Its firmware writes and checks the first disk all the time. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrateOptions, MovedDisk } from '../../src/api.ts';
@@ -11,7 +11,7 @@ import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { comesTo } from '../integration/operator.ts';
 import { type Host, Hosts } from '../lives/hosts.ts';
 import { look, withMonitor } from '../lives/vm.ts';
-import { asGuest, contentOf, MIB, makeQcow2 } from './images.ts';
+import { asGuest, contentOf, loopDevice, MIB, makeQcow2 } from './images.ts';
 
 /** The name becomes part of paths on QEMU's command line. */
 const VM = 'web "1", old';
@@ -178,4 +178,21 @@ test('images of an older visit get what differs, and the guest finds all that it
     'the guest has checked its disk',
     200,
   );
+});
+
+test('raw and qcow2 land on larger devices full of old data, and move on from there', async (t) => {
+  const old = randomBytes(5 * MIB);
+  const [data, top] = ['lv-data', 'lv-top'].map((name) => loopDevice(path(name), old));
+  const tight = loopDevice(path('lv-tight'), old.subarray(MIB));
+  if (!data || !top || !tight) return t.skip('no loop devices');
+  await assert.rejects(move('c', { diskChoices: { top } }), { hint: /--overwrite/ });
+  await assert.rejects(
+    move('c', { diskChoices: { top: tight }, overwriteDisks: true }),
+    /too small/,
+  );
+  assert.ok(readFileSync(top).equals(old));
+  const disks = await move('c', { diskChoices: { data, top, disk: tight }, overwriteDisks: true });
+  assert.deepEqual([disks['data']?.file, disks['top']?.file], [data, top]);
+  assert.ok(readFileSync(data).equals(Buffer.concat([model.data, old.subarray(4 * MIB)])));
+  assertLittleSent(...Object.values(await move('b')));
 });

@@ -67,7 +67,15 @@ async function move(
   const file = join(folder, `target.${format}`);
   if (holds === 'zeros') writeFileSync(file, '');
   if (holds === 'zeros' && format === 'raw') truncateSync(file, DISK_BYTES);
-  const target = { disk, file, holds, base: null, hasMedium: false, record: null };
+  const target = {
+    disk,
+    file,
+    holds,
+    base: null,
+    hasMedium: false,
+    isOversized: false,
+    record: null,
+  };
   const opened = await openTarget({ dataDir: folder, qemu: testQemu() }, target);
   moves += 1;
   const name = { transferId: moves, epoch: 3 };

@@ -21,6 +21,7 @@ import {
 } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
 import { claim, keepForRetry, unclaim } from '../../src/hypervisors/qemu/disks/images/claims.ts';
 import { Departure } from '../../src/hypervisors/qemu/disks/images/departure.ts';
+import { withoutSizeLimit } from '../../src/hypervisors/qemu/disks/images/devices.ts';
 import { likenessOf } from '../../src/hypervisors/qemu/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
@@ -200,6 +201,7 @@ describe('the arguments of a twin', () => {
     file: '/v,1',
     format: 'raw',
     isDevice: true,
+    limitBytes: null,
     backingFiles: [],
   };
   const cases = [
@@ -221,9 +223,26 @@ describe('the arguments of a twin', () => {
       );
     });
   }
+
+  it('limit a larger device at the format node alone', () => {
+    const before =
+      '-blockdev file,node-name=f,filename=/a -blockdev raw,node-name=n,file=f -device d,drive=n';
+    const after =
+      '-blockdev node-name=f,filename=/v,,1,driver=host_device -blockdev driver=raw,node-name=n,file=f,size=512 -device d,drive=n';
+    const { args } = withImages({ vm, args: before.split(' ') }, [{ ...placed, limitBytes: 512 }]);
+    assert.deepEqual(args, after.split(' '));
+  });
 });
 
 describe('what is said of disks', () => {
+  it('names a device only if the disk begins at its first byte', () => {
+    const node = { driver: 'raw', size: 512, file: { driver: 'host_device', filename: '/v' } };
+    assert.equal(withoutSizeLimit(`json:${JSON.stringify(node)}`), '/v');
+    for (const name of [`json:${JSON.stringify({ ...node, offset: 512 })}`, 'json:{', '/a']) {
+      assert.equal(withoutSizeLimit(name), name);
+    }
+  });
+
   it('is refused from a source that contradicts itself, and from a destination that knows no disks', () => {
     const terms = { copied: [copiedDisk({ name: '../x' })], shared: [] };
     assert.throws(() => readDiskTerms({ launch: { disks: terms }, disks: [copiedDisk()] }), {

@@ -16,6 +16,7 @@ import {
   type DiskTerms,
   type SharedDisk,
 } from './disk-terms.ts';
+import { withoutSizeLimit } from './images/devices.ts';
 import { identityOf, isDevice, likenessOf } from './images/files.ts';
 import { chainOf, type ImageFacts, type NodeFacts, readNode } from './node-facts.ts';
 import { proposeShared } from './shared-storage.ts';
@@ -113,7 +114,8 @@ async function describeDisk(
 
 /** A device does not tell how much of it is used. */
 function usedBytesOf(image: ImageFacts): number {
-  return isDevice(image.filename) ? image['virtual-size'] : (image['actual-size'] ?? 0);
+  const file = withoutSizeLimit(image.filename);
+  return isDevice(file) ? image['virtual-size'] : (image['actual-size'] ?? 0);
 }
 
 function isCopiedFormat(format: string): boolean {

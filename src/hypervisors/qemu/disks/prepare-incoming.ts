@@ -73,12 +73,16 @@ export async function checkTargets(dataDir: string, description: GuestDescriptio
   chooseTargets(coming, { records, vm: description.name, migrationId: '', epoch: 0 });
 }
 
-function placedImage({ target: { disk, file }, backingFiles }: OpenTarget): PlacedImage {
+function placedImage({
+  target: { disk, file, isOversized },
+  backingFiles,
+}: OpenTarget): PlacedImage {
   return {
     sourceFile: disk.file,
     file,
     format: disk.format,
     isDevice: isDevice(file),
+    limitBytes: isOversized ? disk.sizeBytes : null,
     backingFiles,
   };
 }

@@ -17,6 +17,8 @@ export interface PlacedImage {
   readonly file: string;
   readonly format: string;
   readonly isDevice: boolean;
+  /** Where the guest's disk ends on a larger device. Null when the image is all the guest's. */
+  readonly limitBytes: number | null;
   /** The backing chain named by the image's own header. */
   readonly backingFiles: readonly string[];
 }
@@ -57,7 +59,8 @@ function placedOption(
   const file = fileOf(below?.flat() ?? settings);
   const image = images.find(({ sourceFile }) => sourceFile === file);
   if (image === undefined) return option;
-  const own = settings.without((key) => NAMES_BACKING.test(key));
+  const size = drive !== null || settings.get('driver') === 'raw' ? image.limitBytes : null;
+  const own = settings.without((key) => NAMES_BACKING.test(key)).with({ size });
   const placed = below ? own : withFile(own, image);
   if (drive === null) return { name: 'blockdev', value: String(placed) };
   // The format is explicit, because QEMU would otherwise probe a target that is still unfilled.

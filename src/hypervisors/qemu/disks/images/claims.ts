@@ -2,14 +2,14 @@
 import { appendFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isReadOnly } from '../disk-terms.ts';
-import { syncPath } from './files.ts';
+import { isDevice, syncPath } from './files.ts';
 import type { Arrival, Target } from './targets.ts';
 
 /** The record is durable before the first block changes: from then on the image is neither old nor new. */
 export function claim(target: Target, arrival: Arrival): void {
   const { disk, file, holds } = target;
   if (holds === 'medium') return;
-  if (holds !== 'zeros') return noteArriving(target, arrival, 0);
+  if (holds !== 'zeros' || isDevice(file)) return noteArriving(target, arrival, 0);
   arrival.records.makeFolder(arrival.vm);
   appendFileSync(file, '', { mode: 0o600 });
   syncPath(dirname(file));
@@ -21,6 +21,8 @@ export function claim(target: Target, arrival: Arrival): void {
 /** Undoes the claim of a move that failed before any block arrived. */
 export function unclaim({ file, holds, record }: Target, { records }: Arrival): void {
   if (holds === 'medium') return;
+  // The device may have a new header already, so its record has to stay.
+  if (holds === 'zeros' && isDevice(file)) return;
   if (holds !== 'zeros' && record !== null) return records.write(record);
   records.remove(file);
   if (holds === 'zeros') rmSync(file, { force: true });

@@ -3,6 +3,7 @@ import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import type { CopiedDisk, Holding } from '../disk-terms.ts';
+import { isDevice } from './files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 import type { Target } from './targets.ts';
 
@@ -39,7 +40,7 @@ export async function openTarget(host: ImageHost, target: Target): Promise<OpenT
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
     // The base is locked by a writer or lacks its own backing file, so the disk is copied flat.
-    truncateSync(file, 0);
+    if (!isDevice(file)) truncateSync(file, 0);
     return openTarget(host, { ...target, base: null });
   }
 }

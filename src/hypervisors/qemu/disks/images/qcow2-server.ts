@@ -56,11 +56,11 @@ export class Qcow2Server {
     this.#folder = folder;
   }
 
-  /** `filename` must be an existing empty file. */
+  /** `filename` must be an existing empty file, or a device. */
   async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
     const options = {
       driver: 'qcow2',
-      file: { driver: 'file', filename },
+      file: fileNode(filename),
       size: disk.sizeBytes,
       ...(disk.clusterBytes === null ? {} : { 'cluster-size': disk.clusterBytes }),
       ...(base === null ? {} : { 'backing-file': base.file, 'backing-fmt': base.format }),
@@ -78,7 +78,7 @@ export class Qcow2Server {
   ): Promise<{ readonly place: ImagePlace; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
     const path = join(this.#folder, 'nbd');
-    const file = { driver: isDevice(filename) ? 'host_device' : 'file', filename };
+    const file = fileNode(filename);
     const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
     await qmp.ask('blockdev-add', { driver: 'qcow2', 'node-name': NODE, file, ...access });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
@@ -111,6 +111,10 @@ export class Qcow2Server {
     }
     return `QEMU takes longer than ${CREATE_WITHIN_MS} ms`;
   }
+}
+
+function fileNode(filename: string): object {
+  return { driver: isDevice(filename) ? 'host_device' : 'file', filename };
 }
 
 async function remove(process: ProcessIdentity | null, folder: string): Promise<void> {

@@ -4,6 +4,7 @@ import { basename, dirname, join } from 'node:path';
 import { DwcpError } from '../../../../util/errors.ts';
 import { formatBytes } from '../../../../util/units.ts';
 import type { Base, CopiedDisk, Holding } from '../disk-terms.ts';
+import { deviceBytesFor } from './devices.ts';
 import { type FoundImage, identityOf, inspectImage, isDevice, likenessOf } from './files.ts';
 import type { ImageRecords, StoredRecord } from './records.ts';
 
@@ -26,6 +27,8 @@ export interface Target extends ComingDisk {
   readonly file: string;
   /** `zeros`: the image is yet to be made. */
   readonly holds: Holding;
+  /** The target is a device that reaches beyond its raw disk. */
+  readonly isOversized: boolean;
   /** The image's record from before this move. */
   readonly record: StoredRecord | null;
 }
@@ -57,10 +60,16 @@ export function chooseTargets(disks: readonly ComingDisk[], arrival: Arrival): r
 
 function chooseTarget(coming: ComingDisk, arrival: Arrival): Target {
   const { disk, hasMedium } = coming;
-  if (hasMedium) return { ...coming, file: disk.file, holds: 'medium', record: null };
-  const file = disk.target ?? usualFile(disk, arrival);
+  const file = hasMedium ? disk.file : (disk.target ?? usualFile(disk, arrival));
+  const deviceBytes = isDevice(file) ? (inspectImage(file)?.fileBytes ?? 0) : 0;
+  const place = {
+    ...coming,
+    file,
+    isOversized: disk.format === 'raw' && deviceBytes > disk.sizeBytes,
+  };
+  if (hasMedium) return { ...place, holds: 'medium', record: null };
   const [record = null] = arrival.records.about([file]);
-  return { ...coming, file, record, holds: holdingOf(disk, file, record, arrival) };
+  return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
 }
 
 function usualFile({ name, format }: CopiedDisk, { records, vm }: Arrival): string {
@@ -93,7 +102,8 @@ function holdingOf(
   if (whyForeign !== null) {
     const misfit = misfitOf(disk, found);
     if (misfit !== null) throw unfit(disk, file, misfit);
-    if (disk.mayOverwrite) return 'unknown';
+    // A guest may have written the qcow2 header on a device, and a header can name any file of this host.
+    if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
     const hint = `Name another target. If nobody needs what is in there: --disk ${disk.name}=${file} --overwrite.`;
     throw unfit(disk, file, whyForeign, hint);
   }
@@ -116,7 +126,12 @@ function whyNotOurs(
 }
 
 function misfitOf(disk: CopiedDisk, found: FoundImage): string | null {
-  const format = found.qcow2 === null || found.isDevice ? 'raw' : 'qcow2';
+  if (found.isDevice) {
+    const neededBytes = deviceBytesFor(disk);
+    if (found.fileBytes >= neededBytes) return null;
+    return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
+  }
+  const format = found.qcow2 === null ? 'raw' : 'qcow2';
   if (format !== disk.format) return `its format is ${format}, and that of the disk ${disk.format}`;
   if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
   const sizeBytes = sizeOf(disk, found);
