@@ -79,6 +79,9 @@ export class TickWatch {
     for (const reader of this.#readers.values()) reader.close();
   }
 
+  /** Hears each line that is no count. */
+  protected onOtherLine(_line: string): void {}
+
   #findSerials(): void {
     for (const path of this.#dataDirs.flatMap(serialFiles)) {
       if (this.#readers.has(path)) continue;
@@ -111,6 +114,7 @@ export class TickWatch {
       // Before the first count the kernel and the firmware have their say.
       const isFault = line.startsWith('BAD') || (line.includes('tick') && this.#count !== null);
       if (isFault) this.#fault ??= `the guest said "${line}"`;
+      this.onOtherLine(line);
       return;
     }
     const count = Number.parseInt(digits, 16);
