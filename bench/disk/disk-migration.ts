@@ -22,7 +22,7 @@ import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, writeImage } from './guest.ts';
 
-const COMMON = { writes: '50', peers: 'libvirt,tuned', storage: 'local' };
+const COMMON = { hot: '256KiB', peers: 'libvirt,tuned', storage: 'local' };
 const DEFAULTS = {
   quick: {
     ...COMMON,
@@ -31,7 +31,7 @@ const DEFAULTS = {
     disk: '128MiB',
     used: '32MiB',
     cached: '16MiB',
-    hot: '256KiB',
+    writes: '50',
     repetitions: '1',
   },
   whole: {
@@ -41,7 +41,8 @@ const DEFAULTS = {
     disk: '4GiB',
     used: '1536MiB',
     cached: '512MiB',
-    hot: '4MiB',
+    // QEMU's mirror gets ready only when the guest pauses for longer than a round trip.
+    writes: '5',
     repetitions: '5',
   },
 };
@@ -118,6 +119,7 @@ async function runAll(
   const workload = [
     `dwcp.fill=${RANDOM_PERCENT} dwcp.dirty=${writes * BLOCK_BYTES} dwcp.disk=${workBytes}`,
     `dwcp.disk-dirty=${writes * BLOCK_BYTES} dwcp.disk-cached=${parseBytes(settings.cached)}`,
+    'dwcp.disk-spans=1',
   ];
   const guest = await linuxMachine('disk', parseBytes(settings.size), workload.join(' '));
   const checkMs = (1000 * workBytes) / BLOCK_BYTES / writes;
@@ -164,8 +166,8 @@ async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskM
   return JSON.parse(stdout) as readonly DiskMove[];
 }
 
-function describeMove({ totalMs, wireBytes, downtimeMs }: DiskMove): string {
-  return `${formatFigure(totalMs / 1000)} s, ${formatBytes(wireBytes)}, downtime ${formatFigure(downtimeMs)} ms`;
+function describeMove({ totalMs, wireBytes, downtimeMs, writeGapMs }: DiskMove): string {
+  return `${formatFigure(totalMs / 1000)} s, ${formatBytes(wireBytes)}, downtime ${formatFigure(downtimeMs)} ms, write gap ${formatFigure(writeGapMs)} ms`;
 }
 
 function resultsOf(
@@ -176,24 +178,29 @@ function resultsOf(
 ): readonly BenchResult[] {
   const samples = (arm: Arm, figure: keyof DiskMove, move = 0): readonly number[] =>
     (runs.get(arm) ?? []).flatMap((moves) => moves[move]?.[figure] ?? []);
+  const paired = (peer: Peer, figure: keyof DiskMove) =>
+    pairwise(table[peer].name, samples('ours', figure), samples(peer, figure));
   const beside = (what: string, unit: string, figure: keyof DiskMove): BenchResult => {
-    const ours = samples('ours', figure);
-    const paired = (peer: Peer) => pairwise(table[peer].name, ours, samples(peer, figure));
-    const targets =
-      figure === 'downtimeMs'
-        ? [atMost('downtime in ms', MAX_DOWNTIME_MS, median(ours))]
-        : peers.map((peer) =>
-            atMost(`ratio to ${peer}`, table[peer].ratioMax, paired(peer).ratio.median),
-          );
-    return { ...sideResult(`${name}: ${what}`, unit, false, ours, peers.map(paired)), targets };
+    const others = peers.map((peer) => paired(peer, figure));
+    return sideResult(`${name}: ${what}`, unit, false, samples('ours', figure), others);
   };
+  const ratios = (figure: keyof DiskMove) =>
+    peers.map((peer) =>
+      atMost(`ratio to ${peer}`, table[peer].ratioMax, paired(peer, figure).ratio.median),
+    );
+  const downtime = atMost('downtime in ms', MAX_DOWNTIME_MS, median(samples('ours', 'downtimeMs')));
   const back = samples('ours', 'wireBytes', 1);
   const there = pairwise('dwcp, the way there', back, samples('ours', 'wireBytes'));
   const targets = [atMost('ratio to the way there', BACK_RATIO_MAX, there.ratio.median)];
   return [
-    beside('total', 'ms', 'totalMs'),
-    beside('on the link', 'bytes', 'wireBytes'),
-    beside('downtime', 'ms', 'downtimeMs'),
+    { ...beside('total', 'ms', 'totalMs'), targets: ratios('totalMs') },
+    { ...beside('on the link', 'bytes', 'wireBytes'), targets: ratios('wireBytes') },
+    { ...beside('downtime', 'ms', 'downtimeMs'), targets: [downtime] },
+    beside("longest gap between the running guest's writes", 'ms', 'writeGapMs'),
+    {
+      ...beside("the guest's writes during the move", 'writes/s', 'writesPerSec'),
+      higherIsBetter: true,
+    },
     { ...sideResult(`${name}: on the link, the way back`, 'bytes', false, back, [there]), targets },
   ];
 }

@@ -3,12 +3,12 @@ import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } f
 import { setTimeout as delay } from 'node:timers/promises';
 import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
 import type { LinuxGuest } from '../../src/cli/demo/linux-guest.ts';
-import type { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type { Wan } from '../lab/wan.ts';
 import { realFiles } from '../wan/guest-content.ts';
+import type { WriteSpan, WriteWatch } from './write-watch.ts';
 
 export type Arm = 'ours' | 'libvirt' | 'tuned';
 
@@ -30,6 +30,10 @@ export interface DiskMove {
   readonly downtimeMs: number;
   /** IP packets in both directions, as the source's kernel counts them. */
   readonly wireBytes: number;
+  /** The longest gap between two of the guest's writes while the guest runs. */
+  readonly writeGapMs: number;
+  /** The guest writes in sequence: waiting for the link would leave one write per round trip. */
+  readonly writesPerSec: number;
 }
 
 export const MAX_DOWNTIME_MS = 300;
@@ -59,20 +63,33 @@ export function argumentsWith({ guest }: DiskPlan, filename: string): readonly s
 
 export async function measure(
   { checkMs }: DiskPlan,
-  watch: TickWatch,
+  watch: WriteWatch,
   move: () => Promise<void>,
 ): Promise<DiskMove> {
   await watch.ready();
   watch.reset();
+  const firstSpan = watch.spans.length;
   const [bytesBefore, startedMs] = [linkBytes(), performance.now()];
   await move();
   const [wireBytes, totalMs] = [linkBytes() - bytesBefore, performance.now() - startedMs];
   const { operations } = watch.report();
+  // The span that is still open may hold the switch.
+  const endSpan = watch.spans.length + 1;
   await delay(checkMs);
   const after = watch.report();
   assert(after.invariantHeld, `the guest finds its memory and its disk: ${watch.fault}`);
   assert(after.operations > operations, 'the guest works after its move');
-  return { totalMs, wireBytes, downtimeMs: after.longestGapMs };
+  const writing = writingIn(watch.spans.slice(firstSpan, endSpan));
+  return { totalMs, wireBytes, downtimeMs: after.longestGapMs, ...writing };
+}
+
+function writingIn(spans: readonly WriteSpan[]): Pick<DiskMove, 'writeGapMs' | 'writesPerSec'> {
+  assert(spans.length > 0, 'the guest writes during its move');
+  const sum = (key: keyof WriteSpan): number => spans.reduce((all, span) => all + span[key], 0);
+  return {
+    writeGapMs: spans.reduce((most, { longestGapMs }) => Math.max(most, longestGapMs), 0),
+    writesPerSec: (1000 * sum('writes')) / sum('tookMs'),
+  };
 }
 
 /** The namespace of a lab's host has the link and loopback. */

@@ -2,12 +2,12 @@
 import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { killVm, launchVm, migrated, type VmHandle } from '../migration/qemu-vm.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
+import { WriteWatch } from './write-watch.ts';
 
 /** Nothing else listens in the namespace of the destination. */
 const PORTS = { disk: '10809', memory: '10810' };
@@ -27,7 +27,7 @@ export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
   truncateSync(copy, statSync(plan.image).size);
   const source = await launch(plan, 'a', plan.image);
   const target = await launch(plan, 'b', plan.isShared ? plan.image : copy);
-  const watch = new TickWatch([plan.folder]);
+  const watch = new WriteWatch([plan.folder]);
   try {
     return await measure(plan, watch, () => move(plan, source.qmp, target.qmp));
   } finally {

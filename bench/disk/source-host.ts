@@ -1,11 +1,11 @@
 /** One run of `bench disk-migration`, as a process on the source's host. Prints its moves as JSON. */
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, until } from '../migration/qemu-run.ts';
 import { cached, cacheOf } from '../wan/migration-run.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 import { moveByMirror } from './mirror.ts';
+import { WriteWatch } from './write-watch.ts';
 
 /** There with empty content caches, and back. */
 async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
@@ -16,7 +16,7 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
     hosts: { ...addresses, c: addresses.a },
     prefix: (node) => (node === 'b' ? enter.b : []),
   });
-  const watch = new TickWatch(cluster.dataDirs);
+  const watch = new WriteWatch(cluster.dataDirs);
   const move = (from: string, to: string): Promise<DiskMove> =>
     measure(plan, watch, async () => {
       const wishes = {
