@@ -33,6 +33,14 @@ const qemu = ['multifd_parser', 'stream_parser', 'stream_writer', 'token_reader'
   (name) => `native/qemu/${name}.cc`,
 );
 const relay = [...sources('native/qemu'), 'native/engine/local_socket.cc', ...memory];
+const transcoder = [
+  'native/engine/frame.cc',
+  ...sources('native/relay'),
+  ...qemu,
+  ...codec,
+  ...cache,
+  ...memory,
+];
 
 /** `-fsanitize=fuzzer` brings its own main; an artifact of a crash is kept beside the binary. */
 const runs = [
@@ -69,12 +77,7 @@ const runs = [
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/qemu_stream_fuzz.cc', ...qemu],
     seconds: 20,
-    args: (time) => {
-      // What a real QEMU wrote is where its mutations begin.
-      const corpus = join(out, 'qemu-corpus');
-      unpackStreams(corpus);
-      return [`-max_total_time=${time}`, '-max_len=60000', `-artifact_prefix=${out}/`, corpus];
-    },
+    args: (time) => fromRealStreams('qemu-corpus', time),
   },
   ...[
     ['qemu_relay_faults', 'address,undefined'],
@@ -103,10 +106,7 @@ const runs = [
   {
     name: 'transcoder_fuzz',
     sanitize: 'fuzzer,address,undefined',
-    files: [
-      ...['native/fuzz/transcoder_fuzz.cc', 'native/engine/frame.cc', ...sources('native/relay')],
-      ...[...qemu, ...codec, ...cache, ...memory],
-    ],
+    files: ['native/fuzz/transcoder_fuzz.cc', ...transcoder],
     seconds: 10,
     args: (time) => [
       `-max_total_time=${time}`,
@@ -114,6 +114,13 @@ const runs = [
       '-len_control=0',
       `-artifact_prefix=${out}/`,
     ],
+  },
+  {
+    name: 'transcoder_stream_fuzz',
+    sanitize: 'fuzzer,address,undefined',
+    files: ['native/fuzz/transcoder_stream_fuzz.cc', ...transcoder],
+    seconds: 10,
+    args: (time) => fromRealStreams('transcoder-corpus', time),
   },
   {
     name: 'codec_property',
@@ -195,6 +202,13 @@ function start(command, args, time) {
       });
     });
   });
+}
+
+/** The arguments of a fuzzer whose mutations begin with what a real QEMU wrote. */
+function fromRealStreams(folder, time) {
+  const corpus = join(out, folder);
+  unpackStreams(corpus);
+  return [`-max_total_time=${time}`, '-max_len=60000', `-artifact_prefix=${out}/`, corpus];
 }
 
 /** One piece length for all: a byte before each stream says how it is cut, and which of the two kinds it is. */

@@ -5,6 +5,7 @@
 
 #include <cassert>
 
+#include "fuzz/map_cache.h"
 #include "relay/transcoder.h"
 
 namespace {
@@ -16,18 +17,6 @@ using Bytes = std::vector<uint8_t>;
 constexpr uint32_t kSector = 512, kDiskSectors = 640;
 constexpr uint32_t kWrite = 1, kFlush = 3, kWriteZeroes = 6, kForcedWrite = 0x10001;
 constexpr int kTurnsMax = 2000;
-
-class MapCache final : public PageCache {
-  bool Read(const ContentHash& hash, uint8_t* out) override {
-    const auto found = pages_.find(hash);
-    if (found != pages_.end()) std::memcpy(out, found->second.data(), kPage);
-    return found != pages_.end();
-  }
-  void Keep(const ContentHash& hash, const uint8_t* page) override {
-    pages_[hash].assign(page, page + kPage);
-  }
-  std::map<ContentHash, Bytes> pages_;
-};
 
 class Scene {
  public:
