@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
+import type { MemoryRoad } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { VmHosts } from '../migration/qemu-run.ts';
@@ -15,9 +16,16 @@ import { LoadProcess, type SavedGuest } from './guest.ts';
 /** The content that the destination has seen before: nothing, another VM of the same image, or this very VM. */
 export type SeenBefore = 'nothing' | 'image' | 'vm';
 
+export interface AgentsArm {
+  readonly type: 'agents';
+  readonly road: MemoryRoad['road'];
+  readonly profile: TransferProfile;
+  readonly seen: SeenBefore;
+}
+
 /** `agents` is ours. */
 export type WanArm =
-  | { readonly type: 'agents'; readonly profile: TransferProfile; readonly seen: SeenBefore }
+  | AgentsArm
   | { readonly type: 'qemu'; readonly how: 'plain' }
   | { readonly type: 'qemu'; readonly how: 'xbzrle'; readonly cacheShare: number }
   | {
@@ -86,7 +94,7 @@ export async function moveByQemu(
 ): Promise<WanMove> {
   const { vm, hosts, folder, name, maxDowntimeMs } = options;
   const more = ['-incoming', 'defer'];
-  return await withSource(options, async (source, measured) => {
+  return await withSource(options, 'stream', async (source, measured) => {
     const target = await launchVm(vm, folder, `twin-${name}`, more, hosts.enterB);
     try {
       const uri = `tcp:${hosts.addressB}:${await freePort()}`;
@@ -140,10 +148,7 @@ async function configure(
 }
 
 /** A cluster of its own: nothing is left of earlier moves, in memory or on disk. */
-export async function moveByAgents(
-  options: WanRunOptions,
-  arm: WanArm & { type: 'agents' },
-): Promise<WanMove> {
+export async function moveByAgents(options: WanRunOptions, arm: AgentsArm): Promise<WanMove> {
   const { vm, sibling, hosts, addressA } = options;
   const cluster = await startDemoCluster({
     settings: { qemu: { ...vm.qemu }, link: { mode: 'internet' } },
@@ -153,13 +158,13 @@ export async function moveByAgents(
   });
   try {
     await linked(cluster);
-    if (arm.seen === 'nothing') return await moveInCluster(options, cluster, arm.profile);
+    if (arm.seen === 'nothing') return await moveInCluster(options, cluster, arm);
     const seen = arm.seen === 'vm' ? vm : sibling;
     assert(seen !== null, 'another VM of the image was saved');
     const before = { ...options, vm: seen, name: `${options.name}-before`, onShare: () => {} };
-    await moveInCluster(before, cluster, arm.profile);
+    await moveInCluster(before, cluster, arm);
     await cached(cluster, 'b');
-    return await moveInCluster(options, cluster, arm.profile);
+    return await moveInCluster(options, cluster, arm);
   } finally {
     await cluster.stop();
   }
@@ -188,19 +193,20 @@ export async function cached(cluster: DemoCluster, node: string): Promise<void> 
 async function moveInCluster(
   options: WanRunOptions,
   cluster: DemoCluster,
-  profile: TransferProfile,
+  { road, profile }: AgentsArm,
 ): Promise<WanMove> {
   const { vm, name, maxDowntimeMs } = options;
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
-  return await withSource(options, async (source, measured) => {
+  return await withSource(options, road, async (source, measured) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
     try {
       return await measured(async () => {
         const move = { to: 'b', verify: 'off', maxDowntimeMs, profile } as const;
-        await a.migrate(name, move, ({ remainingBytes }) => {
+        const receipt = await a.migrate(name, move, ({ remainingBytes }) => {
           options.onShare(1 - Math.min(1, remainingBytes / vm.memoryBytes));
         });
+        assert(receipt.memory === road, `the move took the planned road: ${receipt.memoryReason}`);
       });
     } finally {
       const guest = (await b.guests()).find((each) => each.name === name);
@@ -219,10 +225,11 @@ async function linked(cluster: DemoCluster): Promise<void> {
 /** Restores the saved guest for `work`, which passes its move to `measured` to be timed under load. */
 async function withSource(
   options: WanRunOptions,
+  road: MemoryRoad['road'],
   work: (source: VmHandle, measured: (move: Mover) => Promise<WanMove>) => Promise<WanMove>,
 ): Promise<WanMove> {
   const { vm, folder, name, enterClient } = options;
-  const source = await restoreVm(vm, folder, name);
+  const source = await restoreVm(vm, folder, name, road);
   const client = new LoadProcess(enterClient);
   try {
     return await work(source, (move) => measure(client, options, () => move(source)));

@@ -9,7 +9,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
-import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
@@ -30,9 +29,9 @@ import { chosen } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
 import { type GuestLan, withGuestLan } from './guest-lan.ts';
 import type { WanLabPlan, WanLabReport } from './migration-lab.ts';
-import type { LinkCount, SeenBefore, WanArm, WanMove } from './migration-run.ts';
+import type { AgentsArm, LinkCount, SeenBefore, WanArm, WanMove } from './migration-run.ts';
 
-const ALL_ARMS = 'ours,v1,plain,xbzrle,multifd-zstd,image,visit';
+const ALL_ARMS = 'ours,stream,v1,plain,xbzrle,multifd-zstd,image,visit';
 
 const DEFAULTS = {
   quick: {
@@ -119,13 +118,15 @@ function contenderOf(name: string, settings: Settings): Contender {
   const level = Number(settings.level);
   switch (name) {
     case 'ours':
-      return agents('dwcp, memory not compared', 'v3', 'nothing');
+      return agents('dwcp, memory not compared');
+    case 'stream':
+      return agents("dwcp, within QEMU's stream", { road: 'stream' });
     case 'v1':
-      return agents('dwcp v1: one stream, zstd level 3, no deltas', 'v1', 'nothing');
+      return agents('dwcp v1: one stream, zstd level 3, no deltas', { profile: 'v1' });
     case 'image':
-      return agents('dwcp, the destination has seen another VM of the image', 'v3', 'image');
+      return agents('dwcp, the destination has seen another VM of the image', { seen: 'image' });
     case 'visit':
-      return agents('dwcp, the destination has seen this VM', 'v3', 'vm');
+      return agents('dwcp, the destination has seen this VM', { seen: 'vm' });
     case 'plain':
       return { name: 'QEMU plain', arm: { type: 'qemu', how: 'plain' }, ratioMax: 0.5 };
     case 'xbzrle': {
@@ -141,8 +142,9 @@ function contenderOf(name: string, settings: Settings): Contender {
   }
 }
 
-function agents(name: string, profile: TransferProfile, seen: SeenBefore): Contender {
-  return { name, arm: { type: 'agents', profile, seen }, ratioMax: null };
+function agents(name: string, differences: Partial<AgentsArm> = {}): Contender {
+  const usual = { type: 'agents', road: 'direct', profile: 'v3', seen: 'nothing' } as const;
+  return { name, arm: { ...usual, ...differences }, ratioMax: null };
 }
 
 function wrong(setting: string, value: string, allowed: string): DwcpError {
