@@ -16,7 +16,7 @@ import type {
   WorkloadReport,
 } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
-import type { MoveCheck } from './ports/move-check.ts';
+import type { MoveCheck } from './ports/move.ts';
 import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
@@ -32,7 +32,7 @@ export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.t
 export type { GroupView } from './ports/group/ownership.ts';
 export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
-export type { MoveCheck } from './ports/move-check.ts';
+export type { MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';

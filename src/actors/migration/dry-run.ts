@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import type { MoveCheck } from '../../ports/move-check.ts';
+import type { MoveCheck } from '../../ports/move.ts';
 import { evenly, moveMs } from '../../protocols/forecast/duration.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
