@@ -7,7 +7,6 @@ import type { GroupChange, GroupMember, HostHealth } from './ports/group/group.t
 import type { GroupView } from './ports/group/ownership.ts';
 import type { SharedState } from './ports/group/shared-state.ts';
 import type {
-  DiskWishes,
   GuestHandle,
   GuestKind,
   MemoryRoad,
@@ -16,11 +15,10 @@ import type {
   WorkloadReport,
 } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
-import type { MoveCheck } from './ports/move.ts';
+import type { MigrateOptions, MoveCheck } from './ports/move.ts';
 import type { HostLimits, Placement } from './ports/placement.ts';
 import type { BulkRdmaCounters } from './ports/rdma.ts';
 import type { Flags } from './ports/rollout.ts';
-import type { TransferProfile } from './ports/transfer-profile.ts';
 import type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 import type { Fencing, Vms } from './ports/vms.ts';
 import type { DwcpError } from './util/errors.ts';
@@ -32,7 +30,7 @@ export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.t
 export type { GroupView } from './ports/group/ownership.ts';
 export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
-export type { MoveCheck } from './ports/move.ts';
+export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
@@ -258,31 +256,6 @@ export interface DwcpNode extends AsyncDisposable {
   reloadIdentity(): void;
   /** Pending calls end with `ERR_DWCP_CLOSED`. Guests keep running, and moves continue at the next start. */
   stop(): Promise<void>;
-}
-
-export interface MigrateOptions extends DiskWishes {
-  readonly to: string;
-  /** Default 300. */
-  readonly maxDowntimeMs?: number;
-  /**
-   * The longest downtime allowed when nothing else makes the move converge. The default is `maxDowntimeMs`,
-   * which is then never raised.
-   */
-  readonly maxDowntimeCeilingMs?: number;
-  /** The share of CPU time that the guest may lose so that the move converges, 0 to 99; default 0. */
-  readonly throttlePercentMax?: number;
-  /**
-   * Post-copy is the last resort for a QEMU move that does not converge: the guest runs at its destination before
-   * its memory is there. **Losing either host then loses the guest.** Memory is then not compared. QEMU's stream
-   * travels unencoded from the first round on. Default: the node's setting.
-   */
-  readonly allowPostcopy?: boolean;
-  /** Bytes per second on the link, while this migration runs; default that of the node. */
-  readonly maxBandwidth?: number;
-  /** When memory is compared. Default `after` the resume; `strict` compares before, which costs downtime. */
-  readonly verify?: 'after' | 'strict' | 'off';
-  /** The transfer profile for pages. `v1` is the baseline for measurements. Default `v3`. */
-  readonly profile?: TransferProfile;
 }
 
 export interface MigrationSession {

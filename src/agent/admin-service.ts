@@ -7,12 +7,10 @@ import {
   type sendUnaryData,
 } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
-import type { DwcpNode, GuestHandle, GuestStatus, LinkMode, MigrateOptions } from '../api.ts';
+import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../api.ts';
 import type { Credentials } from '../identity/credentials.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
 import { bestTracking } from '../native.ts';
-import type { DiskPolicy } from '../ports/hypervisor.ts';
-import type { TransferProfile } from '../ports/transfer-profile.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -21,7 +19,13 @@ import { toGrpcFailure } from './admin-error.ts';
 import { changeFromWire, membersToWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods } from './admin-methods.ts';
 import { AdminTls } from './admin-tls.ts';
-import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './admin-wire.ts';
+import {
+  migrateOptionsFromWire,
+  migrationToWire,
+  progressToWire,
+  receiptToWire,
+  statusToWire,
+} from './admin-wire.ts';
 import {
   forecastToWire,
   goalFromWire,
@@ -116,7 +120,7 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
       migrations: node.migrations().map(migrationToWire),
     })),
     checkMove: unary(adminMethods.checkMove, async (request) => {
-      const check = await node.checkMove(request.guest, migrateOptions(request));
+      const check = await node.checkMove(request.guest, migrateOptionsFromWire(request));
       return { ...check, disks: [...check.disks] };
     }),
     cancel: unary(adminMethods.cancel, async (request) => {
@@ -256,7 +260,7 @@ function streamMigration(
 ): void {
   try {
     const operator = authorize(call, options);
-    const session = options.node.migrate(call.request.guest, migrateOptions(call.request));
+    const session = options.node.migrate(call.request.guest, migrateOptionsFromWire(call.request));
     options.node.placement.attribute(session.id, operator);
     const progress = session.progress$.subscribe({
       next: (each) => {
@@ -282,23 +286,4 @@ function streamMigration(
   } catch (error) {
     call.emit('error', toGrpcFailure(error));
   }
-}
-
-/** Drops unset fields. The node validates the values. */
-function migrateOptions(request: dwcp.AdminMigrateRequest): MigrateOptions {
-  const { to, maxDowntimeMs, maxDowntimeCeilingMs, throttlePercentMax } = request;
-  const { maxBandwidth, verify, profile, allowPostcopy, disks, diskChoices, overwriteDisks } =
-    request;
-  return {
-    to,
-    ...(maxDowntimeMs === 0 ? {} : { maxDowntimeMs }),
-    ...(maxDowntimeCeilingMs === 0 ? {} : { maxDowntimeCeilingMs }),
-    ...(throttlePercentMax === 0 ? {} : { throttlePercentMax }),
-    ...(allowPostcopy ? { allowPostcopy } : {}),
-    ...(maxBandwidth === 0 ? {} : { maxBandwidth }),
-    ...(verify === '' ? {} : { verify: verify as NonNullable<MigrateOptions['verify']> }),
-    ...(profile === '' ? {} : { profile: profile as TransferProfile }),
-    ...(disks === '' ? {} : { disks: disks as DiskPolicy }),
-    ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
-  };
 }

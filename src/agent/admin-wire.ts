@@ -6,6 +6,7 @@ import type {
   GroupView,
   GuestStatus,
   LinkModeChange,
+  MigrateOptions,
   MigrationProgress,
   MigrationReceipt,
   MigrationStatus,
@@ -119,6 +120,16 @@ function ownerFromWire(wire: dwcp.AdminOwner.$Properties): VmOwner {
     owner: wire.owner ?? '',
     epoch: wire.epoch ?? 0,
     movingTo: wire.movingTo || null,
+  };
+}
+
+/** The request's fields have the names of the options; 0, false and empty mean unset. The node checks the values. */
+export function migrateOptionsFromWire(wire: dwcp.AdminMigrateRequest): MigrateOptions {
+  const { guest: _guest, to, diskChoices, overwriteDisks, ...scalars } = wire;
+  return {
+    to,
+    ...Object.fromEntries(Object.entries(scalars).filter(([, value]) => value)),
+    ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
   };
 }
 

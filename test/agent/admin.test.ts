@@ -11,7 +11,7 @@ import {
   type AdminServiceOptions,
   startAdminService,
 } from '../../src/agent/admin-service.ts';
-import type { MigrationProgress } from '../../src/api.ts';
+import type { MigrateOptions, MigrationProgress } from '../../src/api.ts';
 import {
   type Authority,
   createAuthority,
@@ -96,6 +96,28 @@ test('a migration streams its progress and ends with the receipt', async () => {
   assert.equal(seen.length, 1);
   assert.deepEqual(seen[0]?.etaMs, STATUS.etaMs);
   assert.deepEqual(node.calls, [['migrate', 'vm1', { to: 'b', maxDowntimeMs: 50 }]]);
+});
+
+test('every option of a move reaches the node as it was given, and an empty one not at all', async () => {
+  const all: Required<MigrateOptions> = {
+    to: 'b',
+    maxDowntimeMs: 50,
+    maxDowntimeCeilingMs: 900,
+    throttlePercentMax: 60,
+    allowPostcopy: true,
+    maxBandwidth: 2 ** 33,
+    verify: 'strict',
+    profile: 'v1',
+    disks: 'auto',
+    diskChoices: { vda: '/images/vda' },
+    overwriteDisks: true,
+  };
+  const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
+  await asked(operator, async (client) => {
+    for (const options of [all, empty]) await client.migrate('vm1', options, () => {});
+  });
+  const arrived = node.calls.map((call) => call[2]);
+  assert.deepEqual(arrived, [all, { to: 'b' }]);
 });
 
 test('a failed migration arrives as its own coded error with its hint', async () => {

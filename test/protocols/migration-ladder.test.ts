@@ -287,7 +287,7 @@ describe('a source on the ladder', () => {
         slowed ||= help.type === 'throttle';
         return help.type === 'throttle' ? succeeded(undefined) : UNSUPPORTED;
       },
-      ladder: { throttlePercentMax: 50, maxDowntimeCeilingMs: 300 },
+      asked: { throttlePercentMax: 50, maxDowntimeCeilingMs: 300 },
     });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'moved');

@@ -2,10 +2,7 @@
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
-import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import { type DestinationBeginning, nameOf } from '../../protocols/migration/destination.ts';
-import type { LadderOptions } from '../../protocols/migration/ladder.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorRef, SpawnOptions } from '../host/system.ts';
 import type { GuestTable } from '../node/guests.ts';
@@ -15,7 +12,7 @@ import type { NodeActorOptions } from '../node/options.ts';
 import { destinationSession } from './destination.ts';
 import { askedId } from './new-id.ts';
 import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
-import { type SourceSessionResult, sourceSession } from './source.ts';
+import { type SourceSessionResult, type SourceSpec, sourceSession } from './source.ts';
 
 export interface Session {
   readonly migrationId: string;
@@ -25,22 +22,6 @@ export interface Session {
   readonly ref: ActorRef<SessionCommand>;
   /** A source whose rounds an earlier process began. */
   readonly isResumed: boolean;
-  readonly done: Completion<MigrationReceipt> | null;
-}
-
-export interface SourceSpec {
-  readonly terms: MigrationTerms;
-  readonly to: string;
-  readonly guest: Guest | null;
-  readonly reference: Guest['reference'];
-  readonly profile: TransferProfile;
-  readonly isRestored: boolean;
-  readonly isPostcopy?: boolean;
-  readonly isResumed: boolean;
-  readonly isVerifyAsked?: boolean;
-  readonly ladder?: Omit<LadderOptions, 'maxDowntimeMs'>;
-  /** A destination that is full does not end the move. */
-  readonly mayWait?: boolean;
   readonly done: Completion<MigrationReceipt> | null;
 }
 
@@ -118,7 +99,7 @@ export class SessionTable {
     this.#sessions.get(migrationId)?.ref.tell({ type: 'news', news });
   }
 
-  spawnSource(spec: SourceSpec, context: NodeContext): void {
+  spawnSource(spec: SourceSpec, context: NodeContext, done: Session['done'] = null): void {
     const { migrationId, guestName } = spec.terms;
     this.expectNoMore(askedId(migrationId));
     const managed = this.#guests.get(guestName);
@@ -139,8 +120,8 @@ export class SessionTable {
       side: 'source',
       guestName,
       ref: this.#watched(migrationId, spawned, context),
-      isResumed: spec.isResumed,
-      done: spec.done,
+      isResumed: spec.isResumed ?? false,
+      done,
     });
   }
 

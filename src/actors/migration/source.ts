@@ -10,10 +10,10 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../ports/hypervisor.ts';
-import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
-import type { LadderHelp, LadderOptions } from '../../protocols/migration/ladder.ts';
+import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
+import type { PlainOperation, SourceMove } from '../../protocols/migration/source/types.ts';
 import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import {
   type SourceEffect,
@@ -42,22 +42,16 @@ import {
 } from './shell.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
-export interface SourceSessionOptions extends SessionParts {
-  readonly terms: MigrationTerms;
-  readonly from: string;
-  readonly to: string;
+export interface SourceSpec extends SourceMove {
   /** Null when the process behind a fence record is gone: then there is only a record to settle. */
   readonly guest: Guest | null;
-  readonly reference: Guest['reference'];
-  readonly link: SessionLink | null;
-  readonly profile: TransferProfile;
-  readonly isRestored: boolean;
-  readonly isPostcopy?: boolean;
-  readonly isResumed: boolean;
-  readonly isVerifyAsked?: boolean;
   /** A destination that is full does not end the move. */
   readonly mayWait?: boolean;
-  readonly ladder?: Omit<LadderOptions, 'maxDowntimeMs'>;
+}
+
+export interface SourceSessionOptions extends SourceSpec, SessionParts {
+  readonly from: string;
+  readonly link: SessionLink | null;
   /** Bytes per second that the link lets through right now; 0 is unlimited. */
   readonly maxBandwidth: () => number;
   readonly publish: (status: SessionStatus) => void;
@@ -118,24 +112,11 @@ export class SourceSession {
   #isPeerFull = false;
 
   constructor(options: SourceSessionOptions, context: ActorContext<SourceMessage>) {
-    const { terms, from, to, reference, link, isRestored, isResumed, isPostcopy = false } = options;
+    const { terms, from, link, isRestored, isResumed } = options;
     this.#options = options;
     this.#startedAtUs = context.nowUs();
     this.#shell = new MigrationShell(terms.migrationId, link, options);
-    const fence = { reference };
-    const linkIsUp = link !== null;
-    this.#machine = new SourceMachine({
-      terms,
-      self: from,
-      to,
-      fence,
-      linkIsUp,
-      isRestored,
-      isResumed,
-      isPostcopy,
-      isVerifyAsked: options.isVerifyAsked ?? false,
-      ...(options.ladder === undefined ? {} : { ladder: options.ladder }),
-    });
+    this.#machine = new SourceMachine({ ...options, self: from, linkIsUp: link !== null });
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(options.guest, context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
@@ -257,7 +238,7 @@ export class SourceSession {
 
   #perform(effect: SourceEffect, context: ActorContext<SourceMessage>): void {
     const outgoing = this.#outgoing;
-    const done = (operation: SimpleOperation): Completion<void> =>
+    const done = (operation: PlainOperation): Completion<void> =>
       context.completion((outcome) => toInput({ type: 'done', operation, outcome }));
     switch (effect.type) {
       case 'openOutgoing':
@@ -330,7 +311,7 @@ export class SourceSession {
   }
 
   #open(endpoint: IncomingEndpoint, context: ActorContext<SourceMessage>): void {
-    const { guest, terms, profile, isVerifyAsked } = this.#options;
+    const { guest, terms, asked } = this.#options;
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',
@@ -344,7 +325,7 @@ export class SourceSession {
       return context.effect(() => opening(failed(new DwcpError('ERR_DWCP_CLOSED', 'link lost'))));
     }
     const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
-    const mayThrottle = (this.#options.ladder?.throttlePercentMax ?? 0) > 0;
+    const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
     const limits = { maxDowntimeMs, mayThrottle, mayPostcopy: terms.allowPostcopy };
     const launch = JSON.parse(terms.launchJson) as GuestDescription['launch'];
     const options = {
@@ -352,8 +333,8 @@ export class SourceSession {
       epoch,
       migrationId,
       ...limits,
-      comparesAfter: terms.verify === 'after' && !mayCompareBefore(terms, isVerifyAsked),
-      profile,
+      comparesAfter: terms.verify === 'after' && !mayCompareBefore(this.#options),
+      profile: asked?.profile ?? 'v3',
       endpoint,
       disks,
       launch,
@@ -372,7 +353,7 @@ export class SourceSession {
     if (help.type === 'throttle') {
       return context.effect(() => opened(outgoing).throttle(help.percent, done));
     }
-    if (this.#options.profile === 'v1') {
+    if (this.#options.asked?.profile === 'v1') {
       const what = 'profile v1 has one stream and one way to encode';
       return context.effect(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
     }
@@ -532,8 +513,6 @@ function movedDisks(
     return { name, sizeBytes, usedBytes, file, wireBytes, verified: compared?.isEqual ?? null };
   });
 }
-
-type SimpleOperation = 'fence' | 'abortGuest' | 'unfence' | 'postcopy' | 'release';
 
 /** From here on the guest runs somewhere again, and its source's counters stand still. */
 const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([

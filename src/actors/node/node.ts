@@ -288,20 +288,8 @@ export class NodeState {
   #settleFence({ record, guest }: Recovery['fences'][number], context: NodeContext): void {
     const { migrationId, guestName, epoch, reference, to, postcopy } = record;
     const terms = { ...UNKNOWN_TERMS, migrationId, guestName, epoch, guestKind: reference.kind };
-    this.#sessions.spawnSource(
-      {
-        terms,
-        to,
-        guest,
-        reference,
-        profile: 'v3',
-        isPostcopy: postcopy,
-        isRestored: true,
-        isResumed: false,
-        done: null,
-      },
-      context,
-    );
+    const spec = { terms, to, guest, reference, isRestored: true, isPostcopy: postcopy };
+    this.#sessions.spawnSource(spec, context);
   }
 
   /** An earlier agent received part of the guest, and the source may continue. */
@@ -317,19 +305,7 @@ export class NodeState {
     const { to, terms, reference } = record;
     // The move's own limit was not stored, so the host's default applies.
     this.#bandwidth.setMigration(terms.migrationId, to, this.#options.migrationBandwidth ?? 0);
-    this.#sessions.spawnSource(
-      {
-        terms,
-        to,
-        guest,
-        reference,
-        profile: 'v3',
-        isRestored: false,
-        isResumed: true,
-        done: null,
-      },
-      context,
-    );
+    this.#sessions.spawnSource({ terms, to, guest, reference, isResumed: true }, context);
   }
 
   /** An earlier process held all of a guest, and its source was fenced. */

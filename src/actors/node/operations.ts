@@ -59,7 +59,7 @@ export class Operations {
     // Cancelled meanwhile.
     if (begun === null) return;
     const { command } = begun;
-    const { guestName, options, done } = command;
+    const { guestName, options, mayWait = false, done } = command;
     const { to } = options;
     const refusal = admission.refusalToSend(guestName, to);
     const managed = guests.get(guestName);
@@ -77,27 +77,8 @@ export class Operations {
     const { reference } = guest;
     const { flags } = this.#parts.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
-    const ladder = {
-      maxDowntimeCeilingMs: options.maxDowntimeCeilingMs ?? terms.maxDowntimeMs,
-      throttlePercentMax: options.throttlePercentMax ?? 0,
-      mayPostcopy: terms.allowPostcopy,
-    };
-    sessions.spawnSource(
-      {
-        terms,
-        to,
-        guest,
-        reference,
-        profile,
-        ladder,
-        isRestored: false,
-        isResumed: false,
-        done,
-        mayWait: command.mayWait === true,
-        isVerifyAsked: options.verify !== undefined,
-      },
-      context,
-    );
+    const asked = { ...options, profile };
+    sessions.spawnSource({ terms, to, guest, reference, asked, mayWait }, context, done);
   }
 
   release(name: string, done: Completion<void>, context: NodeContext): void {

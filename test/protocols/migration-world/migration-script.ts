@@ -5,13 +5,10 @@ import type {
   GuestReference,
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
+import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { DestinationEffect } from '../../../src/protocols/migration/destination.ts';
 import type { LadderHelp } from '../../../src/protocols/migration/ladder.ts';
-import type {
-  SourceEffect,
-  SourceInput,
-  SourceOptions,
-} from '../../../src/protocols/migration/source.ts';
+import type { SourceEffect, SourceInput } from '../../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, type Outcome } from '../../../src/util/errors.ts';
 import type { MigrationWorld } from './migration-world.ts';
@@ -28,7 +25,7 @@ export interface WorldOptions {
   readonly roundReport?: (round: number) => RoundReport;
   /** What becomes of a step of the ladder; without it, it is done. */
   readonly helped?: (help: LadderHelp) => Outcome<void>;
-  readonly ladder?: SourceOptions['ladder'];
+  readonly asked?: Partial<MigrateOptions>;
   /** The guest stood still before anybody stopped it. */
   readonly isHeld?: boolean;
   /** The guest does not converge, and may be moved by post-copy. */
@@ -60,12 +57,6 @@ export const REFERENCE: GuestReference = {
 };
 export const GONE: DwcpError = new DwcpError('ERR_DWCP_GUEST_FAILED', 'its process is gone');
 
-/** Of a guest that rounds never bring closer. */
-export const POSTCOPY_LADDER: NonNullable<WorldOptions['ladder']> = {
-  maxDowntimeCeilingMs: 300,
-  throttlePercentMax: 0,
-  mayPostcopy: true,
-};
 export const STALLED: RoundReport = {
   sentPages: 100,
   remainingBytes: 2 ** 40,

@@ -9,13 +9,7 @@ import {
 import type { FenceRecord } from '../../../src/protocols/migration/types.ts';
 import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
-import {
-  GONE,
-  POSTCOPY_LADDER,
-  REFERENCE,
-  STALLED,
-  type WorldOptions,
-} from './migration-script.ts';
+import { GONE, REFERENCE, STALLED, type WorldOptions } from './migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';
 
 const ABORT: OwnershipCommand = {
@@ -86,12 +80,11 @@ export class SourceSide {
       isPostcopy: isRestored && (fence?.postcopy ?? false),
       self: 'a',
       to: 'b',
-      fence: { reference: REFERENCE },
+      reference: REFERENCE,
       linkIsUp,
       isRestored,
       isResumed: this.#isResumed,
-      ...(this.#options.ladder === undefined ? {} : { ladder: this.#options.ladder }),
-      ...(this.#options.postcopy === true ? { ladder: POSTCOPY_LADDER } : {}),
+      asked: { to: 'b', ...this.#options.asked },
     });
   }
 

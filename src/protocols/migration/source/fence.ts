@@ -22,7 +22,7 @@ export function guestFenced(state: SourceState, outcome: Outcome<void>): void {
 }
 
 function persistFence(state: SourceState): void {
-  const { terms, to, fence: guest } = state.options;
+  const { terms, to, reference } = state.options;
   const { migrationId, guestName, epoch } = terms;
   state.enter('fencePersisting', 'noting durably that the source gave the guest up');
   state.busy = 'persistFence';
@@ -32,7 +32,7 @@ function persistFence(state: SourceState): void {
     key: recordKey('fence', migrationId),
     record: {
       kind: 'fence',
-      value: { ...guest, migrationId, guestName, to, epoch, postcopy: state.isPostcopy },
+      value: { reference, migrationId, guestName, to, epoch, postcopy: state.isPostcopy },
     },
   });
 }

@@ -81,8 +81,8 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   state.busy = null;
   if (outcome.ok) state.isOpen = true;
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
-  const { terms, isVerifyAsked } = state.options;
-  if (isBefore && mayCompareBefore(terms, isVerifyAsked)) state.verify = 'strict';
+  const isVerifyAsked = state.options.asked?.verify !== undefined;
+  if (isBefore && mayCompareBefore(state.options)) state.verify = 'strict';
   state.isBeyondComparison = isBefore && state.verify === 'after' && !isVerifyAsked;
   // An earlier `written` belonged to another stream.
   state.isWritten = false;
@@ -101,14 +101,14 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
  * migration merely ends with this agent.
  */
 function noteOutgoing(state: SourceState): void {
-  const { terms, to, fence: guest } = state.options;
+  const { terms, to, reference } = state.options;
   if (!outlivesAgents(terms) || state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = true;
   state.emit({
     type: 'persist',
     token: 'outgoing',
     key: recordKey('outgoing', terms.migrationId),
-    record: { kind: 'outgoing', value: { ...guest, to, terms } },
+    record: { kind: 'outgoing', value: { reference, to, terms } },
   });
 }
 

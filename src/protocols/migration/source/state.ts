@@ -120,12 +120,16 @@ export class SourceState {
     this.options = options;
     this.linkIsUp = options.linkIsUp;
     this.isPostcopy = options.isPostcopy ?? false;
-    const { maxDowntimeMs, verify } = options.terms;
-    this.verify = verify;
-    const plain = { maxDowntimeCeilingMs: maxDowntimeMs, throttlePercentMax: 0 };
-    this.ladder = new ConvergenceLadder({ ...plain, ...options.ladder, maxDowntimeMs });
-    this.stretches = stretchesOf(options.terms);
-    this.pageCount = pageCountOf(options.terms);
+    const { terms, asked } = options;
+    this.verify = terms.verify;
+    this.ladder = new ConvergenceLadder({
+      maxDowntimeMs: terms.maxDowntimeMs,
+      maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? terms.maxDowntimeMs,
+      throttlePercentMax: asked?.throttlePercentMax ?? 0,
+      mayPostcopy: asked !== undefined && terms.allowPostcopy,
+    });
+    this.stretches = stretchesOf(terms);
+    this.pageCount = pageCountOf(terms);
     this.differentIn = this.stretches.map(() => 0);
   }
 

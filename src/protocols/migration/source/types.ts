@@ -4,8 +4,9 @@ import type {
   OutgoingMigration,
   RoundReport,
 } from '../../../ports/hypervisor.ts';
+import type { MigrateOptions } from '../../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import type { LadderHelp, LadderOptions } from '../ladder.ts';
+import type { LadderHelp } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../types.ts';
 
 export type SourcePhase =
@@ -136,20 +137,22 @@ export interface Verification {
   readonly disks: readonly { readonly name: string; readonly isEqual: boolean | null }[];
 }
 
-export interface SourceOptions {
+/** A move as its source's node knows it, from an operator or from a record. */
+export interface SourceMove {
   readonly terms: MigrationTerms;
-  readonly self: string;
   readonly to: string;
-  readonly fence: Pick<FenceRecord, 'reference'>;
-  readonly linkIsUp: boolean;
-  /** The user chose `terms.verify`. Otherwise the mode is a default that may be adjusted. */
-  readonly isVerifyAsked?: boolean;
+  readonly reference: FenceRecord['reference'];
+  /** The operator's options. A move from a record has none: no throttle, no extra downtime and no post-copy. */
+  readonly asked?: MigrateOptions;
   /** A fence record was found at start: everything before it happened in an earlier process. */
-  readonly isRestored: boolean;
+  readonly isRestored?: boolean;
   /** The restored fence record belongs to a post-copy. */
   readonly isPostcopy?: boolean;
   /** An outgoing record was found at start: the rounds of an earlier process continue. */
   readonly isResumed?: boolean;
-  /** The ladder's limits; absent: no throttle, no extra downtime and no post-copy. */
-  readonly ladder?: Omit<LadderOptions, 'maxDowntimeMs'>;
+}
+
+export interface SourceOptions extends SourceMove {
+  readonly self: string;
+  readonly linkIsUp: boolean;
 }

@@ -8,12 +8,12 @@ import {
   DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
   type MigrationMessage,
-  type MigrationTerms,
 } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
 import { release, resumeRelease } from './settlement.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
+import type { SourceMove } from './types.ts';
 
 /** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
 const VERIFY_TIMEOUT_US = 120_000_000;
@@ -24,10 +24,10 @@ const COMPARED_BYTES_PER_MS = 500_000;
 const COMPARISON_SHARE = 0.5;
 
 /** Whether the default comparison may run during the downtime, for guests that allow none later. */
-export function mayCompareBefore(terms: MigrationTerms, isVerifyAsked: boolean = false): boolean {
+export function mayCompareBefore({ terms, asked }: SourceMove): boolean {
   const lastsMs = terms.memoryBytes / COMPARED_BYTES_PER_MS;
   const fits = lastsMs <= terms.maxDowntimeMs * COMPARISON_SHARE;
-  return terms.verify === 'after' && !isVerifyAsked && fits;
+  return terms.verify === 'after' && asked?.verify === undefined && fits;
 }
 
 export function startStrictVerification(state: SourceState): void {
