@@ -31,7 +31,7 @@ import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
-import { type AdminMethod, adminMethods } from './admin-methods.ts';
+import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
 import {
   type AgentStatus,
   guestFromWire,
@@ -56,11 +56,6 @@ export interface AdminClientOptions {
   readonly identity: NodeIdentity;
   /** Node id that the agent's certificate must carry; null accepts any node of our authority. */
   readonly expectedNode: string | null;
-}
-
-interface Message {
-  encode(message: never): { finish(): Uint8Array };
-  decode(bytes: Uint8Array): object;
 }
 
 export class AdminClient {
@@ -211,10 +206,7 @@ export class AdminClient {
       path,
       requestSerialize,
       responseDeserialize,
-      {
-        guest,
-        ...options,
-      },
+      { guest, ...options },
     );
     return new Promise((resolve, reject) => {
       let receipt: MigrationReceipt | null = null;
@@ -233,7 +225,7 @@ export class AdminClient {
     this.#client.close();
   }
 
-  #call<Q extends Message, A extends Message>(
+  #call<Q extends MessageClass, A extends MessageClass>(
     method: AdminMethod<Q, A>,
     request: Parameters<Q['encode']>[0],
   ): Promise<ReturnType<A['decode']>> {

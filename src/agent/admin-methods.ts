@@ -2,7 +2,7 @@
 import { dwcp } from '#wire';
 
 /** The interface that the generated message classes share. */
-interface MessageClass {
+export interface MessageClass {
   encode(message: never): { finish(): Uint8Array };
   decode(bytes: Uint8Array): object;
 }

@@ -5,6 +5,7 @@ import {
   type ServerUnaryCall,
   type ServerWritableStream,
   type sendUnaryData,
+  type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../api.ts';
@@ -17,7 +18,7 @@ import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { toGrpcFailure } from './admin-error.ts';
 import { changeFromWire, membersToWire } from './admin-group.ts';
-import { type AdminMethod, adminMethods } from './admin-methods.ts';
+import { type AdminMethods, adminMethods } from './admin-methods.ts';
 import { AdminTls } from './admin-tls.ts';
 import {
   migrateOptionsFromWire,
@@ -79,28 +80,38 @@ function listenError(listen: HostPort, cause: Error): DwcpError {
   );
 }
 
+type MigrateCall = ServerWritableStream<dwcp.AdminMigrateRequest, object>;
+type Reply<K extends keyof AdminMethods> = Parameters<AdminMethods[K]['responseSerialize']>[0];
+
+/** The methods with a single reply. The operator's name comes from the certificate, never from the request. */
+type Answers = {
+  readonly [K in Exclude<keyof AdminMethods, 'migrate'>]: (
+    request: ReturnType<AdminMethods[K]['requestDeserialize']>,
+    operator: string,
+  ) => Reply<K> | Promise<Reply<K>>;
+};
+
 function addHandlers(server: Server, options: AdminServiceOptions): void {
-  const { node } = options;
-  const startedMs = performance.now();
-  // The operator's name comes from the certificate, never from the request.
-  const unary = <Q extends Message, A extends Message>(
-    _method: AdminMethod<Q, A>,
-    answer: (
-      request: ReturnType<Q['decode']>,
-      operator: string,
-    ) => Parameters<A['encode']>[0] | Promise<Parameters<A['encode']>[0]>,
-  ) => {
-    return (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
-      answerOnce(call, options, (operator) =>
-        answer(call.request as ReturnType<Q['decode']>, operator),
-      ).then(
-        (value) => reply(null, value as object),
+  const handlers: UntypedServiceImplementation = {
+    migrate: (call: MigrateCall) => streamMigration(call, options),
+  };
+  for (const [name, answer] of Object.entries(answersOf(options))) {
+    handlers[name] = (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
+      const answered = async () => answer(call.request as never, authorize(call, options));
+      answered().then(
+        (value) => reply(null, value),
         (error: unknown) => reply(toGrpcFailure(error)),
       );
     };
-  };
-  server.addService(adminMethods as never, {
-    status: unary(adminMethods.status, () =>
+  }
+  server.addService(adminMethods as never, handlers);
+}
+
+function answersOf(options: AdminServiceOptions): Answers {
+  const { node } = options;
+  const startedMs = performance.now();
+  return {
+    status: () =>
       statusToWire({
         node: node.id,
         ...node.address,
@@ -114,24 +125,23 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
         warnings: node.warnings(),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
       }),
-    ),
-    listGuests: unary(adminMethods.listGuests, () => ({ guests: [...node.guests()] })),
-    listMigrations: unary(adminMethods.listMigrations, () => ({
+    listGuests: () => ({ guests: [...node.guests()] }),
+    listMigrations: () => ({
       migrations: node.migrations().map(migrationToWire),
-    })),
-    checkMove: unary(adminMethods.checkMove, async (request) => {
+    }),
+    checkMove: async (request) => {
       const check = await node.checkMove(request.guest, migrateOptionsFromWire(request));
       return { ...check, disks: [...check.disks] };
-    }),
-    cancel: unary(adminMethods.cancel, async (request) => {
+    },
+    cancel: async (request) => {
       await node.cancel(request.migrationId);
       return {};
-    }),
-    claim: unary(adminMethods.claim, async (request, operator) => {
+    },
+    claim: async (request, operator) => {
       const { epoch, resumed } = await node.claim(request.guest, operator);
       return { epoch, resumed };
-    }),
-    setMaxBandwidth: unary(adminMethods.setMaxBandwidth, (request) => {
+    },
+    setMaxBandwidth: (request) => {
       if (!node.peers().some((peer) => peer.id === request.peer)) {
         throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no peer "${request.peer}"`, {
           hint: '"dwcp status" lists the peers of this agent.',
@@ -139,96 +149,67 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
       }
       node.setMaxBandwidth(request.peer, request.bytesPerSec);
       return {};
-    }),
-    limitMigration: unary(adminMethods.limitMigration, async (request) => {
+    },
+    limitMigration: async (request) => {
       await node.setMigrationBandwidth(request.migrationId, request.bytesPerSec);
       return {};
-    }),
-    setLinkMode: unary(adminMethods.setLinkMode, async (request) => {
+    },
+    setLinkMode: async (request) => {
       await node.setLinkMode(request.peer, request.policy as LinkMode | 'auto');
       return {};
-    }),
-    listGroup: unary(adminMethods.listGroup, () => membersToWire(node.groupMembers())),
-    joinGroup: unary(adminMethods.joinGroup, async ({ host, port }) =>
-      membersToWire(await node.joinGroup({ host, port })),
-    ),
-    changeGroup: unary(adminMethods.changeGroup, async (request) =>
-      membersToWire(await node.changeGroup(changeFromWire(request))),
-    ),
-    startGuest: unary(adminMethods.startGuest, async (request) => {
+    },
+    listGroup: () => membersToWire(node.groupMembers()),
+    joinGroup: async ({ host, port }) => membersToWire(await node.joinGroup({ host, port })),
+    changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
+    startGuest: async (request) => {
       const handle = options.makeGuest(request.kind, request.name, request.optionsJson);
       return guestOf(node, await node.adopt(handle));
-    }),
-    releaseGuest: unary(adminMethods.releaseGuest, async (request) => {
+    },
+    releaseGuest: async (request) => {
       await node.release(request.guest);
       return {};
-    }),
-    proposePlan: unary(adminMethods.proposePlan, async (goal) => {
-      return planToWire(await node.placement.propose(goalFromWire(goal)));
-    }),
-    runPlan: unary(adminMethods.runPlan, async ({ id }, operator) => {
-      return planToWire(await node.placement.run(id, operator));
-    }),
-    stopPlan: unary(adminMethods.stopPlan, async ({ id }) => {
-      return planToWire(await node.placement.stop(id));
-    }),
-    listPlans: unary(adminMethods.listPlans, () => ({
+    },
+    proposePlan: async (goal) => planToWire(await node.placement.propose(goalFromWire(goal))),
+    runPlan: async ({ id }, operator) => planToWire(await node.placement.run(id, operator)),
+    stopPlan: async ({ id }) => planToWire(await node.placement.stop(id)),
+    listPlans: () => ({
       plans: node.placement.plans().map(planToWire),
-    })),
-    listMoves: unary(adminMethods.listMoves, async () => movesToWire(await node.placement.moves())),
-    explainVm: unary(adminMethods.explainVm, async ({ vm }) => ({
+    }),
+    listMoves: async () => movesToWire(await node.placement.moves()),
+    explainVm: async ({ vm }) => ({
       verdicts: (await node.placement.explain(vm)).map(verdictToWire),
-    })),
-    defineVm: unary(adminMethods.defineVm, async ({ vm, specJson }) => {
+    }),
+    defineVm: async ({ vm, specJson }) => {
       await node.vms.define(vm, specFromWire(specJson));
       return {};
-    }),
-    listDefinedVms: unary(adminMethods.listDefinedVms, async () => ({
+    },
+    listDefinedVms: async () => ({
       json: JSON.stringify(await node.vms.list()),
-    })),
-    startVm: unary(adminMethods.startVm, ({ vm, host }) =>
-      node.vms.start(vm, host ? { host } : {}),
-    ),
-    stopVm: unary(adminMethods.stopVm, ({ vm, force }) => node.vms.stop(vm, { force })),
-    setVmRules: unary(adminMethods.setVmRules, async ({ vm, rulesJson }) => {
+    }),
+    startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
+    stopVm: ({ vm, force }) => node.vms.stop(vm, { force }),
+    setVmRules: async ({ vm, rulesJson }) => {
       await node.placement.setRules(vm, rulesFromWire(rulesJson));
       return {};
-    }),
-    listForecasts: unary(adminMethods.listForecasts, () => ({
+    },
+    listForecasts: () => ({
       forecasts: node.placement.forecasts().map(forecastToWire),
-    })),
-    listVmRules: unary(adminMethods.listVmRules, () => ({
+    }),
+    listVmRules: () => ({
       rules: [...node.placement.rules()].map(([vm, rules]) => {
         return { vm, rulesJson: JSON.stringify(rules) };
       }),
-    })),
-    openPage: unary(adminMethods.openPage, (_request, operator) => {
+    }),
+    openPage: (_request, operator) => {
       if (options.openPage !== undefined) return { url: options.openPage(operator) };
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} has no web page`);
-    }),
-    rollout: unary(adminMethods.rollout, ({ orderJson }, operator) =>
-      answerRollout(node.flags, orderJson, operator),
-    ),
-    migrate: (call: ServerWritableStream<dwcp.AdminMigrateRequest, object>) =>
-      streamMigration(call, options),
-  });
-}
-
-interface Message {
-  encode(message: never): { finish(): Uint8Array };
-  decode(bytes: Uint8Array): object;
-}
-
-async function answerOnce(
-  call: ServerUnaryCall<object, object>,
-  options: AdminServiceOptions,
-  answer: (operator: string) => unknown,
-): Promise<unknown> {
-  return answer(authorize(call, options));
+    },
+    rollout: ({ orderJson }, operator) => answerRollout(node.flags, orderJson, operator),
+  };
 }
 
 function authorize(
-  call: ServerUnaryCall<object, object> | ServerWritableStream<dwcp.AdminMigrateRequest, object>,
+  call: ServerUnaryCall<object, object> | MigrateCall,
   options: AdminServiceOptions,
 ): string {
   const certificate = call.getAuthContext().sslPeerCertificate;
@@ -254,10 +235,7 @@ function guestOf(node: DwcpNode, name: string): GuestStatus {
 }
 
 /** Hanging up ends the report, not the migration. */
-function streamMigration(
-  call: ServerWritableStream<dwcp.AdminMigrateRequest, object>,
-  options: AdminServiceOptions,
-): void {
+function streamMigration(call: MigrateCall, options: AdminServiceOptions): void {
   try {
     const operator = authorize(call, options);
     const session = options.node.migrate(call.request.guest, migrateOptionsFromWire(call.request));

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
 import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
-import { type HostLimits, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
+import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import type { QemuBinary } from '../ports/hypervisor.ts';
@@ -88,14 +88,6 @@ export interface MigrationsConfig {
   readonly maxCpuPercent: number;
   /** Bytes per second of a migration that names no limit; 0 is unlimited. */
   readonly maxBandwidth: number;
-}
-
-export interface IdentityFiles {
-  readonly certFile: string;
-  readonly keyFile: string;
-  readonly caFile: string;
-  readonly revokedFile?: string | undefined;
-  readonly crlFile?: string | undefined;
 }
 
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal'] as const;
