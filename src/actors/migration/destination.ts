@@ -1,7 +1,6 @@
 /** The destination's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
-import type { MigrationPhase } from '../../api.ts';
 import type {
   Guest,
   GuestReference,
@@ -15,7 +14,6 @@ import {
   type DestinationEffect,
   type DestinationInput,
   DestinationMachine,
-  type DestinationPhase,
   type DestinationResult,
   nameOf,
   termsOf,
@@ -24,13 +22,12 @@ import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-lo
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { ActorContext } from '../host/system.ts';
 import { OpenEnd } from './open-end.ts';
-import { faultOf, NO_TRANSFER } from './progress.ts';
+import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
 import {
   type LinkNews,
   MigrationShell,
-  SESSION_MAILBOX_LIMIT,
   type SessionCommand,
   type SessionLink,
   type SessionParts,
@@ -40,13 +37,16 @@ import {
 import { descriptionOf } from './terms.ts';
 import { sessionPath } from './wire.ts';
 
-export interface DestinationSessionOptions extends SessionParts {
+export interface DestinationSpec {
   readonly migrationId: string;
   readonly from: string;
-  readonly to: string;
   readonly begin: DestinationBeginning;
   /** The living guest, whole or partial, that an earlier agent process left. */
   readonly arrived: Guest | null;
+}
+
+export interface DestinationSessionOptions extends DestinationSpec, SessionParts {
+  readonly to: string;
   readonly hypervisor: Hypervisor | null;
   readonly link: SessionLink | null;
   readonly publish: (status: SessionStatus) => void;
@@ -67,21 +67,7 @@ interface Arrived {
   readonly state: GuestState;
 }
 
-export function destinationSession(
-  name: string,
-  options: DestinationSessionOptions,
-): SpawnOptions<DestinationSession, DestinationMessage> {
-  return {
-    name,
-    mailboxLimit: SESSION_MAILBOX_LIMIT,
-    initialState: (context) => new DestinationSession(options, context),
-    behavior: (session, message, context) => {
-      session.receive(message, context);
-      return session;
-    },
-    onStop: (session) => session.stopped(),
-  };
-}
+type Context = ActorContext<DestinationMessage>;
 
 export class DestinationSession {
   readonly #options: DestinationSessionOptions;
@@ -97,7 +83,7 @@ export class DestinationSession {
   #remainingBytes = 0;
   #isFinished = false;
 
-  constructor(options: DestinationSessionOptions, context: ActorContext<DestinationMessage>) {
+  constructor(options: DestinationSessionOptions, context: Context) {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
     this.#left = options.arrived;
@@ -114,7 +100,7 @@ export class DestinationSession {
     if (!this.#isFinished) this.#end.detach();
   }
 
-  receive(message: DestinationMessage, context: ActorContext<DestinationMessage>): void {
+  receive(message: DestinationMessage, context: Context): void {
     if (this.#isFinished) return;
     switch (message.type) {
       case 'news':
@@ -135,7 +121,7 @@ export class DestinationSession {
     }
   }
 
-  #cancel(done: Completion<void>, context: ActorContext<DestinationMessage>): void {
+  #cancel(done: Completion<void>, context: Context): void {
     if (!this.#machine.isUndecided) {
       return context.effect(() => done(failed(tooLate(this.#options.migrationId))));
     }
@@ -147,7 +133,7 @@ export class DestinationSession {
     return nameOf(this.#options.begin).guestName;
   }
 
-  #news(news: LinkNews, context: ActorContext<DestinationMessage>): void {
+  #news(news: LinkNews, context: Context): void {
     if (news.type === 'envelope') this.#onReturnPath(news.envelope, context);
     const input = this.#shell.translate(news);
     if (input === null) return;
@@ -160,10 +146,7 @@ export class DestinationSession {
   }
 
   /** The source sends `returnTaken` before `reattach`, so only the missing bytes are resent. */
-  #onReturnPath(
-    { returnTaken, reattach }: dwcp.IEnvelope,
-    context: ActorContext<DestinationMessage>,
-  ): void {
+  #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
     if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
       const error = new DwcpError('ERR_DWCP_PROTOCOL', 'it took more than was said to it');
       return this.#step({ type: 'incomingFailed', error }, context);
@@ -185,7 +168,7 @@ export class DestinationSession {
     this.#shell.sendEnvelope({ from: path, to: path, returnBytes });
   }
 
-  #prepared(outcome: Outcome<IncomingGuest>, context: ActorContext<DestinationMessage>): void {
+  #prepared(outcome: Outcome<IncomingGuest>, context: Context): void {
     if (outcome.ok) {
       this.#incoming = outcome.value;
       this.#left = null;
@@ -193,7 +176,7 @@ export class DestinationSession {
     this.#step({ type: 'prepared', outcome }, context);
   }
 
-  #running({ outcome, state }: Arrived, context: ActorContext<DestinationMessage>): void {
+  #running({ outcome, state }: Arrived, context: Context): void {
     const { epoch } = this.#machine;
     if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
     const reference: Outcome<GuestReference> = outcome.ok
@@ -202,7 +185,7 @@ export class DestinationSession {
     this.#step({ type: 'resumed', outcome: reference }, context);
   }
 
-  #step(input: DestinationInput, context: ActorContext<DestinationMessage>): void {
+  #step(input: DestinationInput, context: Context): void {
     if (input.type === 'stored') this.#shell.noteStored(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
@@ -210,7 +193,7 @@ export class DestinationSession {
     if (before !== this.#machine.phase && !this.#isFinished) this.#publish(null, context);
   }
 
-  #perform(effect: DestinationEffect, context: ActorContext<DestinationMessage>): void {
+  #perform(effect: DestinationEffect, context: Context): void {
     const incoming = this.#incoming;
     switch (effect.type) {
       case 'prepareIncoming':
@@ -254,7 +237,7 @@ export class DestinationSession {
     }
   }
 
-  #prepare(terms: MigrationTerms, context: ActorContext<DestinationMessage>): void {
+  #prepare(terms: MigrationTerms, context: Context): void {
     const { hypervisor } = this.#options;
     this.#returns = new ReturnLog();
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
@@ -267,7 +250,7 @@ export class DestinationSession {
   }
 
   /** The old receiver is closed first, so that its chunks in flight cannot land any more. */
-  #resumeIncoming(terms: MigrationTerms, context: ActorContext<DestinationMessage>): void {
+  #resumeIncoming(terms: MigrationTerms, context: Context): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);
     const resume = (guest: Guest): void => {
@@ -287,10 +270,7 @@ export class DestinationSession {
     );
   }
 
-  #incomingOptions(
-    terms: MigrationTerms,
-    context: ActorContext<DestinationMessage>,
-  ): IncomingOptions | null {
+  #incomingOptions(terms: MigrationTerms, context: Context): IncomingOptions | null {
     const onFailure = context.listener<DwcpError>((error) =>
       toInput({ type: 'incomingFailed', error }),
     );
@@ -320,7 +300,7 @@ export class DestinationSession {
   }
 
   /** Precondition: the commit is applied. A guest left by an earlier process may already run. */
-  #resume(context: ActorContext<DestinationMessage>): void {
+  #resume(context: Context): void {
     const done = context.completion<Guest>((outcome) => ({
       type: 'running',
       outcome,
@@ -340,7 +320,7 @@ export class DestinationSession {
   }
 
   /** Precondition: the commit is applied. A kind of guest without `arriveHeld` is resumed. */
-  #arriveHeld(context: ActorContext<DestinationMessage>): void {
+  #arriveHeld(context: Context): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arriveHeld === undefined) return this.#resume(context);
     const done = context.completion<Guest>((outcome) => ({
@@ -360,14 +340,14 @@ export class DestinationSession {
     );
   }
 
-  #finish(result: DestinationResult, context: ActorContext<DestinationMessage>): void {
+  #finish(result: DestinationResult, context: Context): void {
     this.#isFinished = true;
     this.#publish(result, context);
     context.effect(() => this.#options.finished(succeeded(result)));
     context.stop(context.self);
   }
 
-  #publish(result: DestinationResult | null, context: ActorContext<DestinationMessage>): void {
+  #publish(result: DestinationResult | null, context: Context): void {
     const { migrationId, from, to, begin } = this.#options;
     const error = result?.type === 'refused' ? result.error : this.#machine.failure;
     const status: SessionStatus = {
@@ -378,7 +358,7 @@ export class DestinationSession {
       from,
       to,
       side: 'destination',
-      phase: result === null ? PHASES[this.#machine.phase] : finalPhase(result),
+      phase: result === null ? DESTINATION_PHASES[this.#machine.phase] : finalPhase(result),
       round: this.#round,
       totalBytes: termsOf(begin)?.memoryBytes ?? 0,
       goodputBytesPerSec: 0,
@@ -389,25 +369,6 @@ export class DestinationSession {
     };
     context.effect(() => this.#options.publish(status));
   }
-}
-
-const PHASES: Readonly<Record<DestinationPhase, MigrationPhase>> = {
-  idle: 'preflight',
-  preparing: 'preflight',
-  receiving: 'precopy',
-  loading: 'stopAndCopy',
-  loaded: 'stopAndCopy',
-  arriving: 'committing',
-  committing: 'committing',
-  resuming: 'committing',
-  committed: 'verifying',
-  discarding: 'failed',
-  finished: 'completed',
-};
-
-function finalPhase(result: DestinationResult): MigrationPhase {
-  if (result.type === 'received') return 'completed';
-  return result.error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
 }
 
 function notRegainable(): DwcpError {

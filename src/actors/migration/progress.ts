@@ -1,7 +1,8 @@
 /** A transfer's progress for users, from samples: goodput, ETA and the reason for the ETA. */
 import type { MigrationFault, MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
-import type { SourcePhase } from '../../protocols/migration/source.ts';
+import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
+import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
 export const NO_TRANSFER: TransferProgress = {
@@ -73,7 +74,7 @@ export function faultOf(error: DwcpError | null): MigrationFault | null {
   return error && { code: error.code, message: error.message, hint: error.hint };
 }
 
-const PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
+const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
   idle: 'preflight',
   proposing: 'preflight',
   preparing: 'preflight',
@@ -101,6 +102,25 @@ const PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
 
 /** The phase that users see. `failure` tells a cancelled migration from a failed migration. */
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
-  const told = PHASES[phase];
+  const told = SOURCE_PHASES[phase];
   return told === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : told;
+}
+
+export const DESTINATION_PHASES: Readonly<Record<DestinationPhase, MigrationPhase>> = {
+  idle: 'preflight',
+  preparing: 'preflight',
+  receiving: 'precopy',
+  loading: 'stopAndCopy',
+  loaded: 'stopAndCopy',
+  arriving: 'committing',
+  committing: 'committing',
+  resuming: 'committing',
+  committed: 'verifying',
+  discarding: 'failed',
+  finished: 'completed',
+};
+
+export function finalPhase(result: SourceResult | DestinationResult): MigrationPhase {
+  if (result.type === 'moved' || result.type === 'received') return 'completed';
+  return result.error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
 }

@@ -2,17 +2,28 @@
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
-import { type DestinationBeginning, nameOf } from '../../protocols/migration/destination.ts';
+import { nameOf } from '../../protocols/migration/destination.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { ActorRef, SpawnOptions } from '../host/system.ts';
+import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
-import { destinationSession } from './destination.ts';
+import {
+  type DestinationMessage,
+  DestinationSession,
+  type DestinationSessionOptions,
+  type DestinationSpec,
+} from './destination.ts';
 import { askedId } from './new-id.ts';
 import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
-import { type SourceSessionResult, type SourceSpec, sourceSession } from './source.ts';
+import {
+  type SourceMessage,
+  SourceSession,
+  type SourceSessionOptions,
+  type SourceSessionResult,
+  type SourceSpec,
+} from './source.ts';
 
 export interface Session {
   readonly migrationId: string;
@@ -25,12 +36,12 @@ export interface Session {
   readonly done: Completion<MigrationReceipt> | null;
 }
 
-export interface DestinationSpec {
-  readonly migrationId: string;
-  readonly from: string;
-  readonly begin: DestinationBeginning;
-  readonly arrived: Guest | null;
+interface SessionState<M> {
+  receive(message: M, context: ActorContext<M>): void;
+  stopped(): void;
 }
+
+const SESSION_MAILBOX_LIMIT = 4096;
 
 export class SessionTable {
   readonly #options: NodeActorOptions;
@@ -105,7 +116,7 @@ export class SessionTable {
     const managed = this.#guests.get(guestName);
     if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
     const { id } = this.#options;
-    const spawned = sourceSession(`migration-${migrationId}`, {
+    const options: SourceSessionOptions = {
       ...spec,
       from: id,
       link: this.#links.get(spec.to),
@@ -113,13 +124,18 @@ export class SessionTable {
       ...this.#parts(migrationId, context),
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
-    });
+    };
+    const ref = this.#spawn<SourceMessage>(
+      migrationId,
+      (own) => new SourceSession(options, own),
+      context,
+    );
     this.#sessions.set(migrationId, {
       migrationId,
       peer: spec.to,
       side: 'source',
       guestName,
-      ref: this.#watched(migrationId, spawned, context),
+      ref,
       isResumed: spec.isResumed ?? false,
       done,
     });
@@ -137,7 +153,7 @@ export class SessionTable {
           ? { type: 'received', ...outcome.value, migrationId }
           : { type: 'sessionEnded', migrationId: '' },
     );
-    const spawned = destinationSession(`migration-${migrationId}`, {
+    const options: DestinationSessionOptions = {
       ...spec,
       to: id,
       hypervisor,
@@ -150,13 +166,18 @@ export class SessionTable {
         migrationId,
         outcome,
       })),
-    });
+    };
+    const ref = this.#spawn<DestinationMessage>(
+      migrationId,
+      (own) => new DestinationSession(options, own),
+      context,
+    );
     this.#sessions.set(migrationId, {
       migrationId,
       peer: from,
       side: 'destination',
       guestName,
-      ref: this.#watched(migrationId, spawned, context),
+      ref,
       isResumed: false,
       done: null,
     });
@@ -188,12 +209,21 @@ export class SessionTable {
     this.#sessions.delete(migrationId);
   }
 
-  #watched<S, M>(
+  #spawn<M>(
     migrationId: string,
-    options: SpawnOptions<S, M>,
+    initialState: (own: ActorContext<M>) => SessionState<M>,
     context: NodeContext,
   ): ActorRef<M> {
-    const ref = context.spawn(options);
+    const ref = context.spawn<SessionState<M>, M>({
+      name: `migration-${migrationId}`,
+      mailboxLimit: SESSION_MAILBOX_LIMIT,
+      initialState,
+      behavior: (session, message, own) => {
+        session.receive(message, own);
+        return session;
+      },
+      onStop: (session) => session.stopped(),
+    });
     context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
     return ref;
   }

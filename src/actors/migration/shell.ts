@@ -41,8 +41,6 @@ export type SessionStatus = Omit<MigrationStatus, 'maxBandwidth' | 'isWaiting'>;
 
 export type SessionLog = (what: string, reason: string) => void;
 
-export const SESSION_MAILBOX_LIMIT = 4096;
-
 /** A session's dependencies, besides its guest. */
 export interface SessionParts {
   readonly storage: Storage;

@@ -1,7 +1,7 @@
 /** The source's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
-import type { MigrationPhase, MigrationReceipt, MovedDisk } from '../../api.ts';
+import type { MigrationReceipt, MovedDisk } from '../../api.ts';
 import type {
   Guest,
   GuestDescription,
@@ -26,20 +26,28 @@ import {
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { ActorContext } from '../host/system.ts';
 import { transportOf } from '../link/rdma.ts';
 import { OpenEnd } from './open-end.ts';
-import { added, CodecGain, faultOf, GoodputMeter, NO_TRANSFER, publicPhase } from './progress.ts';
+import {
+  added,
+  CodecGain,
+  faultOf,
+  finalPhase,
+  GoodputMeter,
+  NO_TRANSFER,
+  publicPhase,
+} from './progress.ts';
 import {
   type LinkNews,
   MigrationShell,
-  SESSION_MAILBOX_LIMIT,
   type SessionCommand,
   type SessionLink,
   type SessionParts,
   type SessionStatus,
   tooLate,
 } from './shell.ts';
+import { bytesOf } from './terms.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
 export interface SourceSpec extends SourceMove {
@@ -76,21 +84,7 @@ export type SourceMessage =
 
 const SAMPLE_INTERVAL_US = 100_000;
 
-export function sourceSession(
-  name: string,
-  options: SourceSessionOptions,
-): SpawnOptions<SourceSession, SourceMessage> {
-  return {
-    name,
-    mailboxLimit: SESSION_MAILBOX_LIMIT,
-    initialState: (context) => new SourceSession(options, context),
-    behavior: (session, message, context) => {
-      session.receive(message, context);
-      return session;
-    },
-    onStop: (session) => session.stopped(),
-  };
-}
+type Context = ActorContext<SourceMessage>;
 
 export class SourceSession {
   readonly #options: SourceSessionOptions;
@@ -111,7 +105,7 @@ export class SourceSession {
   #isFinished = false;
   #isPeerFull = false;
 
-  constructor(options: SourceSessionOptions, context: ActorContext<SourceMessage>) {
+  constructor(options: SourceSessionOptions, context: Context) {
     const { terms, from, link, isRestored, isResumed } = options;
     this.#options = options;
     this.#startedAtUs = context.nowUs();
@@ -126,7 +120,7 @@ export class SourceSession {
     if (!this.#isFinished) this.#end.detach();
   }
 
-  receive(message: SourceMessage, context: ActorContext<SourceMessage>): void {
+  receive(message: SourceMessage, context: Context): void {
     if (this.#isFinished) return;
     switch (message.type) {
       case 'sample':
@@ -150,7 +144,6 @@ export class SourceSession {
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
-        return this.#step(message, context);
       case 'claimed':
         return this.#step(message, context);
       case 'input':
@@ -158,20 +151,20 @@ export class SourceSession {
     }
   }
 
-  #preflight(guest: Guest, context: ActorContext<SourceMessage>): void {
+  #preflight(guest: Guest, context: Context): void {
     const { verify, disks = [], launchJson } = this.#options.terms;
     const done = context.completion<void>((outcome) => ({ type: 'checked', outcome }));
     context.effect(() => guest.preflight({ verify, disks, launchJson }, done));
   }
 
-  #checked(outcome: Outcome<void>, context: ActorContext<SourceMessage>): void {
+  #checked(outcome: Outcome<void>, context: Context): void {
     // The move was cancelled during the preflight and is already ending.
     if (this.#machine.phase !== 'idle') return;
     if (outcome.ok) return this.#step({ type: 'start' }, context);
     this.#finish({ type: 'stayed', error: outcome.error }, context);
   }
 
-  #cancel(done: Completion<void>, context: ActorContext<SourceMessage>): void {
+  #cancel(done: Completion<void>, context: Context): void {
     if (this.#machine.isPastNoReturn) {
       return context.effect(() => done(failed(tooLate(this.#options.terms.migrationId))));
     }
@@ -179,7 +172,7 @@ export class SourceSession {
     context.effect(() => done(succeeded(undefined)));
   }
 
-  #news(news: LinkNews, context: ActorContext<SourceMessage>): void {
+  #news(news: LinkNews, context: Context): void {
     const returned = news.type === 'envelope' ? news.envelope.returnBytes : null;
     if (returned) return this.#returned(returned, context);
     const input = this.#shell.translate(news);
@@ -191,7 +184,7 @@ export class SourceSession {
     if (input !== null) this.#step(input, context);
   }
 
-  #returned(piece: dwcp.IReturnBytes, context: ActorContext<SourceMessage>): void {
+  #returned(piece: dwcp.IReturnBytes, context: Context): void {
     const outgoing = this.#outgoing;
     const returns = this.#returns;
     if (returns === null) return;
@@ -205,7 +198,7 @@ export class SourceSession {
     if (returns.tellNow()) this.#tellTaken(context);
   }
 
-  #tellTaken(context: ActorContext<SourceMessage>): void {
+  #tellTaken(context: Context): void {
     const bytes = this.#returns?.takenBytes ?? 0;
     if (bytes === 0) return;
     const { migrationId } = this.#options.terms;
@@ -214,7 +207,7 @@ export class SourceSession {
     context.effect(() => this.#shell.sendEnvelope({ from: path, to: path, returnTaken }));
   }
 
-  #opened(outcome: Outcome<OutgoingMigration>, context: ActorContext<SourceMessage>): void {
+  #opened(outcome: Outcome<OutgoingMigration>, context: Context): void {
     if (outcome.ok) {
       this.#spent = this.#transfer;
       this.#outgoing = outcome.value;
@@ -223,7 +216,7 @@ export class SourceSession {
     this.#step({ type: 'opened', outcome }, context);
   }
 
-  #step(input: SourceInput, context: ActorContext<SourceMessage>): void {
+  #step(input: SourceInput, context: Context): void {
     if (input.type === 'stored') this.#shell.noteStored(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
@@ -236,7 +229,7 @@ export class SourceSession {
     if (before !== after && !this.#isFinished) this.#publish(null, context);
   }
 
-  #perform(effect: SourceEffect, context: ActorContext<SourceMessage>): void {
+  #perform(effect: SourceEffect, context: Context): void {
     const outgoing = this.#outgoing;
     const done = (operation: PlainOperation): Completion<void> =>
       context.completion((outcome) => toInput({ type: 'done', operation, outcome }));
@@ -310,7 +303,7 @@ export class SourceSession {
     }
   }
 
-  #open(endpoint: IncomingEndpoint, context: ActorContext<SourceMessage>): void {
+  #open(endpoint: IncomingEndpoint, context: Context): void {
     const { guest, terms, asked } = this.#options;
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
@@ -345,7 +338,7 @@ export class SourceSession {
     context.effect(() => guest.openOutgoing(options, this.#end.opening(opening)));
   }
 
-  #help(help: LadderHelp, context: ActorContext<SourceMessage>): void {
+  #help(help: LadderHelp, context: Context): void {
     const { migrationId } = this.#options.terms;
     const done = context.completion<void>((outcome) => toInput({ type: 'helped', outcome }));
     const outgoing = this.#outgoing;
@@ -396,7 +389,7 @@ export class SourceSession {
 
   // ---- reporting --------------------------------------------------------------------------------
 
-  #finish(result: SourceResult, context: ActorContext<SourceMessage>): void {
+  #finish(result: SourceResult, context: Context): void {
     this.#isFinished = true;
     this.#sampleTransfer(context);
     const { migrationId } = this.#options.terms;
@@ -417,10 +410,7 @@ export class SourceSession {
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
   }
 
-  #receipt(
-    verification: Verification | null,
-    context: ActorContext<SourceMessage>,
-  ): MigrationReceipt {
+  #receipt(verification: Verification | null, context: Context): MigrationReceipt {
     const { terms, from, to } = this.#options;
     return {
       migrationId: terms.migrationId,
@@ -453,14 +443,14 @@ export class SourceSession {
     };
   }
 
-  #sampleTransfer(context: ActorContext<SourceMessage>): void {
+  #sampleTransfer(context: Context): void {
     const { phase } = this.#machine;
     if (this.#outgoing === null || (RUNS_AGAIN.has(phase) && phase !== 'postcopy')) return;
     this.#transfer = added(this.#outgoing.progress(), this.#spent);
     this.#goodputBytesPerSec = this.#goodput.sample(this.#transfer.ackedBytes, context.nowUs());
   }
 
-  #publish(finish: SourceSessionResult | null, context: ActorContext<SourceMessage>): void {
+  #publish(finish: SourceSessionResult | null, context: Context): void {
     if (finish === null && this.#triesAgain(this.#machine.failure)) return;
     if (finish === null) this.#sampleTransfer(context);
     const { terms, from, to } = this.#options;
@@ -478,7 +468,7 @@ export class SourceSession {
       side: 'source',
       phase: finish === null ? publicPhase(this.#machine.phase, error) : finalPhase(finish.result),
       round: this.#machine.round,
-      totalBytes: sizeOf(terms),
+      totalBytes: bytesOf(terms),
       goodputBytesPerSec: rate,
       etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.interruption(context.nowUs()) ?? this.#reason(),
@@ -497,10 +487,6 @@ export class SourceSession {
 }
 
 const NOTHING = new Uint8Array(0);
-
-function sizeOf({ memoryBytes, disks = [] }: MigrationTerms): number {
-  return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
-}
 
 function movedDisks(
   { disks = [] }: MigrationTerms,
@@ -545,9 +531,4 @@ function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<void>): v
 function opened(outgoing: OutgoingMigration | null): OutgoingMigration {
   assert(outgoing !== null, 'the outgoing migration was opened');
   return outgoing;
-}
-
-function finalPhase(result: SourceResult): MigrationPhase {
-  if (result.type === 'moved') return 'completed';
-  return result.error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
 }
