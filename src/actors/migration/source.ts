@@ -1,16 +1,14 @@
 /** The source's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
-import type { MigrationReceipt, MovedDisk } from '../../api.ts';
+import type { MigrationReceipt } from '../../api.ts';
 import type {
   Guest,
   GuestDescription,
   IncomingEndpoint,
   OutgoingMigration,
   RoundReport,
-  TransferProgress,
 } from '../../ports/hypervisor.ts';
-import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation, SourceMove } from '../../protocols/migration/source/types.ts';
@@ -19,25 +17,12 @@ import {
   type SourceEffect,
   type SourceInput,
   SourceMachine,
-  type SourcePhase,
   type SourceResult,
-  type Verification,
 } from '../../protocols/migration/source.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { transportOf } from '../link/rdma.ts';
 import { OpenEnd } from './open-end.ts';
-import {
-  added,
-  CodecGain,
-  faultOf,
-  finalPhase,
-  GoodputMeter,
-  NO_TRANSFER,
-  publicPhase,
-} from './progress.ts';
 import {
   type LinkNews,
   MigrationShell,
@@ -47,7 +32,7 @@ import {
   type SessionStatus,
   tooLate,
 } from './shell.ts';
-import { bytesOf } from './terms.ts';
+import { SourceReport } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
 export interface SourceSpec extends SourceMove {
@@ -93,24 +78,17 @@ export class SourceSession {
   /** Null while no outgoing migration is open. Bytes that arrive then belong to the previous attempt. */
   #returns: ReturnReader | null = null;
   readonly #end = new OpenEnd();
-  readonly #goodput = new GoodputMeter();
-  readonly #gain = new CodecGain();
-  readonly #startedAtUs: number;
+  readonly #report: SourceReport;
   #outgoing: OutgoingMigration | null = null;
-  #transfer: TransferProgress = NO_TRANSFER;
-  /** The totals of earlier outgoing migrations, which ended when the destination's agent died. */
-  #spent: TransferProgress = NO_TRANSFER;
-  #goodputBytesPerSec = 0;
-  #stoppedMs = 0;
   #isFinished = false;
   #isPeerFull = false;
 
   constructor(options: SourceSessionOptions, context: Context) {
     const { terms, from, link, isRestored, isResumed } = options;
     this.#options = options;
-    this.#startedAtUs = context.nowUs();
     this.#shell = new MigrationShell(terms.migrationId, link, options);
     this.#machine = new SourceMachine({ ...options, self: from, linkIsUp: link !== null });
+    this.#report = new SourceReport(options, this.#machine, context.nowUs());
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(options.guest, context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
@@ -124,7 +102,7 @@ export class SourceSession {
     if (this.#isFinished) return;
     switch (message.type) {
       case 'sample':
-        this.#publish(null, context);
+        this.#publish(context);
         return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
       case 'news':
         return this.#news(message.news, context);
@@ -133,13 +111,8 @@ export class SourceSession {
       case 'outgoing':
         return this.#opened(message.outcome, context);
       case 'measured': {
-        this.#sampleTransfer(context);
-        const { dirtyBytesPerSec } = this.#transfer;
-        const { outcome } = message;
-        // The limit counts wire bytes, so the codecs' gain converts the limit to guest bytes.
-        const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
-        const input = { type: 'roundDone', outcome, dirtyBytesPerSec, maxBytesPerSec } as const;
-        return this.#step(input, context);
+        const rates = this.#report.afterRound(context.nowUs());
+        return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
       }
       case 'cancel':
         return this.#cancel(message.done, context);
@@ -209,7 +182,7 @@ export class SourceSession {
 
   #opened(outcome: Outcome<OutgoingMigration>, context: Context): void {
     if (outcome.ok) {
-      this.#spent = this.#transfer;
+      this.#report.opened(outcome.value);
       this.#outgoing = outcome.value;
       this.#returns = new ReturnReader();
     }
@@ -221,12 +194,9 @@ export class SourceSession {
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     const after = this.#machine.phase;
-    const { stoppedAtUs } = this.#machine;
-    if (stoppedAtUs !== null && this.#stoppedMs === 0 && RUNS_AGAIN.has(after)) {
-      this.#stoppedMs = (context.nowUs() - stoppedAtUs) / 1000;
-    }
+    this.#report.stepped(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
-    if (before !== after && !this.#isFinished) this.#publish(null, context);
+    if (before !== after && !this.#isFinished) this.#publish(context);
   }
 
   #perform(effect: SourceEffect, context: Context): void {
@@ -387,19 +357,21 @@ export class SourceSession {
     done(succeeded(undefined));
   }
 
-  // ---- reporting --------------------------------------------------------------------------------
-
   #finish(result: SourceResult, context: Context): void {
     this.#isFinished = true;
-    this.#sampleTransfer(context);
+    const nowUs = context.nowUs();
+    this.#report.sample(nowUs);
     const { migrationId } = this.#options.terms;
     if (this.#machine.ladderSteps.length > 0) {
       this.#shell.link?.link.tell({ type: 'release', migrationId });
     }
-    const receipt = result.type === 'moved' ? this.#receipt(result.verification, context) : null;
+    const bulk = this.#shell.link?.bulk;
+    const receipt =
+      result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;
     const isPeerFull = result.type === 'stayed' && this.#triesAgain(result.error);
     const finish = { result, receipt, isPeerFull };
-    if (!isPeerFull) this.#publish(finish, context);
+    const status = this.#report.status(finish, nowUs);
+    if (!isPeerFull) context.effect(() => this.#options.publish(status));
     context.effect(() => this.#options.finished(succeeded(finish)));
     context.stop(context.self);
   }
@@ -410,105 +382,15 @@ export class SourceSession {
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
   }
 
-  #receipt(verification: Verification | null, context: Context): MigrationReceipt {
-    const { terms, from, to } = this.#options;
-    return {
-      migrationId: terms.migrationId,
-      guest: terms.guestName,
-      from,
-      to,
-      rounds: this.#machine.round,
-      steps: this.#machine.ladderSteps,
-      postcopy: this.#machine.isPostcopy,
-      totalMs: (context.nowUs() - this.#startedAtUs) / 1000,
-      stoppedMs: this.#stoppedMs,
-      wireBytes: this.#transfer.wireBytes,
-      rawBytes: this.#transfer.rawBytes,
-      zeroPages: this.#transfer.zeroPages,
-      duplicatePages: this.#transfer.duplicatePages,
-      deltaPages: this.#transfer.deltaPages,
-      compressedPages: this.#transfer.compressedPages,
-      rawPages: this.#transfer.rawPages,
-      comparedPages: verification?.comparedPages ?? 0,
-      differentPages: verification?.differentPages ?? 0,
-      cuts: this.#machine.cuts,
-      restarts: this.#machine.restarts,
-      heldPages: this.#machine.heldEqualPages,
-      ...transportOf(this.#shell.link?.bulk.counters()),
-      disks: movedDisks(terms, verification, this.#transfer),
-      memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),
-      memoryReason: this.#outgoing?.memory?.reason ?? null,
-      verified:
-        verification === null ? null : verification.complete && verification.differentPages === 0,
-    };
-  }
-
-  #sampleTransfer(context: Context): void {
-    const { phase } = this.#machine;
-    if (this.#outgoing === null || (RUNS_AGAIN.has(phase) && phase !== 'postcopy')) return;
-    this.#transfer = added(this.#outgoing.progress(), this.#spent);
-    this.#goodputBytesPerSec = this.#goodput.sample(this.#transfer.ackedBytes, context.nowUs());
-  }
-
-  #publish(finish: SourceSessionResult | null, context: Context): void {
-    if (finish === null && this.#triesAgain(this.#machine.failure)) return;
-    if (finish === null) this.#sampleTransfer(context);
-    const { terms, from, to } = this.#options;
-    const transfer = this.#transfer;
-    const result = finish?.result ?? null;
-    const isFailure = result !== null && result.type !== 'moved';
-    const error = isFailure ? result.error : this.#machine.failure;
-    const rate = this.#goodputBytesPerSec;
-    const status: SessionStatus = {
-      ...transfer,
-      migrationId: terms.migrationId,
-      guest: terms.guestName,
-      from,
-      to,
-      side: 'source',
-      phase: finish === null ? publicPhase(this.#machine.phase, error) : finalPhase(finish.result),
-      round: this.#machine.round,
-      totalBytes: bytesOf(terms),
-      goodputBytesPerSec: rate,
-      etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
-      reason: this.#machine.interruption(context.nowUs()) ?? this.#reason(),
-      error: faultOf(error),
-      receipt: finish?.receipt ?? null,
-    };
+  #publish(context: Context): void {
+    if (this.#triesAgain(this.#machine.failure)) return;
+    this.#report.sample(context.nowUs());
+    const status = this.#report.status(null, context.nowUs());
     context.effect(() => this.#options.publish(status));
-  }
-
-  /** Appends the group's problem when the stopped guest is waiting for the group. */
-  #reason(): string {
-    const { reason, phase } = this.#machine;
-    const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;
-    return problem === null ? reason : `${reason} (${problem})`;
   }
 }
 
 const NOTHING = new Uint8Array(0);
-
-function movedDisks(
-  { disks = [] }: MigrationTerms,
-  verification: Verification | null,
-  transfer: TransferProgress,
-): readonly MovedDisk[] {
-  return disks.map(({ name, sizeBytes, usedBytes }, index) => {
-    const { file = '', wireBytes = 0 } = transfer.disks?.[index] ?? {};
-    const compared = verification?.disks.find((each) => each.name === name);
-    return { name, sizeBytes, usedBytes, file, wireBytes, verified: compared?.isEqual ?? null };
-  });
-}
-
-/** From here on the guest runs somewhere again, and its source's counters stand still. */
-const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
-  'postcopy',
-  'unfencing',
-  'verifying',
-  'releasing',
-  'settling',
-  'finished',
-]);
 
 function toInput(input: SourceInput): SourceMessage {
   return { type: 'input', input };

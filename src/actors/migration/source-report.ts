@@ -1,0 +1,158 @@
+/** The figures of a move at its source, and the status and receipt that users get from them. */
+import type { MigrationReceipt, MovedDisk } from '../../api.ts';
+import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
+import type { BulkLink } from '../../ports/transport.ts';
+import { timeLeftMs } from '../../protocols/forecast/duration.ts';
+import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
+import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import { transportOf } from '../link/rdma.ts';
+import {
+  added,
+  CodecGain,
+  faultOf,
+  finalPhase,
+  GoodputMeter,
+  NO_TRANSFER,
+  publicPhase,
+} from './progress.ts';
+import type { SessionStatus } from './shell.ts';
+import type { SourceSessionOptions, SourceSessionResult } from './source.ts';
+import { bytesOf } from './terms.ts';
+
+/** From here on the guest runs somewhere again, and its source's counters stand still. */
+const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
+  'postcopy',
+  'unfencing',
+  'verifying',
+  'releasing',
+  'settling',
+  'finished',
+]);
+
+export class SourceReport {
+  readonly #options: SourceSessionOptions;
+  readonly #machine: SourceMachine;
+  readonly #goodput = new GoodputMeter();
+  readonly #gain = new CodecGain();
+  readonly #startedAtUs: number;
+  #outgoing: OutgoingMigration | null = null;
+  #transfer: TransferProgress = NO_TRANSFER;
+  /** The totals of earlier outgoing migrations, which ended when the destination's agent died. */
+  #spent: TransferProgress = NO_TRANSFER;
+  #goodputBytesPerSec = 0;
+  #stoppedMs = 0;
+
+  constructor(options: SourceSessionOptions, machine: SourceMachine, nowUs: number) {
+    this.#options = options;
+    this.#machine = machine;
+    this.#startedAtUs = nowUs;
+  }
+
+  opened(outgoing: OutgoingMigration): void {
+    this.#spent = this.#transfer;
+    this.#outgoing = outgoing;
+  }
+
+  /** The downtime ends with the first step after which the guest runs again. */
+  stepped(nowUs: number): void {
+    const { stoppedAtUs, phase } = this.#machine;
+    if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RUNS_AGAIN.has(phase)) return;
+    this.#stoppedMs = (nowUs - stoppedAtUs) / 1000;
+  }
+
+  /** The rates by which the machine judges the round that just ended. */
+  afterRound(nowUs: number): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
+    this.sample(nowUs);
+    // The limit counts wire bytes, so the codecs' gain converts the limit to guest bytes.
+    const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
+    return { dirtyBytesPerSec: this.#transfer.dirtyBytesPerSec, maxBytesPerSec };
+  }
+
+  receipt(
+    verification: Verification | null,
+    bulk: BulkLink | undefined,
+    nowUs: number,
+  ): MigrationReceipt {
+    const { terms, from, to } = this.#options;
+    return {
+      migrationId: terms.migrationId,
+      guest: terms.guestName,
+      from,
+      to,
+      rounds: this.#machine.round,
+      steps: this.#machine.ladderSteps,
+      postcopy: this.#machine.isPostcopy,
+      totalMs: (nowUs - this.#startedAtUs) / 1000,
+      stoppedMs: this.#stoppedMs,
+      wireBytes: this.#transfer.wireBytes,
+      rawBytes: this.#transfer.rawBytes,
+      zeroPages: this.#transfer.zeroPages,
+      duplicatePages: this.#transfer.duplicatePages,
+      deltaPages: this.#transfer.deltaPages,
+      compressedPages: this.#transfer.compressedPages,
+      rawPages: this.#transfer.rawPages,
+      comparedPages: verification?.comparedPages ?? 0,
+      differentPages: verification?.differentPages ?? 0,
+      cuts: this.#machine.cuts,
+      restarts: this.#machine.restarts,
+      heldPages: this.#machine.heldEqualPages,
+      ...transportOf(bulk?.counters()),
+      disks: movedDisks(terms, verification, this.#transfer),
+      memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),
+      memoryReason: this.#outgoing?.memory?.reason ?? null,
+      verified:
+        verification === null ? null : verification.complete && verification.differentPages === 0,
+    };
+  }
+
+  sample(nowUs: number): void {
+    const { phase } = this.#machine;
+    if (this.#outgoing === null || (RUNS_AGAIN.has(phase) && phase !== 'postcopy')) return;
+    this.#transfer = added(this.#outgoing.progress(), this.#spent);
+    this.#goodputBytesPerSec = this.#goodput.sample(this.#transfer.ackedBytes, nowUs);
+  }
+
+  status(finish: SourceSessionResult | null, nowUs: number): SessionStatus {
+    const { terms, from, to } = this.#options;
+    const transfer = this.#transfer;
+    const result = finish?.result ?? null;
+    const isFailure = result !== null && result.type !== 'moved';
+    const error = isFailure ? result.error : this.#machine.failure;
+    const rate = this.#goodputBytesPerSec;
+    return {
+      ...transfer,
+      migrationId: terms.migrationId,
+      guest: terms.guestName,
+      from,
+      to,
+      side: 'source',
+      phase: finish === null ? publicPhase(this.#machine.phase, error) : finalPhase(finish.result),
+      round: this.#machine.round,
+      totalBytes: bytesOf(terms),
+      goodputBytesPerSec: rate,
+      etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
+      reason: this.#machine.interruption(nowUs) ?? this.#reason(),
+      error: faultOf(error),
+      receipt: finish?.receipt ?? null,
+    };
+  }
+
+  /** Appends the group's problem when the stopped guest is waiting for the group. */
+  #reason(): string {
+    const { reason, phase } = this.#machine;
+    const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;
+    return problem === null ? reason : `${reason} (${problem})`;
+  }
+}
+
+function movedDisks(
+  { disks = [] }: MigrationTerms,
+  verification: Verification | null,
+  transfer: TransferProgress,
+): readonly MovedDisk[] {
+  return disks.map(({ name, sizeBytes, usedBytes }, index) => {
+    const { file = '', wireBytes = 0 } = transfer.disks?.[index] ?? {};
+    const compared = verification?.disks.find((each) => each.name === name);
+    return { name, sizeBytes, usedBytes, file, wireBytes, verified: compared?.isEqual ?? null };
+  });
+}
