@@ -20,7 +20,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { type Address, host, port } from '../../util/input/address.ts';
 import { diskChoices } from '../../util/input/disk-choices.ts';
 import { accept, type Form, list, record } from '../../util/input/form.ts';
-import { nodeId, path } from '../../util/input/name.ts';
+import { guestName, nodeId, path } from '../../util/input/name.ts';
 import { amount, either, flag, real, whole, word } from '../../util/input/number.ts';
 import { FENCING } from '../placement/vms/fencing-forms.ts';
 
@@ -172,6 +172,10 @@ function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
     seen.add(peer.id);
     return peer;
   });
+}
+
+export function acceptGuestName(name: string): string {
+  return accept(guestName, 'the name of a guest', name);
 }
 
 /** Bytes per second; 0 is unlimited. */

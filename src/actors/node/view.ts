@@ -1,10 +1,22 @@
 /** The node's state for outside readers. Only the node's actors write the view. */
 import { Subject } from 'rxjs';
-import type { GroupView, GuestStatus, HostHealth, MigrationStatus, NodeEvent } from '../../api.ts';
+import type {
+  GroupView,
+  GuestStatus,
+  HostHealth,
+  MigrationStatus,
+  NodeEvent,
+  PeerStatus,
+} from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
+import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { BulkLink } from '../../ports/transport.ts';
+import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import { sealingName } from '../../protocols/link/sealing.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
+import { faultOf } from '../migration/progress.ts';
 import { FlagChoices } from '../rollout/choices.ts';
 
 /** Ended migrations that `migrations()` still tells of. */
@@ -98,4 +110,32 @@ export class NodeView {
     this.#progress.get(migrationId)?.complete();
     this.#progress.delete(migrationId);
   }
+}
+
+export function peerStatus(view: NodeView, id: string, asked: ModePolicy): PeerStatus {
+  const modes = view.modes.get(id);
+  const bulk = view.links.get(id);
+  const counters = bulk?.counters();
+  const inUse = new Set(bulk?.lanes().lanes.map((lane) => lane.congestionControl));
+  const problem = view.problems.get(id);
+  return {
+    id,
+    connected: counters !== undefined,
+    streams: counters?.streams ?? 0,
+    mode: modes?.mode ?? (asked === 'auto' ? 'datacenter' : asked),
+    modePolicy: modes?.policy ?? asked,
+    modeChange: modes?.change ?? null,
+    encryption: counters === undefined ? null : sealingName(counters.keyBits),
+    ...transportOf(counters),
+    rdma: counters?.rdma ?? NO_RDMA_COUNTERS,
+    congestionControl: inUse.size === 0 ? null : [...inUse].join(', '),
+    maxBandwidth: view.bandwidth.get(id) ?? 0,
+    wireBytesSent: counters?.wireBytesSent ?? 0,
+    wireBytesReceived: counters?.wireBytesReceived ?? 0,
+    chunksReinjected: counters?.chunksReinjected ?? 0,
+    chunksCorrupt: counters?.chunksCorrupt ?? 0,
+    framesForged: counters?.framesForged ?? 0,
+    framesReplayed: counters?.framesReplayed ?? 0,
+    problem: faultOf(problem ?? null),
+  };
 }

@@ -1,0 +1,368 @@
+/** The implementation of `DwcpNode`: a call is checked, then told to an actor or answered from the view. */
+import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
+import type {
+  ClaimReceipt,
+  ContentCacheCounters,
+  DwcpNode,
+  GroupChange,
+  GroupMember,
+  GroupView,
+  GuestHandle,
+  GuestStatus,
+  MigrateOptions,
+  MigrationProgress,
+  MigrationReceipt,
+  MigrationSession,
+  MigrationStatus,
+  MoveCheck,
+  NodeEvent,
+  PeerAddress,
+  PeerStatus,
+  Placement,
+  StartNodeOptions,
+  VmOwner,
+  Vms,
+} from '../../api.ts';
+import { NODE_DEFAULTS } from '../../api.ts';
+import type { Credentials } from '../../identity/credentials.ts';
+import { expiringSoon } from '../../identity/expiry.ts';
+import { watchRevoked } from '../../identity/revocation-watch.ts';
+import type { SharedState } from '../../ports/group/shared-state.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Flags } from '../../ports/rollout.ts';
+import type { BulkTransport, HostPort } from '../../ports/transport.ts';
+import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { address as addressForm } from '../../util/input/address.ts';
+import { accept } from '../../util/input/form.ts';
+import { operatorName } from '../../util/input/name.ts';
+import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
+import { complete } from '../../util/promised.ts';
+import type { ChangesMessage } from '../consensus/changes.ts';
+import { acceptChange } from '../era/motions.ts';
+import type { ActorRef } from '../host/system.ts';
+import type { ListeningPorts } from '../link/spawn.ts';
+import { newMigrationId } from '../migration/new-id.ts';
+import { PlacementFace } from '../placement/face.ts';
+import type { LinkForecasts } from '../placement/link-forecasts.ts';
+import { VmsFace } from '../placement/vms/face.ts';
+import type { NodeFlags } from '../rollout/flags.ts';
+import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
+import type { NodeMessage } from './node.ts';
+import type { SpawnedNode } from './spawn.ts';
+import type { NodeParts } from './start.ts';
+import { peerStatus } from './view.ts';
+
+const WARN_EVERY_MS = 86_400_000;
+/** Readiness is polled, because some of its conditions have no event. */
+const READY_LOOK_MS = 100;
+
+export class RunningNode implements DwcpNode {
+  readonly id: string;
+  readonly address: ListeningPorts;
+  readonly placement: Placement;
+  readonly flags: Flags;
+  readonly vms: Vms;
+  readonly state: SharedState;
+  readonly events$: Observable<NodeEvent>;
+  readonly #options: StartNodeOptions;
+  readonly #random: Random;
+  readonly #bulk: BulkTransport;
+  readonly #credentials: Credentials;
+  readonly #sharedGroup: () => string | null;
+  #endWatch: () => void = () => {};
+  readonly #node: SpawnedNode;
+  readonly #close: () => Promise<void>;
+  readonly #calls: OpenCalls = new OpenCalls();
+  #stopped: Promise<void> | null = null;
+
+  constructor(
+    options: StartNodeOptions,
+    parts: NodeParts & { readonly credentials: Credentials; readonly forecasts: LinkForecasts },
+    node: SpawnedNode,
+    close: () => Promise<void>,
+    flags: NodeFlags,
+    state: SharedState,
+  ) {
+    this.state = state;
+    this.id = options.id;
+    this.address = node.ports;
+    this.placement = new PlacementFace(node.placement, parts.forecasts, this.#calls);
+    this.vms = new VmsFace({ options, node, adopt: (guest) => this.adopt(guest) }, this.#calls);
+    this.events$ = node.view.events$.asObservable();
+    this.flags = flags.face(this.#calls);
+    this.#options = options;
+    this.#random = parts.random;
+    this.#bulk = parts.bulk;
+    this.#credentials = parts.credentials;
+    this.#sharedGroup = parts.sharedGroup;
+    this.#node = node;
+    this.#close = close;
+    node.ownership.onChange((vm, now) => {
+      const owner = now === null ? null : vmOwner(now);
+      node.view.events$.next({ type: 'owner', vm, owner });
+    });
+  }
+
+  ready(options: CallOptions = {}): Promise<void> {
+    const { view, ownership } = this.#node;
+    const isTried = ({ id }: PeerAddress): boolean => view.links.has(id) || view.problems.has(id);
+    const isReady = (): boolean =>
+      ownership.group().leader !== null && this.#options.peers.every(isTried);
+    const looking = new Subscription();
+    const ready = this.#calls.begin<void>((done) => {
+      const news = merge(interval(READY_LOOK_MS), view.events$).pipe(startWith(null));
+      looking.add(news.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))));
+    }, options);
+    return ready.finally(() => looking.unsubscribe());
+  }
+
+  adopt(handle: GuestHandle, options: CallOptions = {}): Promise<string> {
+    const { dataDir, qemu, directUnderKvm = false } = this.#options;
+    const managed = this.#node.view.guests.get(handle.name);
+    if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
+      return Promise.resolve(handle.name);
+    }
+    const open = (done: Completion<Guest>): void =>
+      complete(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
+    return this.#calls.begin<string>((done) => {
+      const name = acceptGuestName(handle.name);
+      handle.check?.();
+      this.#node.adoption.adopt(name, open, done);
+    }, options);
+  }
+
+  release(guestName: string): Promise<void> {
+    return this.#ask<void>((done) => ({ type: 'release', guestName, done }));
+  }
+
+  guests(): readonly GuestStatus[] {
+    return [...this.#node.view.guests.values()];
+  }
+
+  peers(): readonly PeerStatus[] {
+    const mode = this.#options.linkMode ?? NODE_DEFAULTS.linkMode;
+    return this.#node.peers.opened().map(({ id }) => peerStatus(this.#node.view, id, mode));
+  }
+
+  group(): GroupView {
+    return this.#node.ownership.group();
+  }
+
+  groupMembers(): readonly GroupMember[] {
+    return this.#node.members();
+  }
+
+  changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
+    return this.#askChanges((done) => ({ type: 'change', change: acceptChange(change), done }));
+  }
+
+  joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
+    return this.#askChanges((done) => {
+      return { type: 'join', address: accept(addressForm, 'the address', address), done };
+    });
+  }
+
+  warnings(): readonly string[] {
+    return [...expiringSoon(this.#credentials), ...endingTogether(this.#sharedGroup())];
+  }
+
+  contentCache(): ContentCacheCounters | null {
+    return this.#bulk.contentCache();
+  }
+
+  owners(): readonly VmOwner[] {
+    return this.#node.ownership.list().map(vmOwner);
+  }
+
+  migrate(
+    guestName: string,
+    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+  ): MigrationSession {
+    const { migrationId, transferId } = newMigrationId(this.#random);
+    const { view } = this.#node;
+    const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
+    const cancel = (): void => void this.cancel(migrationId).catch(() => {});
+    const moved = this.#ask<MigrationReceipt>((answer) => {
+      return {
+        type: 'migrate',
+        migrationId,
+        transferId,
+        mayWait: true,
+        done: answer,
+        guestName: acceptGuestName(guestName),
+        options: acceptMigrateOptions(options),
+      };
+    });
+    const done = cancelled(moved, { signal, timeoutMs }, cancel);
+    // A refusal has no session to complete the stream; a caller who only watches must not hang.
+    done.catch(() => view.complete(migrationId));
+    return { id: migrationId, progress$, done, cancel };
+  }
+
+  checkMove(
+    guestName: string,
+    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+  ): Promise<MoveCheck> {
+    const command = (done: Completion<MoveCheck>): NodeMessage => ({
+      type: 'dryRun',
+      step: 'begin',
+      id: newMigrationId(this.#random).migrationId,
+      guestName: acceptGuestName(guestName),
+      options: acceptMigrateOptions(options),
+      linkBytesPerSec: this.#node.placement.rates.expected(options.to),
+      done,
+    });
+    return this.#ask(command, { signal, timeoutMs });
+  }
+
+  migrations(): readonly MigrationStatus[] {
+    return [...this.#node.view.migrations.values()];
+  }
+
+  cancel(migrationId: string, options?: CallOptions): Promise<void> {
+    return this.#ask<void>((done) => ({ type: 'cancel', migrationId, done }), options);
+  }
+
+  claim(guestName: string, operator: string, options?: CallOptions): Promise<ClaimReceipt> {
+    const command = (done: Completion<ClaimReceipt>): NodeMessage => ({
+      type: 'claim',
+      done,
+      guestName: acceptGuestName(guestName),
+      operator: accept(operatorName, 'the name of an operator', operator),
+    });
+    return this.#ask(command, options);
+  }
+
+  setMaxBandwidth(peer: string, bytesPerSec: number): void {
+    const accepted = acceptBandwidth(bytesPerSec);
+    this.#node.actor.tell({ type: 'setMaxBandwidth', peer, bytesPerSec: accepted });
+  }
+
+  setLinkMode(peer: string, policy: ModePolicy, options?: CallOptions): Promise<void> {
+    return this.#ask<void>((done) => {
+      if (this.#node.peers.list().some(({ id }) => id === peer)) {
+        return { type: 'setLinkMode', peer, policy: accept(linkMode, 'the mode', policy), done };
+      }
+      throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no peer "${peer}"`, {
+        hint: '"dwcp status" lists the peers of this agent.',
+      });
+    }, options);
+  }
+
+  setMigrationBandwidth(
+    migrationId: string,
+    bytesPerSec: number,
+    options?: CallOptions,
+  ): Promise<void> {
+    return this.#ask<void>((done) => {
+      const accepted = acceptBandwidth(bytesPerSec);
+      return { type: 'setMigrationBandwidth', migrationId, bytesPerSec: accepted, done };
+    }, options);
+  }
+
+  reloadIdentity(): void {
+    this.#credentials.reload();
+    this.#node.view.events$.next({ type: 'identity', read: 'all' });
+  }
+
+  /** Logs the `warnings` daily, and watches the revocation files. */
+  watchIdentity(): void {
+    const warn = (): void => {
+      for (const warning of this.warnings()) this.#options.logger?.warn(warning);
+    };
+    warn();
+    const timer = setInterval(warn, WARN_EVERY_MS);
+    timer.unref();
+    const endWatch = this.#watchRevoked();
+    this.#endWatch = () => {
+      clearInterval(timer);
+      endWatch();
+    };
+  }
+
+  #watchRevoked(): () => void {
+    const { events$ } = this.#node.view;
+    return watchRevoked(this.#credentials, (error) => {
+      if (error === null) return events$.next({ type: 'identity', read: 'revoked' });
+      const what = 'the new list of who is revoked is no good; the one before stays in use';
+      this.#options.logger?.error({ err: error }, what);
+      events$.next({ type: 'fault', error });
+    });
+  }
+
+  stop(): Promise<void> {
+    this.#stopped ??= this.#stop();
+    return this.#stopped;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** The node's guests keep running, as after `stop`. */
+  halt(error: DwcpError): void {
+    const { events$ } = this.#node.view;
+    events$.next({ type: 'fault', error });
+    events$.next({ type: 'halted', error });
+    void this.stop();
+  }
+
+  async #stop(): Promise<void> {
+    this.#endWatch();
+    const what = `node "${this.id}" was stopped`;
+    const hint = 'Its guests live on, and a move goes on or ends when the node starts again.';
+    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
+    await this.#close();
+    this.#node.view.close();
+  }
+
+  #askChanges<T>(message: (done: Completion<T>) => ChangesMessage): Promise<T> {
+    return this.#calls.begin<T>((done) => this.#tell(this.#node.changes, message(done), done));
+  }
+
+  #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
+    return this.#calls.begin<T>(
+      (done) => this.#tell(this.#node.actor, message(done), done),
+      options,
+    );
+  }
+
+  #tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
+    if (actor.tell(message) === 'accepted') return;
+    done(failed(new DwcpError('ERR_DWCP_CLOSED', `node "${this.id}" does not take that now`)));
+  }
+}
+
+/** The move's own outcome counts, because the cancellation may come too late. */
+async function cancelled<T>(
+  moved: Promise<T>,
+  options: CallOptions,
+  cancel: () => void,
+): Promise<T> {
+  let reason: DwcpError | null = null;
+  const stopWaiting = whenGivenUp(options, (error) => {
+    reason = error;
+    cancel();
+  });
+  try {
+    return await moved;
+  } catch (error) {
+    const isOurs = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
+    throw isOurs ? (reason ?? error) : error;
+  } finally {
+    stopWaiting();
+  }
+}
+
+function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {
+  return { vm, owner, epoch, movingTo: migration?.to ?? null };
+}
+
+function endingTogether(problem: string | null): readonly string[] {
+  if (problem === null) return [];
+  const what = 'guests that this agent starts end when its whole control group is ended';
+  return [`${what} (${problem}); under systemd, set KillMode=process as "dwcp service" does`];
+}
