@@ -1,0 +1,50 @@
+/** The control half of the Transport port: one small channel of envelopes for each peer. */
+import type { Completion, DwcpError } from '../../util/errors.ts';
+
+export interface ControlTransport {
+  /**
+   * Opens the listening socket; every accepted and authenticated channel arrives as `onChannel`, every
+   * other connection as `onRefused`.
+   */
+  listen(
+    address: HostPort,
+    onChannel: (channel: ControlChannel) => void,
+    done: Completion<ControlListener>,
+    onRefused?: (refused: RefusedConnections) => void,
+  ): void;
+  /** `expectedPeer` is the node id the certificate must carry; null for any node of our authority. */
+  dial(address: HostPort, expectedPeer: string | null, done: Completion<ControlChannel>): void;
+}
+
+export interface HostPort {
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface ControlListener {
+  readonly port: number;
+  close(): void;
+}
+
+export interface ControlChannel {
+  /** Node id from the peer's verified certificate. */
+  readonly peer: string;
+  /** 32 bytes from the TLS exporter, equal on both sides, new for every channel. Its owner wipes them in the end. */
+  readonly secret: Uint8Array;
+  /** Frames arrive whole, in order. Must be called once, before any frame can arrive. */
+  subscribe(listener: (event: ControlEvent) => void): void;
+  /** `full` when more than the configured bytes wait in the socket: the link is then treated as lost. */
+  send(frame: Uint8Array): 'accepted' | 'full' | 'closed';
+  close(): void;
+}
+
+export type ControlEvent =
+  | { readonly type: 'frame'; readonly frame: Uint8Array }
+  | { readonly type: 'closed'; readonly error: DwcpError | null };
+
+/** At most one report per code and second, so that a flood of connections is no flood of reports. */
+export interface RefusedConnections {
+  /** The number of connections in this report. `error` belongs to the last connection. */
+  readonly count: number;
+  readonly error: DwcpError;
+}
