@@ -7,6 +7,7 @@
 import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
+import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { hasMajority } from '../../protocols/ownership/seating.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -98,9 +99,8 @@ export function membersOf({
   const hosts = machine.hosts.list();
   // One pass over the VMs serves all hosts, because an open page asks four times a second.
   const vms = new Map(hosts.map(({ host }): [string, string[]] => [host, []]));
-  for (const { vm, owner, migration } of machine.list()) {
-    vms.get(owner)?.push(vm);
-    if (migration && migration.to !== owner) vms.get(migration.to)?.push(vm);
+  for (const each of machine.list()) {
+    for (const host of hostsNeededBy(each)) vms.get(host)?.push(each.vm);
   }
   return hosts.map(
     ({ host, seat, address }): GroupMember => ({

@@ -147,9 +147,9 @@ export class OwnershipMachine implements Application {
     for (const host of this.#lives.keys()) if (!this.hosts.has(host)) this.#lives.delete(host);
   }
 
-  /** The VMs for which the group needs this host: its own, and those that are on their way to it. */
+  /** The VMs for which the group needs this host. */
   inUse(host: string): readonly VmOwnership[] {
-    return this.list().filter(({ owner, migration }) => owner === host || migration?.to === host);
+    return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
@@ -302,4 +302,9 @@ function isSame(a: VmOwnership | null, b: VmOwnership | null): boolean {
 
 function sorted<T>(map: ReadonlyMap<string, T>): readonly (readonly [string, T])[] {
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+/** A VM needs its owner, and the host to which it is on its way. */
+export function hostsNeededBy({ owner, migration }: VmOwnership): readonly string[] {
+  return migration === null || migration.to === owner ? [owner] : [owner, migration.to];
 }
