@@ -1,8 +1,10 @@
 /** Why a member gives no answer, in the words for its operator. */
+
+import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export function stuck(why: string): DwcpError {
-  return new DwcpError('ERR_DWCP_STUCK', `the group is stuck: ${why}`, {
+  return new DwcpError('ERR_DWCP_STUCK', `${GROUP_IS_STUCK}: ${why}`, {
     hint: 'More voters are faulty, slow or of another version than the group bears: compare "dwcp status" and "dwcp evidence list" on each. What was proposed may still be applied later.',
   });
 }

@@ -1,4 +1,6 @@
 /** A member's status in the form that all engines share. The PBFT view is reported as the term. */
+
+import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { MEMBERS_MIN, primaryOf, quorumOf } from '../../protocols/pbft/quorum.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -50,7 +52,7 @@ function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts
   if (voters.length - missing.length < quorum)
     return `no quorum: ${silent}, and ${quorum} of ${voters.length} hosts must agree`;
   if (status.isRecollecting) return 'this host asks the other voters what it signed last';
-  if (status.stuck !== null) return `the group is stuck: ${status.stuck}`;
+  if (status.stuck !== null) return `${GROUP_IS_STUCK}: ${status.stuck}`;
   return status.workingView === null
     ? `the group looks for a new primary (view ${status.view})`
     : null;

@@ -2,6 +2,7 @@
 import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
+import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { faultyMax } from '../../protocols/pbft/quorum.ts';
 import { gauge } from './gauge.ts';
 
@@ -9,7 +10,7 @@ export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>
   const ofGroup = (name: string, help: string, value: (group: GroupView) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
   ofGroup('dwcp_group_stuck', '1 while every voter was primary and nothing ran.', ({ problem }) =>
-    problem?.includes('the group is stuck') ? 1 : 0,
+    problem?.includes(GROUP_IS_STUCK) ? 1 : 0,
   );
   ofGroup('dwcp_group_tolerated_liars', 'Voters that may lie; 0 under Raft.', (group) =>
     group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0,

@@ -39,6 +39,9 @@ export interface RunWords {
   accept(migrationId: string, word: Uint8Array | null): boolean;
 }
 
+/** The words of a `problem` while every voter was primary and nothing ran. An alert depends on them. */
+export const GROUP_IS_STUCK = 'the group is stuck';
+
 export interface GroupView {
   readonly voters: readonly string[];
   readonly leader: string | null;
