@@ -13,7 +13,7 @@ import { decodeConfigText, withoutEmpty } from './config-text.ts';
 
 export type { AgentConfig } from './config-schema.ts';
 
-/** Paths inside the file are relative to the file. */
+/** Paths are relative to the file. Those under `cache` are relative to the working directory, where existing caches lie. */
 export function loadAgentConfig(
   file: string,
   environment: NodeJS.ProcessEnv = process.env,

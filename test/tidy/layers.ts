@@ -74,7 +74,7 @@ export function layerProblems(file: SourceFile): string[] {
   return problems;
 }
 
-export function layerOf(path: string): string {
+function layerOf(path: string): string {
   const [first, second] = path.split('/');
   if (first !== 'src' || second === undefined) return first ?? '';
   return `src/${second.replace(/\.(?:d\.)?ts$/, '')}`;

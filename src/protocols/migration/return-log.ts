@@ -9,7 +9,7 @@ export interface ReturnPiece {
 }
 
 /** The bound on unacknowledged bytes. A healthy guest returns only a few bytes per round. */
-export const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
+const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
 /** The source acknowledges after this many bytes. */
 const TELL_EVERY_BYTES = 64 * 1024;
 

@@ -7,7 +7,7 @@ const U64_BYTES = 8;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** The limit of a file name, because every name here ends up as a file name. */
-export const NAME_BYTES_MAX = 255;
+const NAME_BYTES_MAX = 255;
 
 export class ByteWriter {
   readonly #parts: Uint8Array[] = [];

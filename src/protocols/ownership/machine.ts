@@ -24,7 +24,7 @@ export interface OwnershipLimits {
   readonly hosts: number;
 }
 
-export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
+const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 
 /**
  * Begins a state that tells its hosts: no epoch is as high. As long as a group's hosts are its founders its state is

@@ -30,7 +30,7 @@ export const newStorage = (): MemoryStorage => new MemoryStorage(setImmediate);
 export const newLog = (): InstantOwnership =>
   new InstantOwnership({ hosts: ['a', 'b', 'c'], defer: setImmediate });
 
-export const BULK = {
+const BULK = {
   peer: '',
   close: () => {},
   setMaxBandwidth: () => {},

@@ -11,10 +11,6 @@ export class Agenda {
   #pending: readonly Happening[] = [];
   readonly #timers = new Map<string, () => void>();
 
-  get size(): number {
-    return this.#pending.length;
-  }
-
   later(lane: string, what: string, run: () => void): void {
     this.#pending = [...this.#pending, { lane, what, run }];
   }

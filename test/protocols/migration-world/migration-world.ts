@@ -105,9 +105,6 @@ export class MigrationWorld {
   get settledBy(): string | null {
     return this.#source.settledBy;
   }
-  get pendingCount(): number {
-    return this.agenda.size;
-  }
   get nowUs(): number {
     return this.#nowUs;
   }

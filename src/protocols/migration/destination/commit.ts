@@ -164,7 +164,7 @@ export function guestStored(state: DestinationState, outcome: Outcome<void>): vo
   afterGuestRecord(state, outcome);
 }
 
-export function arrivalKey(state: DestinationState): string {
+function arrivalKey(state: DestinationState): string {
   return recordKey('arrival', state.options.migrationId);
 }
 

@@ -78,7 +78,7 @@ export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
   askToRegain(state);
 }
 
-export function askToRegain(state: SourceState): void {
+function askToRegain(state: SourceState): void {
   if (!state.linkIsUp) return;
   state.heldAskedPages = 0;
   state.heldPages = 0;
