@@ -363,14 +363,12 @@ function boardOf(name, { title, panels }) {
     ...(label === 'instance' ? { multi: true, includeAll: true, allValue: '.+' } : {}),
   });
   return {
-    ...{
-      uid: `dwcp-${name}`,
-      title,
-      tags: ['dwcp'],
-      schemaVersion: 39,
-      version: 1,
-      refresh: '10s',
-    },
+    uid: `dwcp-${name}`,
+    title,
+    tags: ['dwcp'],
+    schemaVersion: 39,
+    version: 1,
+    refresh: '10s',
     time: { from: 'now-1h', to: 'now' },
     templating: {
       list: [

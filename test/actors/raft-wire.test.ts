@@ -7,7 +7,6 @@ import {
   encodeProposals,
   encodeRaftMessage,
   encodeRejections,
-  raftGroupOf,
 } from '../../src/actors/raft/wire.ts';
 import { decodeRaft, type RaftPayload } from '../../src/actors/raft/wire-decode.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
@@ -78,11 +77,7 @@ describe('the wire form of a group', () => {
     }
   });
 
-  it('tells which group an envelope is about, and that others are about none', () => {
-    const vote = encodeRaftMessage('g', { type: 'timeoutNow', from: 2, to: 1, term: 1 });
-    assert.equal(raftGroupOf(vote), 'g');
-    assert.equal(raftGroupOf(encodeProposals('h', [])), 'h');
-    assert.equal(raftGroupOf({ linkPing: {} }), null);
+  it('leaves the envelopes of other protocols alone', () => {
     const other = decodeRaft({ linkPing: {} }, ADDRESS);
     assert.ok(other.ok && other.value === null);
   });

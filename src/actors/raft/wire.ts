@@ -40,13 +40,6 @@ export function replicaPath(group: string): string {
   return `replica/${group}`;
 }
 
-/** The group an envelope is about, as it says, or null when it is about none. */
-export function raftGroupOf(envelope: dwcp.IEnvelope): string | null {
-  const { raftMessage, raftProposals, raftRejections } = envelope;
-  const payload = raftMessage ?? raftProposals ?? raftRejections ?? null;
-  return payload === null ? null : (payload.group ?? '');
-}
-
 /** `relayed`: for a host without a vote, which hears of no rejection. */
 export function encodeProposals(
   group: string,
