@@ -333,7 +333,7 @@ export class Network {
       });
       return;
     }
-    const token = host.disk.sync();
+    const token = host.disk.syncNext();
     if (token === null) return;
     const isFree = (after: number | null) => after !== null && after <= token;
     const free = host.held.filter(({ after }) => isFree(after));
@@ -401,7 +401,10 @@ export class Network {
   #carry(message: Message): void {
     const isForecast =
       message.type === 'preVoteRequest' || (message.type === 'preVoteReply' && message.granted);
-    this.checkers.spoke(message, isForecast ? message.term : this.host(message.from).disk.term);
+    this.checkers.spoke(
+      message,
+      isForecast ? message.term : this.host(message.from).disk.durableHardState.term,
+    );
     if (this.#choices.isExhausted) this.carried.push(message);
     this.seen.set(message.type, (this.seen.get(message.type) ?? 0) + 1);
     const fate = this.#isKind ? 0 : this.#choices.byte();

@@ -78,7 +78,7 @@ test('another leader goes on where the first one stopped', () => {
   network.run(2 * SECOND);
   const offsets = chunksTo(network, straggler.id, before);
   assert.ok((offsets[0] ?? 0) >= 20, `went on at ${offsets[0]}`);
-  assert.equal(statusOf(straggler).snapshot.digest, straggler.disk.snapshot.digest);
+  assert.equal(statusOf(straggler).snapshot.digest, straggler.disk.restored().snapshot.digest);
   assert.deepEqual(straggler.machine, network.leader?.machine);
 });
 
@@ -105,12 +105,12 @@ test('a snapshot in use outlives a newer one, and goes when nobody reads it', ()
     network.run(10_000);
   }
   assert.ok(statusOf(leader).snapshot.index > index);
-  assert.equal(leader.disk.files.size, 2, 'the one being sent and the newest');
+  assert.equal(leader.disk.files.length, 2, 'the one being sent and the newest');
   assert.ok(statusOf(leader).firstIndex <= index + 1, 'with the entries that follow it');
   network.cut.clear();
   network.run(2 * SECOND);
   assert.equal(statusOf(straggler).commitIndex, statusOf(leader).commitIndex);
-  assert.equal(leader.disk.files.size, 1);
+  assert.equal(leader.disk.files.length, 1);
 });
 
 test('bytes that do not match their digest are thrown away, and asked for again', () => {

@@ -74,7 +74,7 @@ export class TestHost implements Observed {
   }
 
   crash(survivors: number): void {
-    this.disk.crash(survivors);
+    this.disk.losePower(survivors);
     this.raft = null;
     this.held = [];
     this.machineQueue = [];
