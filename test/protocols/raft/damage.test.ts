@@ -2,11 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
-import { createRaft } from '../../../src/protocols/raft/raft.ts';
-import type { Effect, Message, Raft, Restored } from '../../../src/protocols/raft/types.ts';
-import { followersOf, statusOf, withLeader } from './network.ts';
-
-const SECOND = 1_000_000;
+import type { Message, Restored } from '../../../src/protocols/raft/types.ts';
+import { alone, followersOf, SECOND, sent, statusOf, withLeader } from './scenes.ts';
 
 /** One noop of term 1 is left; up to four more entries of term 1 may have been behind it. */
 const damaged: Restored = {
@@ -15,23 +12,6 @@ const damaged: Restored = {
   entries: [{ kind: 'noop', index: 1, term: 1 }],
   damagedIndex: 5,
 };
-
-function alone(restored: Restored): Raft {
-  const raft = createRaft({ id: 1, restored, random: { below: () => 0 } });
-  raft.step({ type: 'start', nowUs: 0 });
-  return raft;
-}
-
-function sent<T extends Message['type']>(
-  effects: readonly Effect[],
-  type: T,
-): readonly Extract<Message, { type: T }>[] {
-  return effects.flatMap((effect) =>
-    effect.type === 'send' && effect.message.type === type
-      ? [effect.message as Extract<Message, { type: T }>]
-      : [],
-  );
-}
 
 function asked(
   restored: Restored,

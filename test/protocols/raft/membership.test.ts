@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConfigurationChange } from '../../../src/protocols/raft/types.ts';
-import { followersOf, type Network, statusOf, withLeader } from './network.ts';
+import type { Network } from './network.ts';
+import { followersOf, SECOND, statusOf, withLeader } from './scenes.ts';
 
-const SECOND = 1_000_000;
 const add = (id: number): ConfigurationChange => ({ op: 'addVoter', id });
 const learn = (id: number): ConfigurationChange => ({ op: 'addLearner', id });
 const remove = (id: number): ConfigurationChange => ({ op: 'remove', id });

@@ -10,10 +10,10 @@ import type {
   Input,
   Message,
   RaftLimits,
-  RaftStatus,
   RaftTiming,
   Timed,
 } from '../../../src/protocols/raft/types.ts';
+import { chaos } from './chaos.ts';
 import { Checkers } from './checkers.ts';
 import { Choices, type Schedule } from './choices.ts';
 import { digestOf, type Mutation, TestHost } from './test-host.ts';
@@ -31,7 +31,6 @@ export interface NetworkOptions {
 
 interface Event {
   readonly atUs: number;
-  readonly sequence: number;
   readonly run: () => void;
 }
 
@@ -54,8 +53,8 @@ export class Network {
   readonly seen: Map<string, number> = new Map();
   readonly #choices: Choices;
   readonly #clock: (id: number, timeUs: number) => number;
-  #events: Event[] = [];
-  #sequence = 0;
+  /** By time, then in the order of scheduling. */
+  readonly #events: Event[] = [];
   timeUs = 1_000_000;
   #isKind = false;
   readonly cut: Set<string> = new Set();
@@ -125,14 +124,15 @@ export class Network {
     const endUs = this.timeUs + durationUs;
     for (;;) {
       if (done()) return true;
-      const next = this.#pop(endUs);
-      if (next === null) {
+      const [next] = this.#events;
+      if (next === undefined || next.atUs > endUs) {
         this.timeUs = Math.max(this.timeUs, endUs);
         return done();
       }
+      this.#events.shift();
       this.timeUs = next.atUs;
       next.run();
-      if (!this.#isKind && !this.#choices.isExhausted) this.#chaos();
+      if (!this.#isKind && !this.#choices.isExhausted) chaos(this, this.#choices);
     }
   }
 
@@ -213,29 +213,21 @@ export class Network {
   }
 
   later(delayUs: number, run: () => void): void {
-    this.#sequence += 1;
-    this.#events.push({ atUs: this.timeUs + delayUs, sequence: this.#sequence, run });
+    const atUs = this.timeUs + delayUs;
+    const before = this.#events.findLastIndex((event) => event.atUs <= atUs);
+    this.#events.splice(before + 1, 0, { atUs, run });
   }
 
-  #pop(endUs: number): Event | null {
-    let first: Event | null = null;
-    for (const event of this.#events) {
-      const isEarlier =
-        first === null ||
-        event.atUs < first.atUs ||
-        (event.atUs === first.atUs && event.sequence < first.sequence);
-      if (isEarlier) first = event;
-    }
-    if (first === null || first.atUs > endUs) return null;
-    this.#events.splice(this.#events.indexOf(first), 1);
-    return first;
+  /** A crash of the host cancels `run`. */
+  #laterOn(host: TestHost, delayUs: number, run: () => void): void {
+    const { life } = host;
+    this.later(delayUs, () => {
+      if (host.raft !== null && host.life === life) run();
+    });
   }
 
   #perform(host: TestHost, effect: Effect): void {
     const { id, life } = host;
-    const alive = (run: () => void) => () => {
-      if (host.raft !== null && host.life === life) run();
-    };
     this.seen.set(effect.type, (this.seen.get(effect.type) ?? 0) + 1);
     switch (effect.type) {
       case 'persist':
@@ -243,18 +235,10 @@ export class Network {
           this.checkers.wrote(id, entry, previous),
         );
         host.disk.queue.push(effect);
-        this.later(
-          this.#diskDelayUs(),
-          alive(() => this.#sync(host)),
-        );
-        return;
+        return this.#laterOn(host, this.#diskDelayUs(), () => this.#sync(host));
       case 'persistSnapshotChunk':
         host.disk.queue.push(effect);
-        this.later(
-          this.#diskDelayUs(),
-          alive(() => this.#sync(host)),
-        );
-        return;
+        return this.#laterOn(host, this.#diskDelayUs(), () => this.#sync(host));
       case 'send':
         if (effect.after === null) this.#carry(effect.message);
         else host.held.push(effect);
@@ -263,11 +247,7 @@ export class Network {
       case 'restore':
       case 'takeSnapshot':
         host.machineQueue.push(effect);
-        this.later(
-          this.#delayUs(),
-          alive(() => this.#machine(host)),
-        );
-        return;
+        return this.#laterOn(host, this.#delayUs(), () => this.#machine(host));
       case 'compact':
         host.disk.later(effect);
         host.compacted(effect.throughIndex);
@@ -280,21 +260,15 @@ export class Network {
         const { index, digest } = snapshot;
         const data = host.disk.read(snapshot)?.slice(offset, offset + lengthBytes) ?? null;
         const input = { type: 'snapshotRead', to, index, digest, offset, data } as const;
-        this.later(
-          this.#delayUs(),
-          alive(() => this.input(id, input)),
-        );
-        return;
+        return this.#laterOn(host, this.#delayUs(), () => this.input(id, input));
       }
       case 'verifySnapshot': {
         const { digest } = effect.snapshot;
         const data = host.disk.received(effect.snapshot);
         const ok = data !== null && digestOf(data) === digest;
-        this.later(
-          this.#delayUs(),
-          alive(() => this.input(id, { type: 'snapshotVerified', digest, ok })),
+        return this.#laterOn(host, this.#delayUs(), () =>
+          this.input(id, { type: 'snapshotVerified', digest, ok }),
         );
-        return;
       }
       case 'setTimer':
         this.#setTimer(host, effect.id, effect.atUs);
@@ -326,13 +300,7 @@ export class Network {
   }
 
   #sync(host: TestHost): void {
-    if (this.stalled.has(host.id)) {
-      const { life } = host;
-      this.later(10_000, () => {
-        if (host.raft !== null && host.life === life) this.#sync(host);
-      });
-      return;
-    }
+    if (this.stalled.has(host.id)) return this.#laterOn(host, 10_000, () => this.#sync(host));
     const token = host.disk.syncNext();
     if (token === null) return;
     const isFree = (after: number | null) => after !== null && after <= token;
@@ -431,60 +399,4 @@ export class Network {
     if (byte > 250) return 400_000;
     return byte < 200 ? 300 + (byte % 8) * 200 : (byte - 200) * 1_000;
   }
-
-  /** After each event: mostly nothing, sometimes a client, now and then a fault. */
-  #chaos(): void {
-    const byte = this.#choices.byte();
-    if (byte < 190) return;
-    const ids = [...this.hosts.keys()];
-    const chosen = ids[this.#choices.byte() % ids.length] ?? 1;
-    const target = this.leader?.id ?? chosen;
-    if (byte < 215) this.propose(target, Uint8Array.of(this.#choices.byte(), byte));
-    else if (byte < 222) this.read(chosen, 'linearizable');
-    else if (byte < 226) this.read(target, { maxDriftPpm: 0 });
-    else if (byte < 230) this.crash(chosen);
-    else if (byte < 238) {
-      if (this.host(chosen).raft === null) this.boot(chosen);
-    } else if (byte < 242) this.#changeMembers(target, chosen);
-    else if (byte < 245) this.input(target, { type: 'transferLeadership', to: chosen });
-    else if (byte < 248) this.input(target, { type: 'unreachable', id: chosen });
-    else if (byte < 250) this.input(chosen, { type: 'campaign' });
-    else if (byte < 253) this.cut.add(`${target}>${chosen}`).add(`${chosen}>${target}`);
-    else this.cut.clear();
-  }
-
-  #changeMembers(leader: number, id: number): void {
-    const byte = this.#choices.byte();
-    const ops = ['addVoter', 'addLearner', 'remove', 'addVoter'] as const;
-    const other = (byte % this.hosts.size) + 1;
-    const change = { op: ops[byte % 4] ?? 'addVoter', id };
-    const second = { op: ops[(byte >> 2) % 4] ?? 'addVoter', id: other };
-    const joint = byte >= 128;
-    this.change(leader, joint && other !== id ? [change, second] : [change], joint);
-  }
-}
-
-/** A kind network whose leader has committed in its own term. */
-export function withLeader(options: Partial<NetworkOptions> = {}): {
-  readonly network: Network;
-  readonly leader: TestHost;
-} {
-  const network = new Network({ voters: 3, joiners: 0, ...options });
-  network.run(5_000_000, () => {
-    const status = network.leader?.raft?.status();
-    return status !== undefined && status.commitIndex > 0;
-  });
-  network.run(200_000);
-  const { leader } = network;
-  if (leader === null) throw new Error('nobody was elected');
-  return { network, leader };
-}
-
-export function followersOf(network: Network, leader: TestHost): readonly TestHost[] {
-  return [...network.hosts.values()].filter(({ id }) => id !== leader.id);
-}
-
-export function statusOf(host: TestHost): RaftStatus {
-  if (host.raft === null) throw new Error(`${host.id} is down`);
-  return host.raft.status();
 }

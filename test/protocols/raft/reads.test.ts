@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Effect } from '../../../src/protocols/raft/types.ts';
 import { Violation } from './checkers.ts';
-import { followersOf, Network, statusOf, withLeader } from './network.ts';
+import { Network } from './network.ts';
+import { followersOf, statusOf, withLeader } from './scenes.ts';
 
 function answerTo(network: Network, requestId: number): Effect | undefined {
   return network.answers.find((effect) => 'requestId' in effect && effect.requestId === requestId);

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
 import type { Input, Raft } from '../../../src/protocols/raft/types.ts';
-import { followersOf, Network, statusOf, withLeader } from './network.ts';
+import { Network } from './network.ts';
+import { followersOf, statusOf, withLeader } from './scenes.ts';
 
 /** Steps one core through a life; every write is durable at once. */
 function driven(raft: Raft): (nowUs: number, input: Input) => void {

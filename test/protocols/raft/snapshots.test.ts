@@ -4,10 +4,9 @@ import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
 import type { Effect, Input, Snapshot, Timed } from '../../../src/protocols/raft/types.ts';
-import { followersOf, type Network, statusOf, withLeader } from './network.ts';
+import type { Network } from './network.ts';
+import { followersOf, SECOND, statusOf, withLeader } from './scenes.ts';
 import type { TestHost } from './test-host.ts';
-
-const SECOND = 1_000_000;
 
 /** A follower so far behind that its entries are compacted everywhere, still cut off. */
 function withStraggler(): { network: Network; leader: TestHost; straggler: TestHost } {
