@@ -19,6 +19,7 @@ import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 const VOTERS = ['a', 'b', 'c'];
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };
@@ -94,14 +95,6 @@ function propose(
   patienceMs: number | null = null,
 ): Promise<Outcome<OwnershipAnswer>> {
   return new Promise((resolve) => ownership.propose(command, patienceMs, resolve));
-}
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  for (let turn = 0; turn < 3000; turn += 1) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-  assert.fail(`never happened: ${what}`);
 }
 
 const stop = ({ host }: TestOwner): Promise<void> => new Promise((done) => host.shutdown(done));

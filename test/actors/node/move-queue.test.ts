@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
+import { until } from '../../util/until.ts';
 import {
   ask,
   connect,
@@ -11,7 +12,6 @@ import {
   startTestNode,
   stop,
   type TestNode,
-  until,
 } from './node-world.ts';
 
 const NAMES = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];

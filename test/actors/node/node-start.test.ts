@@ -14,6 +14,7 @@ import {
 } from '../../../src/index.ts';
 import { NodeDisk } from '../../../src/storage/node-disk.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
+import { until } from '../../util/until.ts';
 
 const MEMORY_BYTES = 4 * 2 ** 20;
 let directory = '';
@@ -27,14 +28,6 @@ before(async () => {
 });
 
 after(() => rmSync(directory, { recursive: true, force: true }));
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  for (let turn = 0; turn < 2000; turn += 1) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
-  assert.fail(`never happened: ${what}`);
-}
 
 async function endGuests(node: DwcpNode): Promise<void> {
   for (const { pid } of node.guests()) process.kill(pid, 'SIGKILL');

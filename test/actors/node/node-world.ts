@@ -111,17 +111,7 @@ export function connect(
 }
 
 export function ask<T>(node: TestNode, message: (done: Completion<T>) => NodeMessage): Promise<T> {
-  return new Promise((resolve, reject) => {
-    node.actor.tell(
-      message((outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error))),
-    );
-  });
-}
-
-export function stored(act: (done: Completion<void>) => void): Promise<void> {
-  return new Promise((resolve, reject) => {
-    act((outcome) => (outcome.ok ? resolve() : reject(outcome.error)));
-  });
+  return promised((done) => node.actor.tell(message(done)));
 }
 
 export function migrate(
@@ -154,14 +144,6 @@ export async function launch(
 
 export const states = (node: TestNode): readonly string[] =>
   [...node.hypervisor.copies.values()].map((copy) => copy.state);
-
-export async function until(condition: () => boolean, what: string): Promise<void> {
-  for (let turn = 0; turn < 3000; turn += 1) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-  assert.fail(`never happened: ${what}`);
-}
 
 export const stop = (...nodes: readonly TestNode[]): Promise<unknown> =>
   Promise.all(nodes.map(({ host }) => new Promise<void>((done) => host.shutdown(done))));

@@ -1,12 +1,11 @@
-/** The node's actor, from a wish to its receipt. The file is long because each test tells a whole move. */
+/** The node's actor, from a wish to its receipt. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
-import { upgrade } from '../../../src/actors/node/upgrade.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { promised } from '../../../src/util/promised.ts';
-import type { InstantOwnership } from './instant-ownership.ts';
+import { until } from '../../util/until.ts';
 import {
   ask,
   claimBy,
@@ -19,29 +18,23 @@ import {
   startTestNode,
   states,
   stop,
-  stored,
-  until,
 } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
-it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
+/** Two linked nodes, of which a runs the guest "vm". */
+async function pairWithGuest(storages: { a?: Storage; b?: Storage } = {}) {
   const log = newLog();
-  for (const vm of ['', 'a/b', 'Web Server 01']) log.apply({ type: 'register', vm, host: 'a' });
-  log.apply({ type: 'register', vm: '..', host: 'b' });
-  const a = await startTestNode('a', log);
-  await until(() => log.get('') === null && log.get('a/b') === null, 'its names are free');
-  assert.deepEqual(log.get('Web Server 01')?.owner, 'a');
-  assert.deepEqual(log.get('..')?.owner, 'b', 'a host speaks for its own');
-  await stop(a);
-});
+  const a = await startTestNode('a', log, storages.a);
+  const b = await startTestNode('b', log, storages.b);
+  const link = connect(a, b);
+  await launch(a, log);
+  return { log, a, b, link };
+}
 
 describe('two nodes', () => {
   for (const verify of ['after', 'strict', 'off'] as const) {
     it(`move a guest and say so with a receipt, verify ${verify}`, async () => {
-      const log = newLog();
-      const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-      connect(a, b);
-      await launch(a, log);
+      const { log, a, b } = await pairWithGuest();
       const receipt = await migrate(a, { to: 'b', verify });
       assert.equal(receipt.verified, verify === 'off' ? null : true);
       assert.equal(receipt.comparedPages, verify === 'off' ? 0 : MEMORY_BYTES / 4096);
@@ -99,10 +92,7 @@ describe('two nodes', () => {
   });
 
   it('refuse to move without a majority, and move once there is one', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    connect(a, b);
-    await launch(a, log);
+    const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;
     await assert.rejects(migrate(a, { to: 'b' }), {
       code: 'ERR_DWCP_NO_QUORUM',
@@ -116,10 +106,7 @@ describe('two nodes', () => {
   });
 
   it('begin no move while too many given up ones wait for a majority', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    connect(a, b);
-    await launch(a, log);
+    const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;
     for (let at = 0; at < 256; at += 1) {
       const move = { vm: 'vm', epoch: 1, migrationId: `old${at}`, host: 'a' } as const;
@@ -136,10 +123,7 @@ describe('two nodes', () => {
   });
 
   it('refuse to move what the log does not give them', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    connect(a, b);
-    await launch(a, log);
+    const { log, a, b } = await pairWithGuest();
     const prepared = { type: 'prepare', vm: 'vm', epoch: 1, from: 'a', to: 'c' } as const;
     log.hasQuorum = false;
     log.apply({ ...prepared, migrationId: 'm0' });
@@ -150,11 +134,8 @@ describe('two nodes', () => {
   });
 
   it('keep the guest at the source when the link breaks before the fence, and try again', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    const first = connect(a, b);
+    const { a, b, link: first } = await pairWithGuest();
     first.drop('loaded');
-    await launch(a, log);
     const lost = migrate(a, { to: 'b' });
     await until(() => states(a)[0] === 'paused', 'the guest is stopped for the last copy');
     first.cut();
@@ -168,11 +149,8 @@ describe('two nodes', () => {
   });
 
   it('stay stopped behind the fence until the group says abort, and run again by itself then', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    const link = connect(a, b);
+    const { log, a, b, link } = await pairWithGuest();
     link.drop('fenced');
-    await launch(a, log);
     const session = migrate(a, { to: 'b' });
     await until(() => states(a)[0] === 'fenced', 'the source is fenced');
     const waits = 'waiting for the destination to commit in the log';
@@ -197,11 +175,8 @@ describe('two nodes', () => {
 
   it('settle a fence of an earlier process before anything else', async () => {
     const storage = newStorage();
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log, storage), await startTestNode('b', log)];
-    const link = connect(a, b);
+    const { log, a, b, link } = await pairWithGuest({ a: storage });
     link.drop('resumed');
-    await launch(a, log);
     void migrate(a, { to: 'b' }).catch(() => {});
     await until(() => states(b)[0] === 'running', 'b committed and runs the guest');
     await stop(a);
@@ -226,10 +201,7 @@ describe('two nodes', () => {
 
   it('run the guest at a destination that died right after its commit', async () => {
     const storage = newStorage();
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log, storage)];
-    const link = connect(a, b);
-    await launch(a, log);
+    const { log, a, b, link } = await pairWithGuest({ b: storage });
     void migrate(a, { to: 'b' }).catch(() => {});
     link.drop('resumed');
     await until(() => states(b)[0] === 'running', 'b committed');
@@ -247,10 +219,10 @@ describe('two nodes', () => {
       reference: copy.reference,
       postcopy: false,
     };
-    await stored((done) => {
+    await promised<void>((done) => {
       storage.put('arrival/m1', encodeRecordValue({ kind: 'arrival', value }), done);
     });
-    await stored((done) => storage.remove('guest/vm', done));
+    await promised<void>((done) => storage.remove('guest/vm', done));
     const again = new SimulatedHypervisor({ defer: setImmediate }, b.hypervisor.copies);
     const restarted = await startTestNode('b', log, storage, again);
     await until(() => states(restarted)[0] === 'running', 'the record makes b resume its guest');
@@ -260,11 +232,8 @@ describe('two nodes', () => {
   });
 
   it('let a frozen copy go whose guest moved on since', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    const link = connect(a, b);
+    const { log, a, b, link } = await pairWithGuest();
     link.drop('resumed');
-    await launch(a, log);
     void migrate(a, { to: 'b' }).catch(() => {});
     await until(() => states(b)[0] === 'running', 'b committed');
     link.cut();
@@ -286,10 +255,7 @@ describe('two nodes', () => {
         setImmediate(() => done({ ok: false, error }));
       },
     };
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log, full)];
-    connect(a, b);
-    await launch(a, log);
+    const { log, a, b } = await pairWithGuest({ b: full });
     await migrate(a, { to: 'b' });
     await until(() => b.view.migrations.get('m1')?.phase === 'completed', 'the session ended');
     await stop(a, b);
@@ -301,11 +267,8 @@ describe('two nodes', () => {
   });
 
   it('give a frozen copy back by an operator word in the log', async () => {
-    const log = newLog();
-    const [a, b] = [await startTestNode('a', log), await startTestNode('b', log)];
-    const link = connect(a, b);
+    const { log, a, b, link } = await pairWithGuest();
     link.drop('resumed');
-    await launch(a, log);
     const session = migrate(a, { to: 'b' });
     await until(() => states(b)[0] === 'running', 'b committed');
     link.cut();
@@ -338,79 +301,5 @@ describe('two nodes', () => {
     const receipt = await ask(c, claimBy('ada'));
     assert.deepEqual(receipt, { guest: 'vm', epoch: 2, resumed: false });
     await stop(c);
-  });
-});
-
-describe('a node that starts again', () => {
-  async function leftBy(
-    log: InstantOwnership,
-    storage: Storage,
-    state: 'running' | 'paused' | 'killed',
-  ): Promise<SimulatedHypervisor> {
-    const a = await startTestNode('a', log, storage);
-    await launch(a, log);
-    await stop(a);
-    for (const copy of a.hypervisor.copies.values()) copy.state = state;
-    return new SimulatedHypervisor({ defer: setImmediate }, a.hypervisor.copies);
-  }
-
-  it('lets run what runs, and wakes what stands still only once the log says that it is its own', async () => {
-    for (const state of ['running', 'paused'] as const) {
-      const [log, storage] = [newLog(), newStorage()];
-      const copies = await leftBy(log, storage, state);
-      log.hasQuorum = false;
-      const a = await startTestNode('a', log, storage, copies);
-      await new Promise((resolve) => setTimeout(resolve, 50));
-      assert.deepEqual(states(a), [state]);
-      log.hasQuorum = true;
-      await until(() => states(a)[0] === 'running', 'it runs');
-      await stop(a);
-    }
-  });
-
-  it('kills what the log says is another host by now, and reports it', async () => {
-    const [log, storage] = [newLog(), newStorage()];
-    const copies = await leftBy(log, storage, 'running');
-    log.apply({ type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' });
-    log.hasQuorum = false;
-    const a = await startTestNode('a', log, storage, copies);
-    const faults: string[] = [];
-    a.view.events$.subscribe((event) => {
-      if (event.type === 'fault') faults.push(event.error.code);
-    });
-    log.hasQuorum = true;
-    await until(() => states(a)[0] === 'killed', 'its copy is killed');
-    assert.deepEqual(faults, ['ERR_DWCP_NOT_OWNER']);
-    assert.equal(a.view.guests.size, 0);
-    await stop(a);
-  });
-
-  it('kills no guest older than the log whose name another host has registered', async () => {
-    const [log, storage] = [newLog(), newStorage()];
-    const copies = await leftBy(newLog(), storage, 'running');
-    await promised<void>((done) => upgrade(storage, '/data/a', done));
-    log.apply({ type: 'register', vm: 'vm', host: 'c' });
-    for (let start = 0; start < 2; start += 1) {
-      log.hasQuorum = false;
-      const a = await startTestNode('a', log, storage, copies);
-      const faults: string[] = [];
-      a.view.events$.subscribe((event) => {
-        if (event.type === 'fault') faults.push(event.error.message);
-      });
-      log.hasQuorum = true;
-      await until(() => faults.length > 0, 'it is told');
-      assert.match(faults[0] ?? '', /"c" has registered another VM of that name/);
-      assert.deepEqual(states(a), ['running']);
-      await stop(a);
-    }
-  });
-
-  it('gives back in the log what died meanwhile, and what nobody moves any more', async () => {
-    const [log, storage] = [newLog(), newStorage()];
-    const copies = await leftBy(log, storage, 'killed');
-    log.apply({ type: 'prepare', vm: 'vm', epoch: 1, migrationId: 'm1', from: 'a', to: 'b' });
-    const a = await startTestNode('a', log, storage, copies);
-    await until(() => log.get('vm') === null, 'the guest is nobody');
-    await stop(a);
   });
 });

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { get, type IncomingMessage, request } from 'node:http';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
 import { PageAccess } from '../../../src/agent/page/access.ts';
 import { readPageFiles } from '../../../src/agent/page/files.ts';
+import { until } from '../../util/until.ts';
 import { FakeNode, STATUS } from '../fake-node.ts';
 import { EventReader } from './event-reader.ts';
 
@@ -76,14 +76,6 @@ function listen(lastId?: string) {
   const isRefused = () => status === 503;
   const { documents, types } = reader;
   return { documents, types, isRefused, lastId: () => reader.lastId, close: () => asked.destroy() };
-}
-
-async function until(isSo: () => boolean): Promise<void> {
-  const deadlineMs = performance.now() + 20_000;
-  while (!isSo()) {
-    assert.ok(performance.now() < deadlineMs, `gave up: ${isSo}`);
-    await delay(20);
-  }
 }
 
 function moving(remainingBytes: number): void {

@@ -1,0 +1,95 @@
+/** A node that starts again, and finds guests and names of an earlier process. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { upgrade } from '../../../src/actors/node/upgrade.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { promised } from '../../../src/util/promised.ts';
+import { until } from '../../util/until.ts';
+import type { InstantOwnership } from './instant-ownership.ts';
+import { launch, newLog, newStorage, startTestNode, states, stop } from './node-world.ts';
+import { SimulatedHypervisor } from './simulated-hypervisor.ts';
+
+it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
+  const log = newLog();
+  for (const vm of ['', 'a/b', 'Web Server 01']) log.apply({ type: 'register', vm, host: 'a' });
+  log.apply({ type: 'register', vm: '..', host: 'b' });
+  const a = await startTestNode('a', log);
+  await until(() => log.get('') === null && log.get('a/b') === null, 'its names are free');
+  assert.deepEqual(log.get('Web Server 01')?.owner, 'a');
+  assert.deepEqual(log.get('..')?.owner, 'b', 'a host speaks for its own');
+  await stop(a);
+});
+
+describe('a node that starts again', () => {
+  async function leftBy(
+    log: InstantOwnership,
+    storage: Storage,
+    state: 'running' | 'paused' | 'killed',
+  ): Promise<SimulatedHypervisor> {
+    const a = await startTestNode('a', log, storage);
+    await launch(a, log);
+    await stop(a);
+    for (const copy of a.hypervisor.copies.values()) copy.state = state;
+    return new SimulatedHypervisor({ defer: setImmediate }, a.hypervisor.copies);
+  }
+
+  it('lets run what runs, and wakes what stands still only once the log says that it is its own', async () => {
+    for (const state of ['running', 'paused'] as const) {
+      const [log, storage] = [newLog(), newStorage()];
+      const copies = await leftBy(log, storage, state);
+      log.hasQuorum = false;
+      const a = await startTestNode('a', log, storage, copies);
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      assert.deepEqual(states(a), [state]);
+      log.hasQuorum = true;
+      await until(() => states(a)[0] === 'running', 'it runs');
+      await stop(a);
+    }
+  });
+
+  it('kills what the log says is another host by now, and reports it', async () => {
+    const [log, storage] = [newLog(), newStorage()];
+    const copies = await leftBy(log, storage, 'running');
+    log.apply({ type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' });
+    log.hasQuorum = false;
+    const a = await startTestNode('a', log, storage, copies);
+    const faults: string[] = [];
+    a.view.events$.subscribe((event) => {
+      if (event.type === 'fault') faults.push(event.error.code);
+    });
+    log.hasQuorum = true;
+    await until(() => states(a)[0] === 'killed', 'its copy is killed');
+    assert.deepEqual(faults, ['ERR_DWCP_NOT_OWNER']);
+    assert.equal(a.view.guests.size, 0);
+    await stop(a);
+  });
+
+  it('kills no guest older than the log whose name another host has registered', async () => {
+    const [log, storage] = [newLog(), newStorage()];
+    const copies = await leftBy(newLog(), storage, 'running');
+    await promised<void>((done) => upgrade(storage, '/data/a', done));
+    log.apply({ type: 'register', vm: 'vm', host: 'c' });
+    for (let start = 0; start < 2; start += 1) {
+      log.hasQuorum = false;
+      const a = await startTestNode('a', log, storage, copies);
+      const faults: string[] = [];
+      a.view.events$.subscribe((event) => {
+        if (event.type === 'fault') faults.push(event.error.message);
+      });
+      log.hasQuorum = true;
+      await until(() => faults.length > 0, 'it is told');
+      assert.match(faults[0] ?? '', /"c" has registered another VM of that name/);
+      assert.deepEqual(states(a), ['running']);
+      await stop(a);
+    }
+  });
+
+  it('gives back in the log what died meanwhile, and what nobody moves any more', async () => {
+    const [log, storage] = [newLog(), newStorage()];
+    const copies = await leftBy(log, storage, 'killed');
+    log.apply({ type: 'prepare', vm: 'vm', epoch: 1, migrationId: 'm1', from: 'a', to: 'b' });
+    const a = await startTestNode('a', log, storage, copies);
+    await until(() => log.get('vm') === null, 'the guest is nobody');
+    await stop(a);
+  });
+});
