@@ -23,7 +23,8 @@ import { saveAuthority, saveNode } from '../../src/identity/files.ts';
 import { signList } from '../../src/identity/revocation-signing.ts';
 import { bestTracking } from '../../src/native.ts';
 import { DwcpError, type ErrorCode } from '../../src/util/errors.ts';
-import { FakeNode, RECEIPT, STATUS } from './fake-node.ts';
+import { FakeNode } from './fake-node.ts';
+import { RECEIPT, STATUS } from './samples.ts';
 
 const node = new FakeNode();
 const options: Omit<AdminServiceOptions, 'credentials'> = {

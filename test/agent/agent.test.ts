@@ -11,20 +11,9 @@ import type { StartNodeOptions } from '../../src/api.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { FakeNode } from './fake-node.ts';
+import { MODE_RULES } from './samples.ts';
 
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
-
-const MODE_RULES = {
-  nearMs: 10,
-  farMs: 50,
-  wideBytesPerSec: 125e6,
-  hysteresis: 0.2,
-  confidence: 0.7,
-  samples: 10,
-  minStayMs: 60_000,
-  coolDownMs: 30_000,
-  maxPerMinute: 2,
-};
 
 test('an agent serves its node and stops whole', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-agent-'));

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { parse as parseYaml } from 'yaml';
 import { leafPaths, parseAgentConfig, variableName } from '../../src/agent/config.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { MODE_RULES } from './samples.ts';
 
 const MINIMAL = `
 id: host-a
@@ -11,18 +12,6 @@ listen: 127.0.0.1:7000
 dataDir: ./data
 identity: { certFile: a.pem, keyFile: a.key, caFile: ca.pem }
 `;
-
-const MODE_RULES = {
-  nearMs: 10,
-  farMs: 50,
-  wideBytesPerSec: 125e6,
-  hysteresis: 0.2,
-  confidence: 0.7,
-  samples: 10,
-  minStayMs: 60_000,
-  coolDownMs: 30_000,
-  maxPerMinute: 2,
-};
 
 function refusal(text: string, environment: NodeJS.ProcessEnv = {}): DwcpError {
   try {

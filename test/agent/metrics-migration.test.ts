@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { pino } from 'pino';
 import { type RunningAgent, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
+import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { memoryGuest, startNode } from '../../src/index.ts';
@@ -18,17 +19,6 @@ const DIRTY_BYTES_PER_SEC = 4 * 2 ** 20;
 /** The limit that holds the move in its first round until the test has seen it run. */
 const HELD_BYTES_PER_SEC = 8 * 2 ** 20;
 const LINK_BYTES_PER_SEC = 40 * 2 ** 20;
-const MODE_RULES = {
-  nearMs: 10,
-  farMs: 50,
-  wideBytesPerSec: 125e6,
-  hysteresis: 0.2,
-  confidence: 0.7,
-  samples: 10,
-  minStayMs: 60_000,
-  coolDownMs: 30_000,
-  maxPerMinute: 2,
-};
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
 const WITHIN_MS = 120_000;
 
@@ -64,42 +54,19 @@ before(async () => {
   writeFileSync(secretFile, 'ab'.repeat(32), { mode: 0o600 });
   const start = async (id: string, peer: AgentConfig['peers'][number]) => {
     const identity = saveNode(join(directory, id), await issueNode(authority, id));
-    const config: AgentConfig = {
+    const config = agentConfigSchema.parse({
       id,
       listen: LOOPBACK,
       peers: [peer],
-      group: { voters: [], join: false, electionMs: 1000 },
+      group: { electionMs: 1000 },
       dataDir: join(directory, id, 'data'),
-      labels: {},
       identity,
-      admin: { listen: LOOPBACK, operators: [] },
-      metrics: { listen: LOOPBACK, hosts: [] },
-      bulkPort: 0,
-      link: {
-        mode: 'datacenter',
-        modeRules: MODE_RULES,
-        encryption: 'on',
-        cipher: 'aes-128-gcm',
-        streams: 2,
-        chunkBytes: 2 ** 20,
-        windowBytes: 2 ** 25,
-        congestionControl: 'auto',
-        maxBandwidth: 0,
-        transport: 'auto',
-        requireTransport: false,
-      },
-      migrations: {
-        concurrent: 4,
-        resumeGraceMs: 0,
-        allowPostcopy: false,
-        directUnderKvm: false,
-        maxCpuPercent: 0,
-        maxBandwidth: 0,
-      },
+      admin: { listen: LOOPBACK },
+      metrics: { listen: LOOPBACK },
+      link: { mode: 'datacenter', streams: 2, chunkBytes: 2 ** 20 },
+      migrations: { resumeGraceMs: 0 },
       cache: id === 'a' ? { dir: join(directory, 'cache'), maxBytes: 2 ** 20, secretFile } : null,
-      qemu: { binary: 'qemu-system-x86_64', args: [], env: {} },
-      log: { level: 'fatal' },
-    };
+    });
     const makeGuest = () => assert.fail('no guest was asked for over the admin service');
     const agent = await runAgent(config, {
       startNode,

@@ -4,7 +4,8 @@ import { pbftStatus } from '../../src/actors/pbft/status.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
 import type { PbftStatus } from '../../src/protocols/pbft/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { CONSENSUS, FakeNode, MODE_CHANGE, PLAN, RECEIPT, STATUS } from './fake-node.ts';
+import { FakeNode } from './fake-node.ts';
+import { CONSENSUS, MODE_CHANGE, PLAN, RECEIPT, STATUS } from './samples.ts';
 import { scrape } from './scrape.ts';
 
 /** Every series that this agent may export, with the value its producer was given below. */

@@ -9,7 +9,7 @@ import {
   verdictFromWire,
   verdictToWire,
 } from '../../src/agent/plan-wire.ts';
-import { FORECASTS, PLAN, VERDICT } from './fake-node.ts';
+import { FORECASTS, PLAN, VERDICT } from './samples.ts';
 
 test('plans, verdicts and forecasts arrive at the command line as the agent has them', () => {
   const plan = dwcp.AdminPlan.encode(planToWire(PLAN)).finish();

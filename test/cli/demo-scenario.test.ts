@@ -4,7 +4,8 @@ import type { GuestStatus } from '../../src/api.ts';
 import type { DemoClient } from '../../src/cli/demo/cluster.ts';
 import { type DemoOptions, runDemo } from '../../src/cli/demo/scenario.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { FakeNode, RECEIPT } from '../agent/fake-node.ts';
+import { FakeNode } from '../agent/fake-node.ts';
+import { RECEIPT } from '../agent/samples.ts';
 
 const OPTIONS: DemoOptions = {
   guest: 'memory',

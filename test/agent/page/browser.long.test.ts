@@ -8,7 +8,8 @@ import { Browser, hasBrowser } from '../../../bench/page/browser.ts';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
 import { PageAccess } from '../../../src/agent/page/access.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
-import { CONSENSUS, FakeNode, RECEIPT, STATUS } from '../fake-node.ts';
+import { FakeNode } from '../fake-node.ts';
+import { CONSENSUS, RECEIPT, STATUS } from '../samples.ts';
 
 const SCREENSHOTS = fileURLToPath(new URL('../../../../build/page/', import.meta.url));
 const MIB = 2 ** 20;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MoveTeller } from '../../../src/agent/page/move-story.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
-import { RECEIPT, STATUS } from '../fake-node.ts';
+import { RECEIPT, STATUS } from '../samples.ts';
 
 const MIB = 2 ** 20;
 const running: MigrationStatus = {

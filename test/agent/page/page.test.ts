@@ -6,7 +6,8 @@ import { type MetricsServer, startMetricsServer } from '../../../src/agent/metri
 import { PageAccess } from '../../../src/agent/page/access.ts';
 import { readPageFiles } from '../../../src/agent/page/files.ts';
 import { until } from '../../util/until.ts';
-import { FakeNode, STATUS } from '../fake-node.ts';
+import { FakeNode } from '../fake-node.ts';
+import { STATUS } from '../samples.ts';
 import { EventReader } from './event-reader.ts';
 
 const LISTEN = { host: '127.0.0.1', port: 0 };

@@ -4,7 +4,8 @@ import { Registry } from 'prom-client';
 import { countAnomalies } from '../../../src/agent/telemetry/anomalies.ts';
 import { Baseline } from '../../../src/agent/telemetry/baseline.ts';
 import { seededStream } from '../../../src/util/seeded-stream.ts';
-import { FakeNode, RECEIPT, STATUS } from '../fake-node.ts';
+import { FakeNode } from '../fake-node.ts';
+import { RECEIPT, STATUS } from '../samples.ts';
 
 test('faults of a factor of 3, injected into 20 % of noise, are found and little else', (t) => {
   const random = seededStream(1);

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { TraceExport } from '../../../src/agent/telemetry/otlp.ts';
 import { MoveSpans } from '../../../src/agent/telemetry/spans.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
-import { FakeNode, STATUS } from '../fake-node.ts';
+import { FakeNode } from '../fake-node.ts';
+import { STATUS } from '../samples.ts';
 
 const MOVE = { ...STATUS, migrationId: '7f3a00000001', isWaiting: false };
 
