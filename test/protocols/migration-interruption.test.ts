@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ReturnLog, ReturnReader } from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { advanceTo } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 /** Before these there is nothing worth a wait, and while the two compare the guest stands still. */
@@ -46,8 +47,7 @@ describe('a cut before fenced was sent', () => {
   }
 
   it('says how long it waits of how long it may, and gives up after that', () => {
-    const world = worldAfter('off', 0);
-    while (world.source.phase !== 'precopy') world.advance(0);
+    const world = advanceTo('precopy', worldAfter('off', 0));
     world.linkDown();
     const now = world.nowUs;
     const said = world.source.interruption(now + 12_000_000);
@@ -61,8 +61,7 @@ describe('a cut before fenced was sent', () => {
   });
 
   it('is a stopped guest’s downtime, which is all the longer it waits', () => {
-    const world = worldAfter('off', 0);
-    while (world.source.phase !== 'awaitLoaded') world.advance(0);
+    const world = advanceTo('awaitLoaded', worldAfter('off', 0));
     world.linkDown();
     assert.equal(
       world.source.interruption(world.nowUs + 100_000),
@@ -71,8 +70,7 @@ describe('a cut before fenced was sent', () => {
   });
 
   it('can be cancelled', () => {
-    const world = worldAfter('off', 0);
-    while (world.source.phase !== 'precopy') world.advance(0);
+    const world = advanceTo('precopy', worldAfter('off', 0));
     world.linkDown();
     world.inject('cancel');
     while (world.advance(0));

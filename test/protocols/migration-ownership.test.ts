@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { check } from './migration-scenes.ts';
 import {
   FAULTS,
   type Fault,
@@ -27,11 +28,6 @@ function heal(world: MigrationWorld): void {
     while (world.advance(0));
     world.fireTimers();
   }
-}
-
-function check(world: MigrationWorld): void {
-  if (world.guest.violations.length === 0) return;
-  assert.fail(`${world.guest.violations.join('; ')}:\n${world.trace.join('\n')}`);
 }
 
 function checkSettled(world: MigrationWorld): void {

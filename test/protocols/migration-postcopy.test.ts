@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { SourceEffect } from '../../src/protocols/migration/source.ts';
+import { check } from './migration-scenes.ts';
 import {
   FAULTS,
   type Fault,
@@ -24,11 +25,6 @@ function heal(world: MigrationWorld): void {
     while (world.advance(0));
     world.fireTimers();
   }
-}
-
-function check(world: MigrationWorld): void {
-  const { violations } = world.guest;
-  if (violations.length > 0) assert.fail(`${violations.join('; ')}:\n${world.trace.join('\n')}`);
 }
 
 /** The source hears of the commit when the claim behind it is applied already. */

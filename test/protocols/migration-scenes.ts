@@ -13,3 +13,8 @@ export function assertMoved(world: MigrationWorld): void {
   assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' }, story);
   assert.ok(world.isSettled, `no record is left:\n${story}`);
 }
+
+export function check(world: MigrationWorld): void {
+  if (world.guest.violations.length === 0) return;
+  assert.fail(`${world.guest.violations.join('; ')}:\n${world.trace.join('\n')}`);
+}
