@@ -9,7 +9,7 @@ interface RemovalOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
 }
 
-const FENCED = 'your word that no guest of the host that goes runs any more';
+const FENCED = 'your word that no VM of the host that goes runs any more';
 
 export function addGroupCommands(program: Command): void {
   const group = program.command('group').description('the hosts that decide who runs which VM');

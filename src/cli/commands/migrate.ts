@@ -24,14 +24,14 @@ export function addMigrateCommand(program: Command): void {
   const command = addCommand(
     program,
     'migrate <vm>',
-    'move a running guest to another node',
+    'move a running VM to another node',
     'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   )
     .requiredOption('--to <node>', 'where to')
     .option('--check', 'move nothing: say whether it would work, and how long it would take')
     .option('--max-downtime <ms>', 'how long it may stand still, in milliseconds')
     .option('--max-downtime-ceiling <ms>', 'what that may be raised to if nothing else helps')
-    .option('--throttle <percent>', 'slow the guest down by at most so much if it must be (QEMU)')
+    .option('--throttle <percent>', 'slow the VM down by at most so much if it must be (QEMU)')
     .addOption(postcopyOption())
     .option('--max-bandwidth <rate>', 'such as 100MiB/s; "dwcp limit" changes it while it runs')
     .option('--verify <mode>', 'after, strict or off')

@@ -10,7 +10,7 @@ export function addStatusCommand(program: Command): void {
   const command = addCommand(
     program,
     'status',
-    'the agent, its guests, its peers and its group',
+    'the agent, its VMs, its peers and its group',
     'dwcp status --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {

@@ -16,7 +16,7 @@ interface ListOptions extends ConnectionOptions {
 }
 
 export function addVmCommands(program: Command): void {
-  const vm = program.command('vm').description('the guests of an agent');
+  const vm = program.command('vm').description('the VMs of an agent');
   vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
   addListCommand(vm);
   addLifeCommands(vm);
@@ -108,7 +108,7 @@ function addClaimCommand(vm: Command): void {
     'claim <vm>',
     'take a VM over for this host: you state that its owner is dead or fenced',
     'dwcp vm claim vm1 --host-is-fenced --config agent.yaml',
-  ).option('--host-is-fenced', 'your word that the guest cannot run on the other host any more');
+  ).option('--host-is-fenced', 'your word that the VM cannot run on the other host any more');
   addConnectionOptions(command).action(
     async (name: string, options: ConnectionOptions & { readonly hostIsFenced?: true }) => {
       if (!options.hostIsFenced) {
