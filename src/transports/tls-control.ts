@@ -23,10 +23,18 @@ import type {
   RefusedConnections,
 } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
-import { type Completion, DwcpError, type ErrorCode, failed, succeeded } from '../util/errors.ts';
-import { formatAddress } from '../util/input/address.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
 import { Refusals } from './refusals.ts';
+import {
+  dialError,
+  handshakeError,
+  listenError,
+  refusedError,
+  revokedError,
+  unreachable,
+  VERDICTS,
+} from './tls-errors.ts';
 
 export interface TlsControlOptions {
   /** The transport follows changes of `Credentials`. Reloading them is the caller's job. */
@@ -43,14 +51,6 @@ export interface TlsControlOptions {
 
 const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
 const SECRET_BYTES = 32;
-/** Plain messages for OpenSSL's verification codes. */
-const VERDICTS: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: 'its certificate is out of date',
-  CRL_HAS_EXPIRED: 'our list of revoked certificates, identity.crlFile, is out of date',
-  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is of another authority',
-  UNABLE_TO_GET_ISSUER_CERT: 'its certificate is of another authority',
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is of another authority',
-};
 /** The time that a closed channel gets to flush its queued frames. */
 const LINGER_MS = 2000;
 
@@ -110,12 +110,6 @@ function tlsOptions({ identity, revocationList }: Credentials): TlsOptions {
     maxVersion: 'TLSv1.3',
     rejectUnauthorized: true,
   };
-}
-
-function revokedError(peer: string): DwcpError {
-  return new DwcpError('ERR_DWCP_IDENTITY', `the certificate of ${peer} was revoked`, {
-    hint: "It stands in this node's identity.crlFile or identity.revokedFile.",
-  });
 }
 
 interface Limits {
@@ -375,52 +369,4 @@ function checkPeer(raw: Buffer, expectedPeer: string | null, ours: Credentials):
 
 function remoteOf(socket: Socket): string {
   return `${socket.remoteAddress}:${socket.remotePort}`;
-}
-
-function dialError(
-  address: HostPort,
-  peer: string | null,
-  cause: NodeJS.ErrnoException,
-): DwcpError {
-  if (cause instanceof DwcpError) return cause;
-  // Only a TLS failure concerns the peer's identity. A failed system call means unreachable.
-  if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
-    return unreachable(address, cause);
-  if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);
-  return new DwcpError(
-    'ERR_DWCP_IDENTITY',
-    `${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
-    { hint: 'Both nodes need certificates of one authority; see "dwcp keys issue".', cause },
-  );
-}
-
-function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {
-  if (cause.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') {
-    return refusedError('ERR_DWCP_TIMEOUT', from, 'no handshake in time');
-  }
-  const isStranger = /CERT|ISSUER|SIGN/i.test(`${cause.code} ${cause.message}`);
-  const code = isStranger ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PROTOCOL';
-  return refusedError(code, from, cause.message);
-}
-
-function refusedError(code: ErrorCode, from: string, why: string): DwcpError {
-  return new DwcpError(code, `control connection from ${from}: ${why}`);
-}
-
-function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
-  const where = `${formatAddress(address)}`;
-  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
-    hint: 'Check that the peer runs and that its port is open.',
-    cause,
-    ...(cause.code === undefined ? {} : { errno: cause.code }),
-  });
-}
-
-function listenError(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
-  const where = `${formatAddress(address)}`;
-  return new DwcpError('ERR_DWCP_LISTEN', `cannot listen on ${where}: ${cause.message}`, {
-    hint: 'Choose a free port and an address of this machine.',
-    cause,
-    ...(cause.code === undefined ? {} : { errno: cause.code }),
-  });
 }

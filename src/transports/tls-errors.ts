@@ -1,0 +1,67 @@
+/** The failures of TLS and its sockets, as coded errors in an operator's words. */
+import type { HostPort } from '../ports/transport.ts';
+import { DwcpError, type ErrorCode } from '../util/errors.ts';
+import { formatAddress } from '../util/input/address.ts';
+
+/** Plain messages for OpenSSL's verification codes. */
+export const VERDICTS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: 'its certificate is out of date',
+  CRL_HAS_EXPIRED: 'our list of revoked certificates, identity.crlFile, is out of date',
+  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is of another authority',
+  UNABLE_TO_GET_ISSUER_CERT: 'its certificate is of another authority',
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is of another authority',
+};
+
+export function revokedError(peer: string): DwcpError {
+  return new DwcpError('ERR_DWCP_IDENTITY', `the certificate of ${peer} was revoked`, {
+    hint: "It stands in this node's identity.crlFile or identity.revokedFile.",
+  });
+}
+
+export function dialError(
+  address: HostPort,
+  peer: string | null,
+  cause: NodeJS.ErrnoException,
+): DwcpError {
+  if (cause instanceof DwcpError) return cause;
+  // Only a TLS failure concerns the peer's identity. A failed system call means unreachable.
+  if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
+    return unreachable(address, cause);
+  if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);
+  return new DwcpError(
+    'ERR_DWCP_IDENTITY',
+    `${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
+    { hint: 'Both nodes need certificates of one authority; see "dwcp keys issue".', cause },
+  );
+}
+
+export function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {
+  if (cause.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') {
+    return refusedError('ERR_DWCP_TIMEOUT', from, 'no handshake in time');
+  }
+  const isStranger = /CERT|ISSUER|SIGN/i.test(`${cause.code} ${cause.message}`);
+  const code = isStranger ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PROTOCOL';
+  return refusedError(code, from, cause.message);
+}
+
+export function refusedError(code: ErrorCode, from: string, why: string): DwcpError {
+  return new DwcpError(code, `control connection from ${from}: ${why}`);
+}
+
+export function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
+  const where = `${formatAddress(address)}`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
+    hint: 'Check that the peer runs and that its port is open.',
+    cause,
+    ...(cause.code === undefined ? {} : { errno: cause.code }),
+  });
+}
+
+export function listenError(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
+  const where = `${formatAddress(address)}`;
+  return new DwcpError('ERR_DWCP_LISTEN', `cannot listen on ${where}: ${cause.message}`, {
+    hint: 'Choose a free port and an address of this machine.',
+    cause,
+    ...(cause.code === undefined ? {} : { errno: cause.code }),
+  });
+}
