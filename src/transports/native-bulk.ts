@@ -1,67 +1,31 @@
 /**
  * The real twin of `BulkTransport`: one native engine, whose events are dealt out here by handle.
- * Names and errno of the native side become `DwcpError` in this file and nowhere else.
+ * Names and errno of the native side become `DwcpError` only here and in `native-link.ts`.
  */
 import { availableParallelism } from 'node:os';
 import { type EngineEvent, type NativeContentCache, NativeEngine } from '../native.ts';
 import type { ContentCacheCounters } from '../ports/content-cache.ts';
-import type { PageSet, Region } from '../ports/memory.ts';
-import { NO_RDMA_COUNTERS, type RdmaWish } from '../ports/rdma.ts';
 import type {
   BulkDialOptions,
-  BulkKeys,
   BulkLink,
-  BulkLinkCounters,
-  BulkLinkLanes,
   BulkLinkOptions,
-  BulkLinkTuning,
-  BulkPathFacts,
   BulkStream,
   BulkStreamEvent,
   BulkTransport,
-  BulkTuning,
-  ByteCounters,
-  ByteReceiveEvent,
-  ByteReceiveOptions,
-  ByteReceiver,
-  ByteSendEvent,
-  ByteSender,
-  ByteSendOptions,
-  CodecPolicy,
   CongestionControl,
   HostPort,
-  LocalEnd,
-  PageReceiveCounters,
-  PageReceiveOptions,
-  PageReceiver,
-  PageSendCounters,
-  PageSender,
-  PageSendOptions,
-  ReceiveEvent,
   RefusedConnections,
-  SendEvent,
   TcpInfo,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
-import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../util/errors.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { lastAddressOf } from './host-names.ts';
+import { checkChunkBytes, errorOf, type Listener, NativeBulkLink } from './native-link.ts';
 
 const JOIN_BYTES_MAX = 256;
-const CHUNK_BYTES_MIN = 4096;
-/** The highest level of zstd. */
-const LEVEL_MAX = 22;
 const ENCODE_THREADS_USEFUL = 4;
 const ENCODE_THREADS_MAX = 64;
-const BASELINE_BYTES = 256 * 2 ** 20;
-const CHUNK_BYTES_MAX = 16 * 1024 * 1024;
-
-const SECRET_BYTES = 32;
-const NO_SECRET = new Uint8Array(SECRET_BYTES);
-
-/** More streams of one path tell nothing new. */
-const PATH_STREAMS_MAX = 8;
-
 const IO_THREADS_MAX = 64;
 /** Beyond this a link is limited by memory or by the wire; an agent has other work for its cores. */
 const IO_THREADS_USEFUL = 4;
@@ -89,8 +53,6 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
   );
   return new NativeBulkTransport(ioThreads, encodeThreads, options.contentCache ?? null);
 }
-
-type Listener<E> = (event: E) => void;
 
 class NativeBulkTransport implements BulkTransport {
   readonly #engine: NativeEngine;
@@ -218,23 +180,6 @@ class NativeBulkTransport implements BulkTransport {
   }
 }
 
-function checkChunkBytes(chunkBytes: number): void {
-  const isInRange = chunkBytes >= CHUNK_BYTES_MIN && chunkBytes <= CHUNK_BYTES_MAX;
-  assert(
-    isInRange && chunkBytes % 4096 === 0,
-    `chunkBytes must be whole pages, 4 KiB to 16 MiB, got ${chunkBytes}`,
-  );
-}
-
-function transferClosed(): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', 'the transfer was closed');
-}
-
-function errorOf(event: EngineEvent): DwcpError {
-  const options = event.errno === null ? {} : { errno: event.errno };
-  return new DwcpError(event.code as ErrorCode, event.message, options);
-}
-
 class NativeBulkStream implements BulkStream {
   readonly id: number;
   readonly remote: string;
@@ -282,313 +227,3 @@ class NativeBulkStream implements BulkStream {
     this.#engine.closeStream(this.id);
   }
 }
-
-class NativeBulkLink implements BulkLink {
-  readonly id: number;
-  readonly peer: string;
-  readonly #engine: NativeEngine;
-  readonly #transfers: Map<number, Listener<EngineEvent>>;
-  readonly #cache: NativeContentCache | null;
-  #last: BulkLinkCounters = NO_COUNTERS;
-  #policy: CodecPolicy = { kind: 'raw' };
-
-  constructor(
-    engine: NativeEngine,
-    transfers: Map<number, Listener<EngineEvent>>,
-    cache: NativeContentCache | null,
-    id: number,
-    peer: string,
-  ) {
-    this.#engine = engine;
-    this.#transfers = transfers;
-    this.#cache = cache;
-    this.id = id;
-    this.peer = peer;
-  }
-
-  setRdma(wish: RdmaWish, why: string, isDirect = false): void {
-    this.#engine.setRdma(this.id, wish, why, isDirect);
-  }
-
-  setMaxBandwidth(bytesPerSec: number): void {
-    assertSafeInteger(bytesPerSec, 'bytesPerSec');
-    this.#engine.setMaxBandwidth(this.id, bytesPerSec);
-  }
-
-  setCodecPolicy(policy: CodecPolicy): void {
-    const { kind } = policy;
-    const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
-    const baselineBytes = kind === 'adaptive' ? (policy.baselineBytes ?? BASELINE_BYTES) : 0;
-    assert(Number.isInteger(level) && level >= 0 && level <= LEVEL_MAX, `no level ${level}`);
-    assertSafeInteger(baselineBytes, 'baselineBytes');
-    this.#engine.setCodecPolicy(this.id, kind, codec, level, baselineBytes);
-    this.#policy = policy;
-  }
-
-  codecPolicy(): CodecPolicy {
-    return this.#policy;
-  }
-
-  shareDisk(contents: object): void {
-    this.#engine.shareDisk(this.id, contents);
-  }
-
-  shareContent(): void {
-    if (this.#cache !== null) this.#engine.shareContent(this.id, this.#cache);
-  }
-
-  setKeys(keys: BulkKeys | null): boolean {
-    if (keys === null) return this.#engine.setKeys(this.id, 0, NO_SECRET, NO_SECRET, 0);
-    const { keyBits, sendSecret, receiveSecret, bytesPerKey = 0 } = keys;
-    assert(
-      sendSecret.length === SECRET_BYTES && receiveSecret.length === SECRET_BYTES,
-      `the secrets of a link have ${SECRET_BYTES} bytes each`,
-    );
-    return this.#engine.setKeys(this.id, keyBits / 8, sendSecret, receiveSecret, bytesPerKey);
-  }
-
-  tune(tuning: BulkLinkTuning): string | null {
-    const { congestionControl, chunkBytes, unreadTimeoutMs } = tuning;
-    checkChunkBytes(chunkBytes);
-    return this.#engine.tuneLink(this.id, congestionControl, chunkBytes, unreadTimeoutMs);
-  }
-
-  tuning(): BulkTuning {
-    return this.#engine.linkTuning(this.id) ?? NO_TUNING;
-  }
-
-  pathFacts(): BulkPathFacts {
-    return this.#engine.pathFacts(this.id, PATH_STREAMS_MAX) ?? NO_FACTS;
-  }
-
-  counters(): BulkLinkCounters {
-    this.#last = this.#engine.linkCounters(this.id) ?? { ...this.#last, streams: 0 };
-    return this.#last;
-  }
-
-  lanes(): BulkLinkLanes {
-    return this.#engine.linkLanes(this.id) ?? { idlePulls: 0, lanes: [] };
-  }
-
-  sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
-    const { transferId, epoch, region, profile = 'v3', isDirect = false } = options;
-    const handle = this.#opened(
-      this.#engine.sendPages(this.id, transferId, epoch, region, profile, isDirect),
-    );
-    let last = NO_SEND_COUNTERS;
-    const counters = (): PageSendCounters => {
-      const now = this.#engine.sendCounters(handle);
-      if (now !== null) {
-        const { localBytes: _, ...pages } = now;
-        last = pages;
-      }
-      return last;
-    };
-    const fail = (error: DwcpError): void => listener({ type: 'failed', error });
-    this.#transfers.set(handle, (event) => {
-      if (event.type === 'batchAcked') listener({ type: 'batchAcked', counters: counters() });
-      else if (event.type === 'sendFailed') fail(this.#why(event));
-    });
-    return {
-      send: (pages: PageSet) => {
-        const answer = this.#engine.sendBatch(handle, pages);
-        if (answer === 0) return;
-        assert(answer !== 'EINVAL', 'the page set belongs to a region of another size');
-        const error =
-          answer === 'ENOSPC'
-            ? new DwcpError('ERR_DWCP_LIMIT', 'too many page sets wait on one transfer')
-            : transferClosed();
-        setImmediate(() => fail(error));
-      },
-      counters,
-      close: () => {
-        this.#closeTransfer(handle, counters);
-        this.#keep(region, last.ackedBytes);
-      },
-    };
-  }
-
-  receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {
-    const { transferId, epoch, region, isDirect = false } = options;
-    const handle = this.#opened(
-      this.#engine.receivePages(this.id, transferId, epoch, region, isDirect),
-    );
-    let last: PageReceiveCounters = {
-      landedPages: 0,
-      stalePages: 0,
-      landedBytes: 0,
-      refusedPages: 0,
-    };
-    const counters = (): PageReceiveCounters => {
-      const now = this.#engine.receiveCounters(handle);
-      if (now !== null) {
-        const { landedPages, stalePages, landedBytes, refusedPages } = now;
-        last = { landedPages, stalePages, landedBytes, refusedPages };
-      }
-      return last;
-    };
-    this.#transfers.set(handle, (event) => {
-      if (event.type === 'receiveFailed') listener({ type: 'failed', error: this.#why(event) });
-    });
-    return {
-      digests: (firstPage, pageCount) => {
-        const digests = this.#engine.digests(handle, firstPage, pageCount);
-        if (digests === null) throw transferClosed();
-        return digests;
-      },
-      takeLanded: (into) => {
-        if (!this.#engine.takeLanded(handle, into)) throw transferClosed();
-      },
-      revoke: () => this.#engine.revokePages(handle),
-      counters,
-      close: () => {
-        this.#closeTransfer(handle, counters);
-        this.#keep(region, last.landedPages);
-      },
-    };
-  }
-
-  sendBytes(options: ByteSendOptions, listener: Listener<ByteSendEvent>): ByteSender {
-    const { transferId, epoch, listenPath, windowBytes } = options;
-    const handle = this.#opened(
-      this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes),
-      listenPath,
-    );
-    let last: ByteCounters = NO_BYTE_COUNTERS;
-    const counters = (): ByteCounters => {
-      const now = this.#engine.sendCounters(handle);
-      if (now !== null) {
-        const { localBytes, ackedBytes, wireBytes } = now;
-        last = { localBytes, ackedBytes, wireBytes };
-      }
-      return last;
-    };
-    this.#transfers.set(handle, (event) => {
-      if (event.type === 'localConnected') listener({ type: 'connected' });
-      else if (event.type === 'drained') listener({ type: 'drained' });
-      else if (event.type === 'sendFailed') listener({ type: 'failed', error: this.#why(event) });
-    });
-    return {
-      writeReturn: (bytes) => this.#engine.writeReturn(handle, bytes),
-      counters,
-      close: () => this.#closeTransfer(handle, counters),
-    };
-  }
-
-  receiveBytes(options: ByteReceiveOptions, listener: Listener<ByteReceiveEvent>): ByteReceiver {
-    const { transferId, epoch, connectPath, windowBytes } = options;
-    const handle = this.#opened(
-      this.#engine.receiveBytes(this.id, transferId, epoch, connectPath, windowBytes),
-      connectPath,
-    );
-    let last: ByteCounters = NO_BYTE_COUNTERS;
-    const counters = (): ByteCounters => {
-      const now = this.#engine.receiveCounters(handle);
-      if (now !== null) {
-        const { localBytes, wireBytes } = now;
-        last = { localBytes, ackedBytes: localBytes, wireBytes };
-      }
-      return last;
-    };
-    this.#transfers.set(handle, (event) => {
-      if (event.type === 'localConnected') listener({ type: 'connected' });
-      else if (event.type === 'return') listener({ type: 'return', bytes: event.bytes });
-      else if (event.type === 'localClosed') listener({ type: 'closed' });
-      else if (event.type === 'receiveFailed')
-        listener({ type: 'failed', error: this.#why(event) });
-    });
-    return { counters, close: () => this.#closeTransfer(handle, counters) };
-  }
-
-  close(): void {
-    this.#engine.closeLink(this.id);
-  }
-
-  /** Caches the region in the background. Pages are found by content, so even a failed move's pages are useful. */
-  #keep(region: Region, moved: number): void {
-    if (moved > 0) this.#cache?.keep(region);
-  }
-
-  /** A link closes under open transfers only when the peer is lost, so the error names that cause. */
-  #why(event: EngineEvent): DwcpError {
-    const error = errorOf(event);
-    if (error.code !== 'ERR_DWCP_CLOSED') return error;
-    return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the link to ${this.peer} was lost`, {
-      hint: `It is dialled again by itself; check the agent on ${this.peer} if this lasts.`,
-    });
-  }
-
-  /** Keeps the last counters: they are read after the end, too. */
-  #closeTransfer(handle: number, counters: () => unknown): void {
-    counters();
-    this.#transfers.delete(handle);
-    this.#engine.closeTransfer(handle);
-  }
-
-  #opened(answer: number | string, path: LocalEnd = ''): number {
-    if (typeof answer === 'number') return answer;
-    if (answer === 'EBADF') throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
-    if (answer === 'ENOSPC') {
-      throw new DwcpError('ERR_DWCP_LIMIT', 'too many transfers on one link', {
-        hint: 'Wait until a migration of this peer ends.',
-      });
-    }
-    throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}`, {
-      errno: answer,
-    });
-  }
-}
-
-const NO_COUNTERS: BulkLinkCounters = {
-  streams: 0,
-  wireBytesSent: 0,
-  wireBytesReceived: 0,
-  chunksSent: 0,
-  chunksReinjected: 0,
-  chunksLanded: 0,
-  chunksDuplicate: 0,
-  chunksCorrupt: 0,
-  keyBits: 0,
-  framesForged: 0,
-  framesReplayed: 0,
-  chunksResealed: 0,
-  rdma: NO_RDMA_COUNTERS,
-  stagingBytes: 0,
-};
-
-/** The values that a closed link reports. */
-const NO_TUNING: BulkTuning = {
-  chunkBytes: 0,
-  streams: 0,
-  effectiveStreams: 0,
-  effectiveUs: 0,
-  stallUs: 0,
-};
-
-const NO_FACTS: BulkPathFacts = {
-  streams: 0,
-  rttUs: 0,
-  rttMinUs: 0,
-  rttVarUs: 0,
-  segmentsSent: 0,
-  segmentsResent: 0,
-  busyUs: 0,
-  heldUs: 0,
-  ackedBytes: 0,
-  idlePulls: 0,
-};
-
-const NO_SEND_COUNTERS: PageSendCounters = {
-  zeroPages: 0,
-  duplicatePages: 0,
-  deltaPages: 0,
-  compressedPages: 0,
-  rawPages: 0,
-  rawBytes: 0,
-  wireBytes: 0,
-  ackedBytes: 0,
-  pendingPages: 0,
-  baselineBytes: 0,
-};
-
-const NO_BYTE_COUNTERS: ByteCounters = { localBytes: 0, ackedBytes: 0, wireBytes: 0 };
