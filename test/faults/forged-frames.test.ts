@@ -1,0 +1,227 @@
+/** A sealed link against a peer that lacks the keys, or that sends again what others sealed. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  createRegion,
+  digestPages,
+  FrameSealer,
+  fillRegion,
+  type NativeRegion,
+} from '../../src/native.ts';
+import {
+  assertEqualMemory,
+  MIB,
+  move,
+  type Pair,
+  pairUp,
+  someKeys,
+  until,
+} from '../transports/bulk-pair.ts';
+import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
+import { RawPeer } from './raw-peer.ts';
+import { sealedFrame } from './sealed-frames.ts';
+
+const PAGES = 64;
+const NAME = { transferId: 1000, epoch: 3 };
+const FIRST = { ...NAME, seq: 1 };
+const RESET = 7;
+
+interface Field {
+  readonly pair: Pair;
+  readonly region: NativeRegion;
+  /** What the source would seal with; a test that has the keys can be any peer. */
+  readonly sealer: FrameSealer;
+  landedPages(): number;
+  closeTransfer(): void;
+  close(): void;
+}
+
+async function field(): Promise<Field> {
+  const keys = someKeys();
+  const pair = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024, keys });
+  const region = createRegion({ name: 'sealed', sizeBytes: PAGES * 4096 });
+  fillRegion(region, 5, 0);
+  const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
+  const sealer = new FrameSealer(keys.sendSecret, 16);
+  const landedPages = (): number => receiver.counters().landedPages;
+  // The source's own stream draws the first numbers of this key; ours are to be others.
+  for (let drawn = 0; drawn < 1000; drawn += 1) {
+    sealer.sealChunk(Buffer.alloc(48), Buffer.alloc(1));
+    sealer.sealSmall(Buffer.alloc(48), Buffer.alloc(0));
+  }
+  const closeTransfer = (): void => receiver.close();
+  return { pair, region, sealer, landedPages, closeTransfer, close: () => pair.close() };
+}
+
+/** How the target ended the connection that sent this. */
+async function endOf({ pair }: Field, ...frames: readonly Uint8Array[]): Promise<string> {
+  const lost = pair.lost.length;
+  const peer = new RawPeer(pair.port);
+  await peer.join();
+  peer.drain();
+  for (const bytes of frames) peer.send(bytes);
+  await peer.gone;
+  await until(() => pair.lost.length > lost);
+  const { code, message } = pair.lost.at(-1) ?? {};
+  return `${code}: ${message}`;
+}
+
+const RUN = { firstPage: 0, count: 2 };
+const PAGE_BODY = ((): Buffer => {
+  const map = Buffer.alloc(8);
+  map.writeUInt32LE(RUN.count, 4);
+  return Buffer.concat([map, Buffer.alloc(2 * 4096, 0xee)]);
+})();
+const PAGE_FIELDS = { type: FRAME_TYPE.chunkPages, ...FIRST, mapEntries: 1, rawBytes: 2 * 4096 };
+
+test('a frame of any type with a bit flipped in header, nonce, body or tag ends its stream, and touches nothing', async () => {
+  const own = await field();
+  try {
+    const before = digestPages(own.region, 0, PAGES);
+    const frames: readonly (readonly [string, Buffer])[] = [
+      ['a chunk of pages', sealedFrame(own.sealer, PAGE_FIELDS, PAGE_BODY)],
+      [
+        'a chunk of bytes',
+        sealedFrame(
+          own.sealer,
+          { type: FRAME_TYPE.chunkBytes, ...FIRST, rawBytes: 64 },
+          Buffer.alloc(64),
+        ),
+      ],
+      [
+        'an acknowledgement',
+        sealedFrame(own.sealer, { type: FRAME_TYPE.ack, ...FIRST, credit: 1e9 }, Buffer.alloc(8)),
+      ],
+      ['a reset', sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0))],
+    ];
+    let forged = 0;
+    for (const [what, good] of frames) {
+      const places = [16, 25, HEADER_BYTES, HEADER_BYTES + 12, good.length - 17, good.length - 1];
+      for (const at of places) {
+        const bytes = Buffer.from(good);
+        bytes.writeUInt8(bytes.readUInt8(at) ^ 0x10, at);
+        // An attacker computes the check of the header as well as we do.
+        bytes.writeUInt16LE(headerCheck(bytes.subarray(0, HEADER_BYTES)), 6);
+        assert.match(
+          await endOf(own, bytes),
+          /CORRUPT: .*not what the peer sealed/,
+          `${what} ${at}`,
+        );
+        forged += 1;
+      }
+    }
+    assert.equal(own.pair.target.counters().framesForged, forged);
+    assert.deepEqual(digestPages(own.region, 0, PAGES), before);
+    assert.equal(own.landedPages(), 0);
+    assertEqualMemory(await move(own.pair, MIB));
+  } finally {
+    own.close();
+  }
+});
+
+test('frames that nobody sealed, or somebody else did, end their stream, and touch nothing', async () => {
+  const own = await field();
+  try {
+    const before = digestPages(own.region, 0, PAGES);
+    const stranger = new FrameSealer(Buffer.alloc(32, 99), 16);
+    const other = new FrameSealer(someKeys().receiveSecret, 16);
+    const ack = { type: FRAME_TYPE.ack, ...NAME, seq: 0, credit: 1e12 };
+    const cases: readonly (readonly [string, Buffer, RegExp])[] = [
+      ['a plain chunk', pageChunk(FIRST, [RUN], 0xee), /PROTOCOL: .*nobody sealed/],
+      ['a plain acknowledgement', frame(ack), /PROTOCOL: .*nobody sealed/],
+      ['a plain reset', frame({ type: RESET, ...NAME }), /PROTOCOL: .*nobody sealed/],
+      ['a chunk of a stranger', sealedFrame(stranger, PAGE_FIELDS, PAGE_BODY), /CORRUPT: .*sealed/],
+      [
+        'a forged acknowledgement',
+        sealedFrame(stranger, ack, Buffer.alloc(0)),
+        /CORRUPT: .*sealed/,
+      ],
+      [
+        'our own direction, reflected',
+        sealedFrame(other, PAGE_FIELDS, PAGE_BODY),
+        /CORRUPT: .*sealed/,
+      ],
+      ['less than a nonce and a tag', cutShort(), /PROTOCOL: .*length/],
+      [
+        'a sealed join',
+        sealedFrame(stranger, { type: FRAME_TYPE.join }, PAGE_BODY.subarray(0, 9)),
+        /PROTOCOL/,
+      ],
+    ];
+    for (const [what, bytes, wanted] of cases) {
+      assert.match(await endOf(own, bytes), wanted, what);
+    }
+    assert.deepEqual(digestPages(own.region, 0, PAGES), before);
+    assert.equal(own.landedPages(), 0);
+    assertEqualMemory(await move(own.pair, MIB));
+  } finally {
+    own.close();
+  }
+});
+
+function cutShort(): Buffer {
+  const bytes = sealedFrame(
+    new FrameSealer(Buffer.alloc(32), 16),
+    { type: RESET },
+    Buffer.alloc(0),
+  );
+  bytes.writeUInt32LE(27, 8);
+  bytes.writeUInt16LE(headerCheck(bytes.subarray(0, HEADER_BYTES)), 6);
+  return bytes;
+}
+
+test('a link without keys takes no sealed frame', async () => {
+  const pair = await pairUp({ streams: 0 });
+  try {
+    const sealer = new FrameSealer(Buffer.alloc(32), 16);
+    const peer = new RawPeer(pair.port);
+    await peer.join();
+    peer.drain();
+    peer.send(sealedFrame(sealer, { type: RESET, ...NAME }, Buffer.alloc(0)));
+    await peer.gone;
+    await until(() => pair.lost.length > 0);
+    assert.match(pair.lost[0]?.message ?? '', /sealed frame on a link without keys/);
+  } finally {
+    pair.close();
+  }
+});
+
+test('a small frame that was here before ends its stream, on whichever stream it comes again', async () => {
+  const own = await field();
+  try {
+    const reset = sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0));
+    assert.match(await endOf(own, reset, reset), /PROTOCOL: .*was here before/);
+    assert.match(await endOf(own, reset), /PROTOCOL: .*was here before/);
+    const ack = { type: FRAME_TYPE.ack, ...NAME, credit: 9 };
+    const credit = sealedFrame(own.sealer, ack, Buffer.alloc(0));
+    assert.match(await endOf(own, credit, credit), /PROTOCOL: .*was here before/);
+    assert.equal(own.pair.target.counters().framesReplayed, 3);
+  } finally {
+    own.close();
+  }
+});
+
+test('a chunk that comes again is a duplicate while its transfer lives, and never news to another of the same name', async () => {
+  const own = await field();
+  const { pair, region } = own;
+  try {
+    const chunk = sealedFrame(own.sealer, PAGE_FIELDS, PAGE_BODY);
+    const peer = new RawPeer(pair.port);
+    await peer.join();
+    peer.drain();
+    peer.send(chunk);
+    peer.send(chunk);
+    await until(() => pair.target.counters().chunksDuplicate === 1);
+    assert.equal(own.landedPages(), 2);
+    peer.close();
+    await until(() => pair.lost.length === 1);
+    // The transfer begins anew under its old name, on clean memory: what was recorded stays out.
+    own.closeTransfer();
+    const again = pair.target.receivePages({ ...NAME, region }, () => {});
+    assert.match(await endOf(own, chunk), /PROTOCOL: .*was here before/);
+    assert.equal(again.counters().landedPages, 0);
+    assert.equal(pair.target.counters().framesReplayed, 1);
+  } finally {
+    own.close();
+  }
+});
