@@ -1,3 +1,4 @@
+/** The native ends of a QEMU's stream. The file is long because the source's output is the input of the target's tests. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, readSync, rmSync, writeSync } from 'node:fs';

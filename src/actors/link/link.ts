@@ -7,6 +7,8 @@
  * A failure in any state leads back to waiting, and closes all of the session except the bulk link.
  * Transfers stall without streams, and continue in the next session with the same peer process.
  * Only a transfer's owner may give up earlier.
+ *
+ * The file is long because these states share one session, which each of them may end.
  */
 
 import type { dwcp } from '#wire';

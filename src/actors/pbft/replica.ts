@@ -3,6 +3,8 @@
  * the core and the core's effects to the ports.
  *
  *   founding (not everybody's key is known) -> running -> halted (the disk failed)
+ *
+ * The file is long because one class holds the running core, and answers every message and effect.
  */
 
 import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';

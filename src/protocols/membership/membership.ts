@@ -7,6 +7,8 @@
  *
  * Only a host that asked in vain itself may say that another one is dead, and only while it hears anybody at all:
  * whoever hears nobody cannot tell whether the others died or its own network did.
+ *
+ * The file is long because probes, suspicions and rumours all change one table of members.
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';

@@ -5,6 +5,8 @@
  *   driver                      core
  *     step({ type: 'message' }) -> persist(token 7), send(after 7), apply, setTimer
  *     disk done to 7: let the sends after 7 go, then step({ type: 'persisted', token: 7 })
+ *
+ * The file is long because it is one contract: every input, message and effect, with its rule.
  */
 import type { RandomStream } from '../../ports/random.ts';
 
