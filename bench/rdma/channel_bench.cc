@@ -7,6 +7,7 @@
 // from its rings. Both wait for the card on descriptors, as the engine does. One line of JSON. The
 // sender's system calls and allocations count from its first message on; the kernel tells root
 // alone, and where its tracefs is mounted.
+// The file is long because it is a whole program, with both ends of both measurements.
 #include <arpa/inet.h>
 #include <linux/perf_event.h>
 #include <poll.h>

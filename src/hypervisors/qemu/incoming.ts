@@ -2,6 +2,8 @@
  * The destination's end of a QEMU move: an empty twin that loads the stream. The twin's final "loaded" on the return
  * path is withheld from the source. Pages are kept outside the twin, so a twin that dies is restarted and fed again.
  * The source then sees only more pages to load.
+ *
+ * The file is long because every method of `IncomingGuest` must reckon with a twin that is being replaced.
  */
 import type {
   Guest,

@@ -2,6 +2,8 @@
  * The source's end of moving a QEMU guest. QEMU writes its own migration stream into a unix socket of
  * ours and finds its own dirty pages; we carry the stream, say when to stop, and freeze the process
  * before anybody may believe that the guest is elsewhere.
+ *
+ * The file is long because every method of `OutgoingMigration` acts on the state of QEMU's one migration.
  */
 import { join } from 'node:path';
 import type {
