@@ -2,6 +2,8 @@
 import type { SourceFile } from './source-file.ts';
 
 const LINES_MAX = 600;
+const LINES_WITHOUT_REASON_MAX = 400;
+const FIRST_COMMENT = /^(?:\/\*[\s\S]*?\*\/|(?:\/\/.*\n)+)/;
 
 /** What a core may not touch; the answer says where it comes from instead. */
 const IMPURE: readonly { readonly what: RegExp; readonly instead: string }[] = [
@@ -41,7 +43,10 @@ export function nativeBoundaryProblems(file: SourceFile): string[] {
 
 export function sizeProblems(file: SourceFile): string[] {
   const lines = file.text.split('\n').length - 1;
-  return lines > LINES_MAX ? [`${file.path}: ${lines} lines, at most ${LINES_MAX}`] : [];
+  if (lines > LINES_MAX) return [`${file.path}: ${lines} lines, at most ${LINES_MAX}`];
+  const hasReason = FIRST_COMMENT.exec(file.text)?.[0].includes('is long because');
+  if (lines <= LINES_WITHOUT_REASON_MAX || hasReason) return [];
+  return [`${file.path}: ${lines} lines: split it, or say "is long because" in its first comment`];
 }
 
 // Written apart so that this file does not trip over itself.
@@ -67,6 +72,7 @@ export function syntaxProblems(file: SourceFile): string[] {
     /^\s*(?:export\s+)?(?:declare\s+)?(?:const\s+)?enum\s+\w/m,
     'a union of strings, not an enum',
   );
+  refuse(/\.\.\.\s*\{/, 'write the properties of a literal as properties');
   refuse(/\bit\s*\.\s*skip\b|\btest\s*\.\s*skip\b|\bdescribe\s*\.\s*skip\b/, 'no skipped tests');
   refuse(/\b(?:it|test|describe)\s*\.\s*only\b/, 'no test may hide the others');
   return problems;

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { dirname } from 'node:path';
 import { describe, it } from 'node:test';
 import { importCycles, layerProblems, packagesAtStart } from './layers.ts';
 import {
@@ -148,8 +149,16 @@ describe('every file', () => {
 
   it('is short enough to be read', () => {
     assertClean(sizeProblems, everything);
-    assertRefused(sizeProblems, 'src/a.ts', ['x\n'.repeat(601)]);
-    assertAllowed(sizeProblems, 'src/a.ts', ['x\n'.repeat(600)]);
+    const lines = (count: number): string => 'x\n'.repeat(count);
+    const reason = '/** The file is long because it is a table. */\n';
+    assertRefused(sizeProblems, 'src/a.ts', [lines(401), lines(400) + reason, reason + lines(600)]);
+    assertAllowed(sizeProblems, 'src/a.ts', [lines(400), reason + lines(599)]);
+  });
+
+  it('shares its folder with at most 19 others', () => {
+    const folders = everything.map(({ path }) => dirname(path));
+    const isCrowded = (folder: string) => folders.filter((each) => each === folder).length > 20;
+    assert.deepEqual([...new Set(folders)].filter(isCrowded), []);
   });
 
   it('leaves nothing for later', () => {
@@ -166,6 +175,7 @@ describe('every file', () => {
       'export default function a() {}',
       'export enum Colour { Red }',
       'const enum Colour { Red }',
+      'const c = { ...{ a, b } };',
       "it.skip('later', () => {});",
       "describe.only('mine', () => {});",
     ]);
