@@ -17,13 +17,8 @@ import {
 } from './destination.ts';
 import { askedId } from './new-id.ts';
 import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
-import {
-  type SourceMessage,
-  SourceSession,
-  type SourceSessionOptions,
-  type SourceSessionResult,
-  type SourceSpec,
-} from './source.ts';
+import { type SourceMessage, SourceSession } from './source.ts';
+import type { SourceSessionOptions, SourceSessionResult, SourceSpec } from './source-options.ts';
 
 export interface Session {
   readonly migrationId: string;

@@ -16,7 +16,7 @@ import {
   publicPhase,
 } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
-import type { SourceSessionOptions, SourceSessionResult } from './source.ts';
+import type { SourceSessionOptions, SourceSessionResult } from './source-options.ts';
 import { bytesOf } from './terms.ts';
 
 /** From here on the guest runs somewhere again, and its source's counters stand still. */

@@ -1,7 +1,6 @@
 /** The source's session actor: performs its machine's effects, and reports. */
 
 import type { dwcp } from '#wire';
-import type { MigrationReceipt } from '../../api.ts';
 import type {
   Guest,
   GuestDescription,
@@ -11,7 +10,7 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
-import type { PlainOperation, SourceMove } from '../../protocols/migration/source/types.ts';
+import type { PlainOperation } from '../../protocols/migration/source/types.ts';
 import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import {
   type SourceEffect,
@@ -23,41 +22,10 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import { OpenEnd } from './open-end.ts';
-import {
-  type LinkNews,
-  MigrationShell,
-  type SessionCommand,
-  type SessionLink,
-  type SessionParts,
-  type SessionStatus,
-  tooLate,
-} from './shell.ts';
+import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
+import type { SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
-
-export interface SourceSpec extends SourceMove {
-  /** Null when the process behind a fence record is gone: then there is only a record to settle. */
-  readonly guest: Guest | null;
-  /** A destination that is full does not end the move. */
-  readonly mayWait?: boolean;
-}
-
-export interface SourceSessionOptions extends SourceSpec, SessionParts {
-  readonly from: string;
-  readonly link: SessionLink | null;
-  /** Bytes per second that the link lets through right now; 0 is unlimited. */
-  readonly maxBandwidth: () => number;
-  readonly publish: (status: SessionStatus) => void;
-  /** Called once, even when the session fails. */
-  readonly finished: Completion<SourceSessionResult>;
-}
-
-export interface SourceSessionResult {
-  readonly result: SourceResult;
-  readonly receipt: MigrationReceipt | null;
-  /** The guest stayed because the destination was full, and the move will be retried. */
-  readonly isPeerFull: boolean;
-}
 
 export type SourceMessage =
   | SessionCommand

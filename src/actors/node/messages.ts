@@ -13,7 +13,7 @@ import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { DryRunMessage } from '../migration/dry-run.ts';
 import type { IncomingChecked } from '../migration/inbox.ts';
-import type { SourceSessionResult } from '../migration/source.ts';
+import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { Searched, SilentGuest } from './search.ts';
 
 export interface MigrateCommand {

@@ -5,8 +5,7 @@
  *   loading (the application is read from the snapshot) -> running -> halted (the disk failed)
  *
  * A halted replica answers and says nothing more; whose it is decides whether the host goes on.
- *
- * The file is long because one class keeps that order for every kind of effect.
+ * The file is long because one class keeps every kind of effect in order.
  */
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/group/raft-log.ts';

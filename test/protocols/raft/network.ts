@@ -253,8 +253,7 @@ export class Network {
         host.compacted(effect.throughIndex);
         return;
       case 'discardSnapshot':
-        host.disk.later(effect);
-        return;
+        return host.disk.later(effect);
       case 'readSnapshot': {
         const { to, snapshot, offset, lengthBytes } = effect;
         const { index, digest } = snapshot;
@@ -271,8 +270,7 @@ export class Network {
         );
       }
       case 'setTimer':
-        this.#setTimer(host, effect.id, effect.atUs);
-        return;
+        return this.#setTimer(host, effect.id, effect.atUs);
       case 'cancelTimer':
         host.timers.delete(effect.id);
         return;
