@@ -8,6 +8,8 @@ export interface HashedPages {
   readonly region: Region;
   readonly firstPage: number;
   readonly key: Uint8Array;
+  /** Pages that count as zeros and are not read. */
+  readonly holes?: PageSet | null;
 }
 
 /** Reads guest memory on behalf of JavaScript. A call on a closed region throws. */

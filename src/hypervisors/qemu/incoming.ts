@@ -20,7 +20,7 @@ import { complete, guestError, promised } from '../../util/promised.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from './carrier.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
-import type { RamFile } from './direct/ram-files.ts';
+import { type RamFile, twinRam } from './direct/ram-files.ts';
 import { KeptDisks } from './disks/kept-disks.ts';
 import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
@@ -98,7 +98,7 @@ export class QemuIncoming implements IncomingGuest {
     const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
     const onLost = (): void => this.#died();
     const { ram: files } = waiting;
-    this.#arriving = files === null ? null : new ArrivingMemory(files, options);
+    this.#arriving = files === null ? null : new ArrivingMemory(twinRam(files), options);
     this.keepsPages = this.#arriving !== null && ram.isKept;
     this.#keptDisks = KeptDisks.offer(options);
     this.endpoint = {

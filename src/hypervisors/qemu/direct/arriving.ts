@@ -1,13 +1,11 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
-import { digestPages, hashPages, type NativeRegion } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
-import type { PageSet } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import { holesOf, mapRam, type RamFile } from './ram-files.ts';
+import type { TwinRam } from './shared-ram.ts';
 
 /** True when the source chose the direct road and post-copy is off. Post-copy needs QEMU's own stream. */
 export function goesDirect({ description, mayPostcopy = false }: IncomingOptions): boolean {
@@ -17,21 +15,18 @@ export function goesDirect({ description, mayPostcopy = false }: IncomingOptions
 export class ArrivingMemory {
   /** The RAM was untouched, so the source may skip the pages that its guest never touched. */
   readonly wasEmpty: boolean;
-  /** The pages that were untouched before anything landed. */
-  readonly #holes: PageSet;
-  readonly #region: NativeRegion;
+  readonly #ram: TwinRam;
   readonly #receiver: PageReceiver;
   /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
   #before: BigUint64Array | null = null;
   #isClosed = false;
 
-  constructor(ram: readonly RamFile[], options: IncomingOptions) {
+  /** Closes the region in the end, also after a throw. */
+  constructor(ram: TwinRam, options: IncomingOptions) {
     const { link, transferId, epoch, onFailure } = options;
-    const holes = holesOf(ram);
-    this.#holes = holes;
+    const { holes, region } = ram;
+    this.#ram = ram;
     this.wasEmpty = holes.size() === holes.pageCount;
-    const region = mapRam(ram);
-    this.#region = region;
     try {
       this.#receiver = link.receivePages(
         { transferId: pagesTransferId(transferId), epoch, region, isDirect: true },
@@ -47,15 +42,15 @@ export class ArrivingMemory {
 
   /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
   held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
-    const [region, holes] = [this.#region, this.#holes];
+    const { host, region, holes } = this.#ram;
     this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
-    this.#before.set(digestsIn(digestPages(region, firstPage, pageCount, holes)), firstPage);
-    return hashPages({ region, firstPage, key, holes }, pageCount);
+    this.#before.set(digestsIn(host.digestPages(region, firstPage, pageCount, holes)), firstPage);
+    return host.hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
   /** Ends the peer's writes. Throws when a RAM file lost pages, or when an RDMA device can still write. */
   revoke(): void {
-    if (this.#region.isLost) {
+    if (this.#ram.region.isLost) {
       const what = 'a RAM file of the incoming QEMU was truncated, or its file system is full';
       throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: 'The guest goes on at its source.' });
     }
@@ -67,12 +62,12 @@ export class ArrivingMemory {
 
   /** Digests of the RAM itself, valid only until the guest runs. */
   digests(firstPage: number, pageCount: number): Uint8Array {
-    return digestPages(this.#region, firstPage, pageCount);
+    return this.#ram.host.digestPages(this.#ram.region, firstPage, pageCount, null);
   }
 
   /** A snapshot of the digests of landed pages, for use once the guest runs. The snapshot outlives `close`. */
   landedDigests(): LandedDigests {
-    const digests = digestsIn(this.#receiver.digests(0, this.#region.sizeBytes / PAGE_BYTES));
+    const digests = digestsIn(this.#receiver.digests(0, this.#ram.region.sizeBytes / PAGE_BYTES));
     return (firstPage, pageCount) => {
       const block = digests.slice(firstPage, firstPage + pageCount);
       const before = this.#before?.subarray(firstPage);
@@ -86,6 +81,6 @@ export class ArrivingMemory {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#receiver.close();
-    this.#region.close();
+    this.#ram.region.close();
   }
 }

@@ -9,10 +9,12 @@ import {
   trackOutside,
 } from '../../../native.ts';
 import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
+import { nativePageHost } from '../../memory/page-host.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-words.ts';
+import type { TwinRam } from './shared-ram.ts';
 
 export interface RamFile extends MappedFile {
   /** The id of QEMU's backend object. The twin uses the same id. */
@@ -90,7 +92,7 @@ function identityOf(path: string, pid: number): string | null {
 }
 
 /** All files as one region. */
-export function mapRam(files: readonly RamFile[]): NativeRegion {
+function mapRam(files: readonly RamFile[]): NativeRegion {
   const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
   return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
 }
@@ -106,6 +108,10 @@ export function holesOf(files: readonly RamFile[]): PageSet {
     }
     return holes;
   });
+}
+
+export function twinRam(files: readonly RamFile[]): TwinRam {
+  return { host: nativePageHost, holes: holesOf(files), region: mapRam(files) };
 }
 
 interface OpenFile {

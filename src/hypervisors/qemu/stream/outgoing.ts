@@ -26,7 +26,7 @@ import { complete, promised } from '../../../util/promised.ts';
 import * as fence from '../../process-fence.ts';
 import { holdRoom, roomBytes } from '../../room.ts';
 import { type Carrier, POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
-import { openDirectOutgoing } from '../direct/outgoing.ts';
+import { openDirectOutgoing } from '../direct/leaving-qemu.ts';
 import { commandLine } from '../find-process.ts';
 import type { QemuGuest } from '../guest.ts';
 import { PAGE_BYTES } from '../memory.ts';
