@@ -11,7 +11,7 @@ import { Nonces } from '../checkers/nonces.ts';
 import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import { type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
+import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
 import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
 import { QemuGuestModel } from '../hypervisor/qemu-guest.ts';
 import { QemuHypervisorModel } from '../hypervisor/qemu-hypervisor.ts';
@@ -297,16 +297,7 @@ export class SimAgents {
   }
 
   /** A VM that is new: it is registered in the log, then its process is started. */
-  launch(
-    host: SimHost,
-    spec: {
-      readonly kind: GuestKind;
-      readonly vm: string;
-      readonly pageCount: number;
-      readonly diskPages?: number;
-      readonly epoch: number;
-    },
-  ): void {
+  launch(host: SimHost, spec: GuestSpec): void {
     const guests = this.guests(host);
     // A restarted agent kills any guest that has no record yet.
     const history = this.log.vm(spec.vm);

@@ -7,6 +7,7 @@ import type { Outcome } from '../../src/util/errors.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
+import { SimRamFile } from '../hypervisor/direct/ram-file.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
@@ -51,6 +52,8 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly name?: string;
   /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
   readonly hasDisk?: boolean | 'drawn';
+  /** A QEMU guest without a local disk takes the direct road. Default false; `drawn` is every second such world. */
+  readonly hasSharedRam?: boolean | 'drawn';
   /** In every third world single records fail until the healing. Default false. */
   readonly hasBadRecords?: boolean;
 }
@@ -64,6 +67,7 @@ export class MigrationRun {
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly #world: World;
   readonly #hasDisk: boolean;
+  readonly #hasSharedRam: boolean;
   #generation = 1;
   #settledSinceUs: number | null = null;
   #healedUs: number | null = null;
@@ -72,8 +76,10 @@ export class MigrationRun {
   readonly #replacedUs: number[] = SLOTS.map(() => 0);
 
   constructor(world: World, options: MigrationOptions) {
-    const { hasDisk = false } = options;
-    this.#hasDisk = hasDisk === 'drawn' ? world.random('local disk').below(2) === 0 : hasDisk;
+    const has = (label: string, wish: boolean | 'drawn' = false): boolean =>
+      wish === 'drawn' ? world.random(label).below(2) === 0 : wish;
+    this.#hasDisk = has('local disk', options.hasDisk);
+    this.#hasSharedRam = !this.#hasDisk && has('shared RAM', options.hasSharedRam);
     this.#world = world;
     const records = world.random('bad records');
     const permyriad = options.hasBadRecords && records.below(3) === 0 ? BAD_RECORD_PERMYRIAD : 0;
@@ -173,7 +179,8 @@ export class MigrationRun {
         if (to === host.name || !this.mayBegin) return done('skipped');
         const transferId = id;
         const { maxDowntimeMs } = input;
-        const verify = input.verify === 'after' && vm.startsWith('vm-q') ? 'strict' : input.verify;
+        const isStream = vm.startsWith('vm-q') && !this.#hasSharedRam;
+        const verify = input.verify === 'after' && isStream ? 'strict' : input.verify;
         const isSlow = id % SLOW_EVERY === 0;
         if (isSlow) {
           this.#liftLater(vm, `m${id}`, SLOW_US + (id % 7) * 500_000);
@@ -287,7 +294,9 @@ export class MigrationRun {
     const { kind, pages: pageCount } = SLOTS[slot] as (typeof SLOTS)[number];
     if (this.agents.node(host) === null) return;
     const diskPages = kind === 'qemu' && this.#hasDisk ? DISK_PAGES : 0;
-    this.agents.launch(host, { kind, vm: this.vms[slot] as string, pageCount, diskPages, epoch });
+    const ram = kind === 'qemu' && this.#hasSharedRam ? new SimRamFile(pageCount) : null;
+    const vm = this.vms[slot] as string;
+    this.agents.launch(host, { kind, vm, pageCount, diskPages, ram, epoch });
   }
 
   #replace(slot: number, to: number): void {

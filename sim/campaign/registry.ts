@@ -21,7 +21,7 @@ export const scenarios: ReadonlyMap<string, AnyScenario> = new Map<string, AnySc
     registerScenario(correctRegister),
     raftScenario(),
     clusterScenario(),
-    migrationScenario({ hasDisk: 'drawn', hasBadRecords: true }),
+    migrationScenario({ hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true }),
     rdmaScenario(),
     byzantineScenario(),
     erasScenario(),

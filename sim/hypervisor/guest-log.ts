@@ -33,6 +33,13 @@ export interface GuestStart {
   readonly beside: number | null;
 }
 
+export interface GuestFreeze {
+  readonly vm: string;
+  readonly host: string;
+  /** The process had yet to write its devices. */
+  readonly owesDevices: boolean;
+}
+
 export interface VmHistory {
   readonly vm: string;
   runner: GuestInstance | null;
@@ -46,6 +53,7 @@ export class GuestLog {
   readonly vms: Map<string, VmHistory> = new Map();
   readonly starts: GuestStart[] = [];
   readonly intervals: RunInterval[] = [];
+  readonly freezes: GuestFreeze[] = [];
   readonly #open = new Map<number, number>();
 
   vm(name: string): VmHistory {

@@ -6,6 +6,7 @@
  */
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import type { SimHost } from '../world/host.ts';
+import type { SimRamFile } from './direct/ram-file.ts';
 import { SimImage } from './disk/image.ts';
 import type { GuestInstance, GuestLog } from './guest-log.ts';
 import { SimMemory } from './memory.ts';
@@ -19,6 +20,8 @@ export interface GuestProcessOptions {
   readonly pageCount: number;
   /** The size of the local disk. Default: no disk. */
   readonly diskPages?: number;
+  /** The shared file that holds the memory. Default: private memory. */
+  readonly ram?: SimRamFile | null;
   readonly epoch: number;
   /** Between two operations of the workload. */
   readonly operationUs: number;
@@ -32,6 +35,7 @@ const LOG_WORD = 2;
 const LOG_ENTRIES = 64;
 const WORDS_PER_OPERATION = 4;
 const OPERATIONS_PER_DISK_WRITE = 4;
+const OPERATIONS_PER_DISK_READ = 8;
 
 export class GuestProcess implements GuestInstance {
   readonly kind: GuestKind;
@@ -40,6 +44,8 @@ export class GuestProcess implements GuestInstance {
   readonly epoch: number;
   readonly pid: number;
   readonly memory: SimMemory;
+  /** The same object as `memory`, where the memory is a shared file. */
+  readonly ram: SimRamFile | null;
   readonly disk: SimImage | null;
   readonly operationUs: number;
   readonly #host: SimHost;
@@ -63,7 +69,8 @@ export class GuestProcess implements GuestInstance {
     this.pid = 1_000 + options.instance;
     this.epoch = options.epoch;
     this.operationUs = options.operationUs;
-    this.memory = new SimMemory(options.pageCount);
+    this.ram = options.ram ?? null;
+    this.memory = this.ram ?? new SimMemory(options.pageCount);
     this.disk = options.diskPages ? new SimImage(options.diskPages) : null;
   }
 
@@ -119,6 +126,8 @@ export class GuestProcess implements GuestInstance {
   setRunning(runs: boolean): void {
     this.#change(() => {
       this.#runs = runs;
+      // QEMU drains its disks whenever its guest stops.
+      if (!runs) this.ram?.drain();
     });
   }
 
@@ -184,6 +193,8 @@ export class GuestProcess implements GuestInstance {
     }
     if (counter % OPERATIONS_PER_DISK_WRITE === 0)
       this.disk?.write(page % this.disk.pageCount, first, counter);
+    if (counter % OPERATIONS_PER_DISK_READ === 0)
+      this.ram?.beginRead(1 + (first % (memory.pageCount - 1)), draw);
     memory.write(0, COUNTER_WORD, counter);
     const entry = LOG_WORD + (counter % LOG_ENTRIES) * 2;
     memory.write(0, entry, counter);

@@ -31,6 +31,11 @@ export interface GuestWorld {
   readonly missing: (process: GuestProcess, page: number) => void;
 }
 
+export type GuestSpec = Pick<
+  GuestProcessOptions,
+  'kind' | 'vm' | 'pageCount' | 'diskPages' | 'ram' | 'epoch'
+>;
+
 export class HostGuests {
   readonly host: SimHost;
   readonly world: GuestWorld;
@@ -47,9 +52,7 @@ export class HostGuests {
     });
   }
 
-  start(
-    options: Pick<GuestProcessOptions, 'kind' | 'vm' | 'pageCount' | 'diskPages' | 'epoch'>,
-  ): GuestProcess {
+  start(options: GuestSpec): GuestProcess {
     const { world, host } = this;
     const instance = world.nextInstance;
     world.nextInstance += 1;
@@ -108,6 +111,8 @@ export class HostGuests {
 
   /** SIGSTOP works at once and is seen a little later, thread by thread. */
   freeze(process: GuestProcess, done: Completion<void>): void {
+    const owesDevices = process instanceof QemuProcess && process.owesDevices;
+    this.world.log.freezes.push({ vm: process.vm, host: process.host, owesDevices });
     process.freeze();
     this.answer(done, () => (process.isFrozen ? succeeded(undefined) : failed(gone(process.vm))));
   }
@@ -136,6 +141,12 @@ export class HostGuests {
 
 function isAlive(process: GuestProcess): boolean {
   return process.isAlive;
+}
+
+/** Throws when the process is gone. */
+export function living(process: GuestProcess): GuestProcess {
+  if (!process.isAlive) throw gone(process.vm);
+  return process;
 }
 
 export function gone(name: string): DwcpError {

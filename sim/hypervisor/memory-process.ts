@@ -1,13 +1,14 @@
 /** The simulated twin of `MemoryProcess`, under the shipped memory guest. Every answer takes a drawn time. */
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
-import { type DirtyTracker, PAGE_HASH_BYTES, type Region } from '../../src/ports/memory.ts';
+import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../src/ports/memory-process.ts';
 import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
 import type { GuestProcess } from './guest-process.ts';
-import { gone, type HostGuests } from './host-guests.ts';
-import { PAGE_BYTES, SimPageSet, SimRegion } from './memory.ts';
+import { gone, type HostGuests, living } from './host-guests.ts';
+import { PAGE_BYTES, SimRegion } from './memory.ts';
+import { simPageHost } from './page-host.ts';
+import { trackWrites } from './write-tracker.ts';
 
-const TURN_US = [1, 600] as const;
 /** The guest goes on writing until a pause reaches it. */
 const COMMAND_US = [30, 2_000] as const;
 const EXIT_US = [50, 3_000] as const;
@@ -28,16 +29,7 @@ export class SimMemoryProcess implements MemoryProcess {
     this.#process = process;
     this.reference = process.reference;
     this.sizeBytes = process.memory.pageCount * PAGE_BYTES;
-    this.host = {
-      nowUs: () => guests.host.clock.nowUs(),
-      later: (run) => guests.later(TURN_US, run),
-      randomBytes: (count) => new Uint8Array(count),
-      createPageSet: (pageCount) => new SimPageSet(pageCount),
-      digestPages: (_region, firstPage, pageCount) => process.memory.digests(firstPage, pageCount),
-      hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process, firstPage, pageCount),
-      removeEqualPages: ({ firstPage }, hashes, set) =>
-        this.#removeEqual(firstPage, hashes, set as SimPageSet),
-    };
+    this.host = simPageHost(guests, process);
   }
 
   isRunning(done: Completion<boolean>): void {
@@ -73,22 +65,12 @@ export class SimMemoryProcess implements MemoryProcess {
   }
 
   map(): Region {
-    const process = this.#living();
+    const process = living(this.#process);
     return new SimRegion(process.memory, () => process.catchUp());
   }
 
   track(): DirtyTracker {
-    const { memory } = this.#living();
-    memory.trackAnew();
-    return {
-      backend: 'pagemap-scan',
-      scan: (into) => {
-        this.#living().catchUp();
-        memory.scan(into as SimPageSet);
-        return { dirtyPages: into.size(), elapsedUs: 0 };
-      },
-      close: () => {},
-    };
+    return trackWrites(this.#process);
   }
 
   onGone(listener: () => void): void {
@@ -102,30 +84,11 @@ export class SimMemoryProcess implements MemoryProcess {
     this.#isConnected = false;
   }
 
-  #living(): GuestProcess {
-    if (!this.#process.isAlive) throw gone(this.#process.vm);
-    return this.#process;
-  }
-
   #ask<T>(done: Completion<T>, work: () => T): void {
     const isSent = this.#isConnected;
     this.#commands.push(() => {
       done(isSent && this.#process.isAlive ? succeeded(work()) : failed(gone(this.#process.vm)));
     });
     this.#guests.later(COMMAND_US, () => this.#commands.shift()?.());
-  }
-
-  /** The ledger's checker hears of every verdict. */
-  #removeEqual(firstPage: number, hashes: Uint8Array, set: SimPageSet): number {
-    const { world } = this.#guests;
-    const before = set.size();
-    for (let at = 0; at < hashes.length; at += PAGE_HASH_BYTES) {
-      const page = firstPage + at / PAGE_HASH_BYTES;
-      const own = this.#process.memory.hashes(page, 1);
-      if (own.some((byte, index) => byte !== hashes[at + index]))
-        world.missing(this.#process, page);
-      else if (set.pages.delete(page)) world.held(this.#process, page);
-    }
-    return before - set.size();
   }
 }

@@ -109,6 +109,7 @@ export function digestOf(bytes: Uint8Array, from: number, into: Uint8Array, at: 
 /** The handle by which a transfer names memory. The pages stay in the model. */
 export class SimRegion implements Region {
   readonly pageBytes: number = PAGE_BYTES;
+  readonly isLost = false;
   readonly sizeBytes: number;
   readonly memory: SimMemory;
   /** Runs before the memory is read: the guest may have written since. */

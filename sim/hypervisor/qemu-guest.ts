@@ -1,4 +1,6 @@
 /** A simulated QEMU as its agent sees it: by a monitor that may stay silent. */
+
+import { DirectOutgoing } from '../../src/hypervisors/qemu/direct/outgoing.ts';
 import type {
   Guest,
   GuestDescription,
@@ -10,6 +12,7 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { SimLeavingQemu } from './direct/leaving-qemu.ts';
 import { DiskOutgoing } from './disk/outgoing.ts';
 import { gone, type HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
@@ -42,7 +45,7 @@ export class QemuGuestModel implements Guest {
       pageBytes: PAGE_BYTES,
       memoryBytes: process.memory.pageCount * PAGE_BYTES,
       machine: { type: 'simulated' },
-      launch: { args: [], sharedDisks: [] },
+      launch: { args: [], sharedDisks: [], ...(process.ram === null ? {} : { memory: 'direct' }) },
       ...(process.disk === null ? {} : { disks }),
     };
     process.onEvent((event) => guests.later(EVENT_US, () => this.#onEvent(event)));
@@ -96,19 +99,36 @@ export class QemuGuestModel implements Guest {
   preflight({ verify }: PreflightOptions, done: Completion<void>): void {
     const message = 'the memory of a QEMU changes as soon as it runs at the destination';
     this.guests.answer(done, () =>
-      verify === 'after'
+      verify === 'after' && this.process.ram === null
         ? failed(new DwcpError('ERR_DWCP_UNSUPPORTED', message))
         : succeeded(undefined),
     );
   }
 
+  freeze(done: Completion<void>): void {
+    const { process, guests } = this;
+    this.command<boolean>(
+      (outcome) => {
+        if (!outcome.ok) return done(outcome);
+        if (outcome.value) return done(failed(this.stillRuns()));
+        guests.freeze(process, done);
+      },
+      () => process.runs,
+    );
+  }
+
+  stillRuns(): DwcpError {
+    const message = `"${this.process.vm}" still runs after it was stopped`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', message);
+  }
+
   unfence(done: Completion<void>): void {
-    this.process.thaw();
-    this.endMigration(true, done);
+    this.giveBack(true, done);
   }
 
   /** QEMU refuses to run a guest while a migration of it is under way. */
-  endMigration(andRun: boolean, done: Completion<void>): void {
+  giveBack(andRun: boolean, done: Completion<void>): void {
+    this.process.thaw();
     this.command<void>(
       (outcome) => {
         if (!outcome.ok || !andRun) return done(outcome);
@@ -124,9 +144,7 @@ export class QemuGuestModel implements Guest {
       (outcome) => {
         if (!outcome.ok) return done(outcome);
         try {
-          const parts = [this, outcome.value, options] as const;
-          const { disk } = process;
-          done(succeeded(disk ? new DiskOutgoing(...parts, disk) : new QemuOutgoing(...parts)));
+          done(succeeded(this.#outgoing(outcome.value, options)));
         } catch (error) {
           if (!(error instanceof DwcpError)) throw error;
           done(failed(error));
@@ -137,6 +155,13 @@ export class QemuGuestModel implements Guest {
         return process.runs;
       },
     );
+  }
+
+  #outgoing(wasRunning: boolean, options: OutgoingOptions): OutgoingMigration {
+    const { disk, ram } = this.process;
+    if (disk !== null) return new DiskOutgoing(this, wasRunning, options, disk);
+    if (ram === null) return new QemuOutgoing(this, wasRunning, options);
+    return new DirectOutgoing(new SimLeavingQemu(this, wasRunning, options, ram), options);
   }
 
   kill(done: Completion<void>): void {

@@ -2,6 +2,8 @@
  * The Hypervisor port over the QEMU model: the same steps in the same order as `src/hypervisors/qemu/`,
  * with commands and events that take their time.
  */
+
+import { goesDirect } from '../../src/hypervisors/qemu/direct/arriving.ts';
 import type {
   Guest,
   GuestReference,
@@ -9,14 +11,16 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../src/ports/hypervisor.ts';
-import { assert } from '../../src/util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { DirectIncoming } from './direct/incoming.ts';
+import { SimRamFile } from './direct/ram-file.ts';
 import { DiskIncoming } from './disk/incoming.ts';
 import { gone, type HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { QemuGuestModel } from './qemu-guest.ts';
 import { QemuIncoming } from './qemu-incoming.ts';
 import { QemuProcess } from './qemu-process.ts';
+import { withTwin } from './qemu-twin.ts';
 
 export class QemuHypervisorModel implements Hypervisor {
   readonly kind = 'qemu';
@@ -34,23 +38,27 @@ export class QemuHypervisorModel implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const { description, epoch } = options;
+    const { former } = options;
+    const keptRam = former && this.#guests.find(former.reference)?.ram;
+    former?.kill(() => {});
     this.#guests.afterStart(() => {
-      const pageCount = description.memoryBytes / PAGE_BYTES;
-      const diskPages = (description.disks?.[0]?.sizeBytes ?? 0) / PAGE_BYTES;
-      const vm = description.name;
-      const process = this.#guests.start({ kind: 'qemu', vm, pageCount, diskPages, epoch });
-      assert(process instanceof QemuProcess, 'a QEMU was started');
-      process.listen();
       try {
-        const parts = [new QemuGuestModel(this.#guests, process), options] as const;
-        const { disk } = process;
-        done(succeeded(disk ? new DiskIncoming(...parts, disk) : new QemuIncoming(...parts)));
+        done(succeeded(this.#incoming(options, keptRam ?? null)));
       } catch (error) {
-        process.kill();
         if (!(error instanceof DwcpError)) throw error;
         done(failed(error));
       }
+    });
+  }
+
+  #incoming(options: IncomingOptions, keptRam: SimRamFile | null): IncomingGuest {
+    if (goesDirect(options)) {
+      const ram = keptRam ?? new SimRamFile(options.description.memoryBytes / PAGE_BYTES);
+      return new DirectIncoming(this.#guests, options, ram);
+    }
+    return withTwin(this.#guests, options, null, (twin) => {
+      const { disk } = twin.process;
+      return disk ? new DiskIncoming(twin, options, disk) : new QemuIncoming(twin, options);
     });
   }
 

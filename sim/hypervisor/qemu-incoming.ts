@@ -16,7 +16,7 @@ const WINDOW_BYTES = 8 * 2 ** 20;
 export class QemuIncoming implements IncomingGuest {
   readonly endpoint = {};
   readonly reference: GuestReference;
-  readonly #guest: QemuGuestModel;
+  readonly guest: QemuGuestModel;
   readonly #options: IncomingOptions;
   readonly #receiver: ByteReceiver;
   readonly #returnPath = new ReturnPath();
@@ -27,7 +27,7 @@ export class QemuIncoming implements IncomingGuest {
   #isOver = false;
 
   constructor(guest: QemuGuestModel, options: IncomingOptions) {
-    this.#guest = guest;
+    this.guest = guest;
     this.#options = options;
     this.reference = guest.reference;
     guest.onEvent((event) => this.#happened(event));
@@ -42,6 +42,11 @@ export class QemuIncoming implements IncomingGuest {
     );
   }
 
+  /** A part of the stream has come, or is awaited. No other twin can get that part again. */
+  get hasBegun(): boolean {
+    return this.#receiver.counters().wireBytes > 0 || this.#waiting !== null;
+  }
+
   /** QEMU says so twice: to its source, which we hold back, and to us. */
   loaded(done: Completion<void>): void {
     this.#waiting = done;
@@ -49,18 +54,18 @@ export class QemuIncoming implements IncomingGuest {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const { process, guests } = this.#guest;
+    const { process, guests } = this.guest;
     guests.answer(done, () => succeeded(process.memory.digests(firstPage, pageCount)));
   }
 
   resume(done: Completion<Guest>): void {
-    this.#guest.command<void>(
+    this.guest.command<void>(
       (outcome) => {
         if (!outcome.ok) return done(outcome);
-        this.#close();
-        done(succeeded(this.#guest));
+        this.close();
+        done(succeeded(this.guest));
       },
-      () => this.#guest.process.cont(),
+      () => this.guest.process.cont(),
     );
   }
 
@@ -69,10 +74,10 @@ export class QemuIncoming implements IncomingGuest {
     this.#waiting = null;
     if (waiting !== null) {
       const error = new DwcpError('ERR_DWCP_CANCELLED', 'the incoming guest was discarded');
-      this.#guest.guests.answer(waiting, () => failed(error));
+      this.guest.guests.answer(waiting, () => failed(error));
     }
-    this.#close();
-    this.#guest.kill(done);
+    this.close();
+    this.guest.kill(done);
   }
 
   #carried(event: ByteReceiveEvent): void {
@@ -100,7 +105,7 @@ export class QemuIncoming implements IncomingGuest {
     const done = this.#waiting;
     if (done === null || !this.#saidLoaded || !this.#isCompleted) return;
     this.#waiting = null;
-    this.#guest.guests.answer(done, () => succeeded(undefined));
+    this.guest.guests.answer(done, () => succeeded(undefined));
   }
 
   #died(): void {
@@ -110,7 +115,7 @@ export class QemuIncoming implements IncomingGuest {
   #failed(error: DwcpError): void {
     const done = this.#waiting;
     this.#waiting = null;
-    if (done !== null) this.#guest.guests.answer(done, () => failed(error));
+    if (done !== null) this.guest.guests.answer(done, () => failed(error));
     else this.#options.onFailure(error);
   }
 
@@ -118,10 +123,10 @@ export class QemuIncoming implements IncomingGuest {
     return new DwcpError('ERR_DWCP_GUEST_FAILED', `the incoming QEMU ${what}`);
   }
 
-  #close(): void {
+  close(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#guest.onEvent(() => {});
+    this.guest.onEvent(() => {});
     this.#stopWatching();
     this.#receiver.close();
   }

@@ -103,7 +103,7 @@ export class QemuOutgoing implements OutgoingMigration {
     this.#guest.command<boolean>(
       (outcome) => {
         if (!outcome.ok) return done(outcome);
-        if (outcome.value) return done(failed(this.#stillRuns()));
+        if (outcome.value) return done(failed(this.#guest.stillRuns()));
         this.#report(startedUs, true, done);
       },
       () => {
@@ -115,15 +115,7 @@ export class QemuOutgoing implements OutgoingMigration {
   }
 
   fence(done: Completion<void>): void {
-    const { process, guests } = this.#guest;
-    this.#guest.command<boolean>(
-      (outcome) => {
-        if (!outcome.ok) return done(outcome);
-        if (outcome.value) return done(failed(this.#stillRuns()));
-        guests.freeze(process, done);
-      },
-      () => process.runs,
-    );
+    this.#guest.freeze(done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
@@ -133,8 +125,7 @@ export class QemuOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.#close();
-    this.#guest.process.thaw();
-    this.#guest.endMigration(this.#wasRunning, done);
+    this.#guest.giveBack(this.#wasRunning, done);
   }
 
   release(done: Completion<void>): void {
@@ -186,11 +177,6 @@ export class QemuOutgoing implements OutgoingMigration {
     this.#round = null;
     if (round === null) this.#onFailure(error);
     else this.#guest.guests.answer(round.done, () => failed(error));
-  }
-
-  #stillRuns(): DwcpError {
-    const message = `"${this.#guest.process.vm}" still runs after it was stopped`;
-    return new DwcpError('ERR_DWCP_GUEST_STATE', message);
   }
 
   #close(): void {

@@ -4,6 +4,9 @@
  * source that gets SHUT with an error, or loses that path, **resumes its guest by itself** unless it is
  * stopped by a signal; a source whose guest was stopped first does not. A destination that cannot load
  * exits.
+ *
+ * With RAM in a shared file the stream holds only the devices, which wait for `sendDevices`. Such a destination mostly
+ * outlives its stream, as QEMU 9.1 does.
  */
 import type { LocalEnd, LocalSockets } from '../transport/bulk/local-socket.ts';
 import { joined } from '../transport/bulk/local-socket.ts';
@@ -14,7 +17,7 @@ export type QemuStatus = 'none' | 'active' | 'completed' | 'failed' | 'cancelled
 export type QemuEvent =
   | { readonly name: 'MIGRATION_PASS'; readonly pass: number }
   | { readonly name: 'STOP' | 'RESUME' }
-  | { readonly name: 'MIGRATION'; readonly status: QemuStatus };
+  | { readonly name: 'MIGRATION'; readonly status: QemuStatus | 'pre-switchover' };
 
 const STEP_US = 1_000;
 /** Pages that it puts into its socket in one step: the rate at which it reads memory. */
@@ -74,6 +77,11 @@ export class QemuProcess extends GuestProcess {
     return this.#left.length;
   }
 
+  /** A migration is under way whose devices are not written yet. */
+  get owesDevices(): boolean {
+    return this.status === 'active' && !this.#saidAll;
+  }
+
   // ---- commands -----------------------------------------------------------------------------------
 
   stop(): void {
@@ -102,8 +110,15 @@ export class QemuProcess extends GuestProcess {
     const header = new Uint8Array(HEADER_BYTES);
     new DataView(header.buffer).setUint32(0, MAGIC);
     this.#out.write(header);
+    if (this.ram !== null) return this.#awaitSwitchover();
     this.memory.trackAnew();
     this.#scan();
+    this.#stepLater();
+  }
+
+  /** `migrate-continue`. */
+  sendDevices(): void {
+    this.#isFinishing = true;
     this.#stepLater();
   }
 
@@ -139,6 +154,12 @@ export class QemuProcess extends GuestProcess {
   }
 
   // ---- source -------------------------------------------------------------------------------------
+
+  #awaitSwitchover(): void {
+    this.#wasRunning = this.runs;
+    this.stop();
+    this.#tell({ name: 'MIGRATION', status: 'pre-switchover' });
+  }
 
   #scan(): void {
     this.catchUp();
@@ -234,8 +255,9 @@ export class QemuProcess extends GuestProcess {
       this.#unparsed = joined([this.#unparsed, more], this.#unparsed.length + more.length);
     }
     if (this.#parse(input)) return;
-    // A stream that ends early, or is none: this version of QEMU exits.
-    if (input.isAtEnd) this.kill();
+    if (!input.isAtEnd || this.status === 'failed') return;
+    if (this.ram === null || this.simHost.world.buggify('a twin ends with its stream')) this.kill();
+    else this.#become('failed');
   }
 
   /** True once the guest is loaded. */

@@ -7,6 +7,7 @@ import {
   SLOTS,
 } from '../agents/migration-run.ts';
 import { checkers } from '../checkers/checkers.ts';
+import { frozenTooEarly } from '../checkers/devices-left.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
@@ -30,6 +31,10 @@ const MODELS: readonly (readonly FaultKind[])[] = [
   ['disk-stall', 'disk-full', 'disk-fsync-error'],
   ['guest-kill'],
   ['power-loss'],
+];
+const DIRECT_PROBES = [
+  'a QEMU arrived by the direct road',
+  'a twin took over the RAM of a former twin',
 ];
 
 export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
@@ -69,6 +74,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     checkers: [
       rule('one-runner', (run) => run.oneRunner.look()?.message ?? null),
       rule('guest-writes', (run) => run.guestWrites.look()?.message ?? null),
+      rule('devices-left', (run) => frozenTooEarly(run.agents.log)),
       rule('ledger', (run) => run.agents.ledger.finding),
       rule('landings', (run) => run.agents.landings.look()?.message ?? null),
       rule('nonces', (run) => run.agents.nonces.look()?.message ?? null),
@@ -97,6 +103,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
       'a replayed frame ended its stream',
       ...(change.hasDisk ? ['a disk was compared'] : []),
+      ...(change.hasSharedRam ? DIRECT_PROBES : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

@@ -13,7 +13,6 @@ import type { SimImage } from './image.ts';
 const FLUSH_US = [200, 40_000] as const;
 
 export class DiskIncoming extends QemuIncoming {
-  readonly #guest: QemuGuestModel;
   readonly #image: SimImage;
   readonly #receiver: PageReceiver;
   /** The image's page digests, taken when the image was closed. */
@@ -21,7 +20,6 @@ export class DiskIncoming extends QemuIncoming {
 
   constructor(guest: QemuGuestModel, options: IncomingOptions, image: SimImage) {
     super(guest, options);
-    this.#guest = guest;
     this.#image = image;
     const { link, transferId, epoch, onFailure } = options;
     const name = { transferId: diskTransferId(transferId, 0), epoch };
@@ -36,12 +34,12 @@ export class DiskIncoming extends QemuIncoming {
     this.#landed = this.#image.digests(0, this.#image.pageCount);
     super.loaded((loaded) => {
       if (!loaded.ok) return done(loaded);
-      this.#guest.guests.answer(done, () => succeeded(this.#image.flush()), FLUSH_US);
+      this.guest.guests.answer(done, () => succeeded(this.#image.flush()), FLUSH_US);
     });
   }
 
   override digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const { process, guests } = this.#guest;
+    const { process, guests } = this.guest;
     const at = (firstPage - process.memory.pageCount) * PAGE_DIGEST_BYTES;
     if (at < 0) return super.digests(firstPage, pageCount, done);
     guests.answer(done, () =>

@@ -1,0 +1,40 @@
+/** The simulated twin of `PageHost`. */
+import { PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
+import type { PageHost } from '../../src/ports/memory-process.ts';
+import type { GuestProcess } from './guest-process.ts';
+import type { GuestWorld, HostGuests } from './host-guests.ts';
+import { SimPageSet, type SimRegion } from './memory.ts';
+
+const TURN_US = [1, 600] as const;
+
+export function simPageHost(guests: HostGuests, process: GuestProcess): PageHost {
+  return {
+    nowUs: () => guests.host.clock.nowUs(),
+    later: (run) => guests.later(TURN_US, run),
+    randomBytes: (count) => new Uint8Array(count),
+    createPageSet: (pageCount) => new SimPageSet(pageCount),
+    digestPages: (region, firstPage, pageCount) =>
+      (region as SimRegion).memory.digests(firstPage, pageCount),
+    hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process, firstPage, pageCount),
+    removeEqualPages: ({ firstPage }, hashes, set) =>
+      removeEqual(guests.world, process, firstPage, hashes, set as SimPageSet),
+  };
+}
+
+/** The ledger's checker hears of every verdict. */
+function removeEqual(
+  world: GuestWorld,
+  process: GuestProcess,
+  firstPage: number,
+  hashes: Uint8Array,
+  set: SimPageSet,
+): number {
+  const before = set.size();
+  for (let at = 0; at < hashes.length; at += PAGE_HASH_BYTES) {
+    const page = firstPage + at / PAGE_HASH_BYTES;
+    const own = process.memory.hashes(page, 1);
+    if (own.some((byte, index) => byte !== hashes[at + index])) world.missing(process, page);
+    else if (set.pages.delete(page)) world.held(process, page);
+  }
+  return before - set.size();
+}
