@@ -29,8 +29,44 @@ export interface EventOwner {
   hold(event: SimEvent): void;
 }
 
-/** The only queue of a world, ordered by (time, sequence): a heap with four children per node. */
+const SOON_US = 1_000;
+
+/**
+ * The only queue of a world, ordered by (time, sequence). Most events are due within microseconds.
+ * A heap of their own spares those events the way past hundreds of timers and planned faults.
+ */
 export class EventQueue {
+  readonly #soon = new EventHeap();
+  readonly #later = new EventHeap();
+  #poppedUs = 0;
+
+  get size(): number {
+    return this.#soon.size + this.#later.size;
+  }
+
+  peek(): SimEvent | null {
+    return this.#first().peek();
+  }
+
+  push(event: SimEvent): void {
+    (event.atUs - this.#poppedUs < SOON_US ? this.#soon : this.#later).push(event);
+  }
+
+  pop(): SimEvent {
+    const event = this.#first().pop();
+    this.#poppedUs = event.atUs;
+    return event;
+  }
+
+  #first(): EventHeap {
+    const soon = this.#soon.peek();
+    const later = this.#later.peek();
+    return soon !== null && (later === null || before(soon, later)) ? this.#soon : this.#later;
+  }
+}
+
+/** A heap with four children per node. */
+class EventHeap {
   readonly #heap: SimEvent[] = [];
 
   get size(): number {

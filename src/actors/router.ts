@@ -62,7 +62,9 @@ export function nobody(): ActorRef<LinkReport> {
 }
 
 function protocolOf({ to }: dwcp.IEnvelope): string {
-  return (to ?? '').split('/', 1)[0] ?? '';
+  const path = to ?? '';
+  const end = path.indexOf('/');
+  return end < 0 ? path : path.slice(0, end);
 }
 
 /** The links that are up. */

@@ -2,12 +2,12 @@
  * A chunk as bytes: the header, the page map, then one record per page. Only the checksum detects
  * damage on the wire, as in `native/engine/frame.h`.
  */
+import { pageKernels } from '../../../src/native.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 
 export const HEADER_BYTES = 40;
 const MAGIC = 0x42435744;
 const TAG_AT = 36;
-const TAG_PRIME = 0x01000193;
 const KIND_SHIFT = 28;
 const PAGE_MASK = (1 << KIND_SHIFT) - 1;
 const KINDS = { whole: 0, known: 1, delta: 2, zero: 8 } as const;
@@ -182,17 +182,10 @@ function seal(frame: Uint8Array, view: DataView): void {
   view.setUint32(TAG_AT, tagOf(frame));
 }
 
-/** A faster stand-in for the CRC. Any single flipped bit changes the tag. */
+/** The CRC32C of all but the tag itself. */
 function tagOf(frame: Uint8Array): number {
-  const words = new Uint32Array(frame.buffer, frame.byteOffset, frame.length >> 2);
-  let tag = frame.length;
-  for (let at = 0; at < words.length; at += 1) {
-    if (at !== TAG_AT / 4) tag = Math.imul(tag ^ (words[at] as number), TAG_PRIME);
-  }
-  for (let at = words.length * 4; at < frame.length; at += 1) {
-    tag = Math.imul(tag ^ (frame[at] as number), TAG_PRIME);
-  }
-  return tag >>> 0;
+  const ofHeader = pageKernels.crc32c(0, frame.subarray(0, TAG_AT), false);
+  return pageKernels.crc32c(ofHeader, frame.subarray(HEADER_BYTES), false);
 }
 
 function viewOf(bytes: Uint8Array): DataView {
