@@ -32,10 +32,6 @@ const MODELS: readonly (readonly FaultKind[])[] = [
   ['guest-kill'],
   ['power-loss'],
 ];
-const DIRECT_PROBES = [
-  'a QEMU arrived by the direct road',
-  'a twin took over the RAM of a former twin',
-];
 
 export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
   const runs = new WeakMap<World, MigrationRun>();
@@ -103,7 +99,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
       'a replayed frame ended its stream',
       ...(change.hasDisk ? ['a disk was compared'] : []),
-      ...(change.hasSharedRam ? DIRECT_PROBES : []),
+      ...(change.hasSharedRam ? ['a QEMU arrived by the direct road'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

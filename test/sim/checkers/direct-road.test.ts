@@ -48,9 +48,9 @@ test('a twin that starts on the file of an earlier visit is caught', () => {
 });
 
 test('a source that is frozen before its devices left is caught', () => {
-  const frozenAtOnce = (send: SimLeavingQemu['sendDevices']): SimLeavingQemu['sendDevices'] =>
+  const frozenAtOnce = (): SimLeavingQemu['sendDevices'] =>
     function (this: SimLeavingQemu, done) {
-      send.call(this, () => this.freeze(done));
+      this.freeze(done);
     };
   planted(SimLeavingQemu.prototype, 'sendDevices', frozenAtOnce, finds('devices-left', /vm-q/));
 });
