@@ -2,7 +2,7 @@
 import './tripwires.ts';
 
 export { type CampaignOptions, type CampaignSummary, runCampaign } from './campaign/campaign.ts';
-export { loadScenario, scenarios } from './campaign/registry.ts';
+export { loadScenario, loadScenarios } from './campaign/registry.ts';
 export { reportOf, type SeedReport } from './campaign/seed-run.ts';
 export { runTwins, TWINS_PARTS, type TwinsSummary } from './campaign/twins.ts';
 export { checkHistory } from './history-file.ts';

@@ -2,13 +2,6 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { DwcpError } from '../../src/util/errors.ts';
-import { byzantineScenario } from '../scenarios/byzantine.ts';
-import { clusterScenario } from '../scenarios/cluster.ts';
-import { erasScenario } from '../scenarios/eras.ts';
-import { fleetScenario } from '../scenarios/fleet.ts';
-import { migrationScenario } from '../scenarios/migration.ts';
-import { raftScenario } from '../scenarios/raft.ts';
-import { rdmaScenario } from '../scenarios/rdma.ts';
 import { correctRegister, registerScenario } from '../scenarios/register.ts';
 import type { Scenario } from '../world/scenario.ts';
 
@@ -16,18 +9,26 @@ import type { Scenario } from '../world/scenario.ts';
 // biome-ignore lint/suspicious/noExplicitAny: the clients' input differs per scenario.
 export type AnyScenario = Scenario<any, any>;
 
-export const scenarios: ReadonlyMap<string, AnyScenario> = new Map<string, AnyScenario>(
+const EVERY_GUEST = { hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true } as const;
+
+/** A thread loads only its own scenario, because the modules of whole agents take most of a second. */
+const scenarios = new Map<string, () => Promise<AnyScenario>>([
+  ['register', async () => registerScenario(correctRegister)],
+  ['raft', async () => (await import('../scenarios/raft.ts')).raftScenario()],
+  ['cluster', async () => (await import('../scenarios/cluster.ts')).clusterScenario()],
   [
-    registerScenario(correctRegister),
-    raftScenario(),
-    clusterScenario(),
-    migrationScenario({ hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true }),
-    rdmaScenario(),
-    byzantineScenario(),
-    erasScenario(),
-    fleetScenario(),
-  ].map((scenario) => [scenario.name, scenario]),
-);
+    'migration',
+    async () => (await import('../scenarios/migration.ts')).migrationScenario(EVERY_GUEST),
+  ],
+  ['rdma', async () => (await import('../scenarios/rdma.ts')).rdmaScenario()],
+  ['byzantine', async () => (await import('../scenarios/byzantine.ts')).byzantineScenario()],
+  ['eras', async () => (await import('../scenarios/eras.ts')).erasScenario()],
+  ['fleet', async () => (await import('../scenarios/fleet.ts')).fleetScenario()],
+]);
+
+export function loadScenarios(): Promise<readonly AnyScenario[]> {
+  return Promise.all([...scenarios.values()].map((load) => load()));
+}
 
 /** Seen from dist/sim/campaign. */
 const PACKAGE = new URL('../../../', import.meta.url);
@@ -35,7 +36,7 @@ const PACKAGE = new URL('../../../', import.meta.url);
 /** A name of ours, or the path of a module that exports `scenario`: from here, or else in this package, as an example. */
 export async function loadScenario(name: string): Promise<AnyScenario> {
   const known = scenarios.get(name);
-  if (known !== undefined) return known;
+  if (known !== undefined) return known();
   if (!/[/\\]|\.[cm]?js$/.test(name)) throw unknownScenario(name);
   let module: { readonly scenario?: AnyScenario };
   try {

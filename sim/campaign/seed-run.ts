@@ -29,6 +29,8 @@ export interface SeedRunOptions {
   readonly scenario: string;
   readonly checkDeterminism: boolean;
   readonly commit: string;
+  /** A failing seed runs once more, for its replay. Default true. */
+  readonly records?: boolean;
   readonly simulate: Omit<SimulateOptions, 'seed'>;
 }
 
@@ -41,13 +43,13 @@ export interface SeedRun {
 export function runSeed<I, O>(
   scenario: Scenario<I, O>,
   seed: number,
-  options: SeedRunOptions,
+  { records = true, ...options }: SeedRunOptions,
 ): SeedRun {
   const one = { ...options.simulate, seed };
   const twice = options.checkDeterminism ? checkDeterminism(scenario, one) : null;
   const result = twice?.result ?? simulate(scenario, one);
   const report = reportOf(result, twice);
-  return { report, replay: result.ok ? null : recordReplay(scenario, result, options) };
+  return { report, replay: result.ok || !records ? null : recordReplay(scenario, result, options) };
 }
 
 export function reportOf(

@@ -8,6 +8,7 @@ import { Threads } from '../campaign/threads.ts';
 import type { SeedJob, ShrinkJob, Shrunk } from '../campaign/worker.ts';
 import type { Replay } from '../replay.ts';
 import type { Bug } from './bug.ts';
+import { CleanCode } from './clean-code.ts';
 import { type Copy, plant } from './workshop.ts';
 
 export interface MuseumOptions {
@@ -23,7 +24,8 @@ export interface MuseumOptions {
   /** Time to shrink each find; null: none is shrunk. */
   readonly shrinkMs: number | null;
   readonly onSeed: (bug: Bug, seeds: number) => void;
-  readonly onFind: (bug: Bug, replay: Replay) => void;
+  /** Null spares each find the run that records its replay. */
+  readonly onFind: ((bug: Bug, replay: Replay) => void) | null;
   readonly onBug: (report: BugReport) => void;
 }
 
@@ -78,15 +80,16 @@ const RANGES_APART = 10_000_000;
 export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> {
   const startedMs = performance.now();
   const reports: BugReport[] = [];
-  for (const bug of options.bugs) {
-    const copy = plant(bug.id);
-    try {
-      const report = await exhibit(bug, copy, options);
+  const clean = new CleanCode();
+  try {
+    for (const bug of options.bugs) {
+      const copy = plant(bug.id);
+      const report = await exhibit(bug, copy, clean, options).finally(copy.remove);
       reports.push(report);
       options.onBug(report);
-    } finally {
-      copy.remove();
     }
+  } finally {
+    await clean.close();
   }
   const shrunk = reports.flatMap(({ finds }) => finds.flatMap((find) => find.shrunk ?? []));
   const ratios = shrunk.map(({ faultsBefore, faultsAfter }) => faultsAfter / faultsBefore);
@@ -107,13 +110,24 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
   };
 }
 
-async function exhibit(bug: Bug, copy: Copy, options: MuseumOptions): Promise<BugReport> {
+async function exhibit(
+  bug: Bug,
+  copy: Copy,
+  clean: CleanCode,
+  options: MuseumOptions,
+): Promise<BugReport> {
   const startedMs = performance.now();
   const { scenario } = bug;
   const { ranges, workers, commit, shrinkMs } = options;
-  const workerData: SeedRunOptions = { scenario, checkDeterminism: false, commit, simulate: {} };
+  const records = shrinkMs !== null || options.onFind !== null;
+  const workerData: SeedRunOptions = {
+    scenario,
+    checkDeterminism: false,
+    commit,
+    simulate: {},
+    records,
+  };
   const buggy = new Threads(copy.module('sim/campaign/worker.js'), workerData, workers);
-  const clean = new Threads(new URL('../campaign/worker.js', import.meta.url), workerData, 1);
   const finds: Find[] = [];
   const cleanFails: number[] = [];
   const tried: number[] = [];
@@ -129,7 +143,7 @@ async function exhibit(bug: Bug, copy: Copy, options: MuseumOptions): Promise<Bu
       if (run === null) continue;
       found.set(range, run);
       // The find is reported at once, because the later steps may be cut off.
-      if (run.replay !== null) options.onFind(bug, { ...run.replay, bug: bug.id });
+      if (run.replay !== null) options.onFind?.(bug, { ...run.replay, bug: bug.id });
     }
     const smaller = shrinkMs === null ? [] : await shrinkAll(buggy, [...found.values()], shrinkMs);
     for (const [range, run] of found) {
@@ -145,7 +159,6 @@ async function exhibit(bug: Bug, copy: Copy, options: MuseumOptions): Promise<Bu
     }
   } finally {
     await buggy.close();
-    await clean.close();
   }
   const wallMs = Math.round(performance.now() - startedMs);
   return reportOf(bug, ranges, { finds, tried, cleanFails, wallMs });
@@ -153,7 +166,7 @@ async function exhibit(bug: Bug, copy: Copy, options: MuseumOptions): Promise<Bu
 
 interface Search {
   readonly buggy: Threads;
-  readonly clean: Threads;
+  readonly clean: CleanCode;
   readonly cleanFails: number[];
   readonly options: MuseumOptions;
   /** Unused budget goes to the next range. */
@@ -180,12 +193,7 @@ async function search(bug: Bug, range: number, context: Search): Promise<SeedRun
     const [run] = failed;
     if (run === undefined) return null;
     const { seed } = run.report;
-    let isClean = false;
-    await clean.run<SeedJob, SeedRun>([{ kind: 'seed', seed }], ({ report }) => {
-      isClean = report.ok;
-      return true;
-    });
-    if (isClean) return run;
+    if (await clean.passes(bug.scenario, seed)) return run;
     cleanFails.push(seed);
     from = seed + 1;
   }

@@ -6,7 +6,9 @@ import { spawnSync } from 'node:child_process';
 import {
   cpSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   symlinkSync,
@@ -64,10 +66,11 @@ export function plant(id: string): Copy {
     rmSync(root, { recursive: true, force: true });
   };
   try {
-    for (const name of ['src', 'sim', 'dist', 'package.json', 'tsconfig.json']) {
-      copy(root, name, {});
-    }
     const files = [...readPatch(id).matchAll(/^\+\+\+ b\/(\S+)/gm)].map(([, file]) => file ?? '');
+    const sources = files.filter((file) => file.endsWith('.ts'));
+    for (const name of [...sources, 'sim/viewer/static', 'package.json', 'tsconfig.json'])
+      copy(root, name, {});
+    for (const folder of ['dist/src', 'dist/sim']) copyModules(root, folder);
     const isNative = files.some((file) => file.startsWith('native/'));
     for (const name of ['node_modules', 'build', ...(isNative ? [] : ['native'])]) {
       symlinkSync(join(checkout, name), join(root, name));
@@ -76,7 +79,6 @@ export function plant(id: string): Copy {
     must(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
     // This checkout's build is newer than all but the patched files.
     if (isNative) must(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
-    const sources = files.filter((file) => file.endsWith('.ts'));
     if (sources.length > 0) compile(root, sources);
   } catch (error) {
     remove();
@@ -93,6 +95,17 @@ function copy(
   cpSync(join(checkout, name), join(root, name), { recursive: true, ...options });
 }
 
+/** Declarations and source maps are two thirds of a build's files, and stay behind. */
+function copyModules(root: string, folder: string): void {
+  mkdirSync(join(root, folder), { recursive: true });
+  for (const entry of readdirSync(join(checkout, folder), { withFileTypes: true })) {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) copyModules(root, path);
+    else if (path.endsWith('.js'))
+      writeFileSync(join(root, path), readFileSync(join(checkout, path)));
+  }
+}
+
 /**
  * Emits JavaScript only, because types were checked before the bug came in. Only the patched files are
  * compiled; the rest comes from this checkout's build.
@@ -107,6 +120,7 @@ function compile(root: string, files: readonly string[]): void {
     incremental: false,
     tsBuildInfoFile: null,
     noResolve: true,
+    types: [],
   };
   writeFileSync(
     project,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { scenarios } from '../../sim/campaign/registry.ts';
+import { loadScenarios } from '../../sim/campaign/registry.ts';
 import { bugs } from '../../sim/museum/bugs.ts';
 import { applies } from '../../sim/museum/workshop.ts';
 
@@ -22,7 +22,8 @@ test('every exhibit has a patch that fits, a story and a source, and every patch
   }
 });
 
-test('every scenario says how deep it goes', () => {
-  assert.ok(scenarios.size >= 4);
-  for (const { name, depth } of scenarios.values()) assert.match(depth ?? '', /^[a-z]/, name);
+test('every scenario says how deep it goes', async () => {
+  const scenarios = await loadScenarios();
+  assert.ok(scenarios.length >= 4);
+  for (const { name, depth } of scenarios) assert.match(depth ?? '', /^[a-z]/, name);
 });

@@ -43,6 +43,7 @@ export function addMuseumCommand(sim: Command): void {
       const chosen = choose(bugs, options.only);
       const seedsMax = parseCount(options.maxSeeds, 2_000, '--max-seeds');
       const bar = showBar(chosen.length, options);
+      const { out } = options;
       let done = 0;
       const summary = await runMuseum({
         bugs: chosen,
@@ -57,9 +58,7 @@ export function addMuseumCommand(sim: Command): void {
         shrinkMs:
           options.shrink === true ? parseCount(options.shrinkMs, 60_000, '--shrink-ms') : null,
         onSeed: ({ id }, seeds) => bar?.update(done, { id, seeds }),
-        onFind: (_, replay) => {
-          if (options.out !== undefined) keep(options.out, replay);
-        },
+        onFind: out === undefined ? null : (_, replay) => keep(out, replay),
         onBug: (report) => {
           done += 1;
           bar?.update(done, { id: report.id, seeds: 0 });

@@ -39,8 +39,8 @@ function addListCommand(sim: Command): void {
   const example = 'dwcp sim list --json';
   addCommand(sim, 'list', 'the scenarios there are', example).action(
     async (options: JsonOption) => {
-      const { scenarios } = await loadTools();
-      const list = [...scenarios.values()].map(({ name, describe, depth, hosts, faults }) => {
+      const { loadScenarios } = await loadTools();
+      const list = (await loadScenarios()).map(({ name, describe, depth, hosts, faults }) => {
         const what = { describe: describe ?? '', depth: depth ?? '' };
         return { name, ...what, hosts, faults: faults ?? [] };
       });
