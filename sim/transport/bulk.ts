@@ -10,7 +10,6 @@ import type {
 } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { extended } from '../../src/util/extended.ts';
 import type { SimHost } from '../world/host.ts';
 import { type Carrier, type LinkSurroundings, SimBulkLink } from './bulk/bulk-link.ts';
 import { type ChunkName, damaged, tagOfFrame } from './bulk/frame.ts';
@@ -254,7 +253,7 @@ class SimBulkStream implements BulkStream, Carrier {
     if (this.#isClosed || this.#end === null) return;
     const seal = this.#keys?.sealer.sealSmall(SMALL_FRAME_BYTES) ?? null;
     const bytes = SMALL_FRAME_BYTES + (seal === null ? 0 : SEAL_BYTES);
-    this.#send(extended(frame, { seal }), bytes, trace);
+    this.#send({ ...frame, seal }, bytes, trace);
   }
 
   #on(event: TcpEvent): void {

@@ -2,7 +2,7 @@
 
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
-import { idOf, type MediumDefinition, type VmDefinition } from '../definition.ts';
+import type { MediumDefinition } from '../definition.ts';
 import { isDevice } from '../disks/images/files.ts';
 
 /** `media` maps each node name that a device uses to the medium that the node must hold. */
@@ -73,10 +73,4 @@ function blockdev(node: string, medium: MediumDefinition): object {
   }
   const driver = isDevice(file) ? 'host_device' : 'file';
   return { driver: format, ...own, file: { driver, filename: file, cache: { direct: isDirect } } };
-}
-
-/** The media of devices that name a node, keyed by device id (by path for a device without an id). */
-export function nodeMedia(vm: VmDefinition): ReadonlyMap<string, MediumDefinition | null> {
-  const ofNodes = vm.drives.filter(({ name }) => name.startsWith('/'));
-  return new Map(ofNodes.map(({ name, medium }) => [idOf(name), medium]));
 }
