@@ -4,9 +4,10 @@
  */
 import type { dwcp as Wire } from '#wire';
 import { dwcp } from '#wire';
-import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
+import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
 import type { ActorRef } from '../../src/actors/host/system.ts';
+import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { NodeIdentity } from '../../src/identity/authority.ts';
 import type { ControlChannel } from '../../src/ports/transport.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { MemoryStorage } from '../../sim/storage/memory-storage.ts';
 import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
-import type { ReplicaMessage, ReplicaStatus } from '../../src/actors/consensus/messages.ts';
+import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
   beginLife,
   type OwnerLife,
@@ -11,6 +11,7 @@ import {
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
+import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ReplicaMessage } from '../../src/actors/consensus/messages.ts';
 import type { ActorRef, TellResult } from '../../src/actors/host/system.ts';
 import type { LinkCommand, LinkReport } from '../../src/actors/link/reports.ts';
+import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
 import { PeerLinks, Router } from '../../src/actors/router.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 

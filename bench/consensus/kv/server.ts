@@ -1,7 +1,7 @@
 /** Put and Range of one of our members, over gRPC in etcd's words. */
 
-import type { ReplicaMessage } from '../../../src/actors/consensus/messages.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
+import type { ReplicaMessage } from '../../../src/actors/raft/messages.ts';
 import { serveUnary, type UnaryMethod } from './grpc-unary.ts';
 import type { KvStore } from './store.ts';
 import { decodeRange, encodeRangeAnswer, PUT, RANGE } from './wire.ts';

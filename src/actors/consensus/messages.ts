@@ -3,16 +3,13 @@
  * inside the replica.
  */
 import type { dwcp } from '#wire';
-import type { RaftWrite } from '../../ports/group/raft-log.ts';
-import type { Input, ReadGuarantee, Role, Snapshot, TimerId } from '../../protocols/raft/types.ts';
-import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
+import type { ReadGuarantee, Role } from '../../protocols/raft/types.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
 
 /**
  * On `full` the sender treats a proposal or a read as `ERR_DWCP_LIMIT` and an envelope as lost. A
  * stopped replica's unread messages are dead letters, so the sender also watches the replica.
  */
-export type ReplicaMessage = ReplicaCommand | ReplicaInternal;
-
 export type ReplicaCommand =
   /**
    * Answered with the application's answer when this host has applied the command, which happens once,
@@ -71,29 +68,6 @@ export interface ReplicaStatus {
   /** Null while a leader is known; else what is missing, for people. */
   readonly problem: string | null;
 }
-
-/** The timers and completions that a replica asked for. */
-export type ReplicaInternal =
-  /** All messages that were here when it was asked for have been taken: propose them together, tell what is left to tell. */
-  | { readonly type: 'flush' }
-  | { readonly type: 'tick' }
-  | { readonly type: 'timer'; readonly id: TimerId }
-  /** The leader checks the seats, since the wanted voters may differ from the present voters. */
-  | { readonly type: 'seats' }
-  | {
-      readonly type: 'written';
-      readonly write: RaftWrite;
-      readonly ordinal: number;
-      readonly outcome: Outcome<void>;
-    }
-  /** A snapshot's bytes, for the application. */
-  | {
-      readonly type: 'loaded';
-      readonly snapshot: Snapshot;
-      readonly outcome: Outcome<Uint8Array>;
-    }
-  /** The completion of any other effect of the core. */
-  | { readonly type: 'input'; readonly input: Input };
 
 /** The error for a request that timed out. The message names the missing hosts or the leader. */
 export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {

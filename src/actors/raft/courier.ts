@@ -11,8 +11,8 @@ import type { RaftLog, SnapshotCarrier } from '../../ports/group/raft-log.ts';
 import { STATE_LIMITS } from '../../ports/group/shared-state.ts';
 import type { SnapshotChunk } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { ReplicaMessage } from '../consensus/messages.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
+import type { ReplicaMessage } from './messages.ts';
 import type { ReplicaOptions } from './options.ts';
 import { decodeRaft } from './wire-decode.ts';
 

@@ -15,12 +15,12 @@ import {
   groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
-import type { ReplicaMessage } from '../consensus/messages.ts';
 import { keepFounders, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
 import { SnapshotCourier } from './courier.ts';
 import { followerActor } from './following/follower.ts';
 import { Member } from './following/member.ts';
+import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
 

@@ -20,13 +20,14 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { noQuorum, type ReplicaMessage, type ReplicaStatus } from '../consensus/messages.ts';
+import { noQuorum, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { forwarded, ReplicaBatch } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
 import { ReplicaGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
+import type { ReplicaMessage } from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } from './options.ts';
 import { ReplicaOutbox } from './outbox.ts';

@@ -3,8 +3,8 @@
  * while the replica catches up with the log, and each gets its own messages.
  */
 
-import type { ReplicaMessage } from '../../consensus/messages.ts';
 import type { ActorRef, TellResult } from '../../host/system.ts';
+import type { ReplicaMessage } from '../messages.ts';
 
 export class Member implements ActorRef<ReplicaMessage> {
   readonly path = '/member';

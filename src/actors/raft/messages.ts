@@ -1,0 +1,30 @@
+/** The mailbox of a Raft replica: the commands that every engine takes, and Raft's own completions. */
+import type { RaftWrite } from '../../ports/group/raft-log.ts';
+import type { Input, Snapshot, TimerId } from '../../protocols/raft/types.ts';
+import type { Outcome } from '../../util/errors.ts';
+import type { ReplicaCommand } from '../consensus/messages.ts';
+
+export type ReplicaMessage = ReplicaCommand | ReplicaInternal;
+
+/** The timers and completions that a replica asked for. */
+export type ReplicaInternal =
+  /** All messages that were here when it was asked for have been taken: propose them together, tell what is left to tell. */
+  | { readonly type: 'flush' }
+  | { readonly type: 'tick' }
+  | { readonly type: 'timer'; readonly id: TimerId }
+  /** The leader checks the seats, since the wanted voters may differ from the present voters. */
+  | { readonly type: 'seats' }
+  | {
+      readonly type: 'written';
+      readonly write: RaftWrite;
+      readonly ordinal: number;
+      readonly outcome: Outcome<void>;
+    }
+  /** A snapshot's bytes, for the application. */
+  | {
+      readonly type: 'loaded';
+      readonly snapshot: Snapshot;
+      readonly outcome: Outcome<Uint8Array>;
+    }
+  /** The completion of any other effect of the core. */
+  | { readonly type: 'input'; readonly input: Input };
