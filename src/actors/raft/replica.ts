@@ -1,10 +1,9 @@
 /**
- * One host's member of a consensus group: a core, its disk and its application. This only carries:
- * inputs to the core, its effects to the ports, in the order in which the core wants them begun.
+ * A replica carries inputs to its Raft core, and the core's effects to disk, peers and application.
  *
  *   loading (the application is read from the snapshot) -> running -> halted (the disk failed)
  *
- * A halted replica answers and says nothing more; whose it is decides whether the host goes on.
+ * A halted replica answers and says nothing more. Its owner decides whether the host goes on.
  * The file is long because one class keeps every kind of effect in order.
  */
 import type { dwcp } from '#wire';
