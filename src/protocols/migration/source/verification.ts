@@ -15,6 +15,8 @@ import { release, resumeRelease } from './settlement.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourceMove } from './types.ts';
 
+type VerifyResult = MigrationMessage & { type: 'verifyResult' };
+
 /** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
 const VERIFY_TIMEOUT_US = 120_000_000;
 
@@ -86,10 +88,7 @@ export function digested(
   nextDigests(state);
 }
 
-export function compared(
-  state: SourceState,
-  message: MigrationMessage & { type: 'verifyResult' },
-): void {
+export function compared(state: SourceState, message: VerifyResult): void {
   if (!isComparing(state)) return;
   const { comparedPages, differentPages, firstDifferent } = message;
   // The peer's counts must not shrink or exceed the pages sent.
@@ -105,6 +104,7 @@ export function compared(
   // Results come block by block, so all new differences lie in one stretch.
   const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
   const found = differentPages - state.differentPages;
+  if (found > 0 && state.differentIn[stretch] === 0) noteDifference(state, stretch, message);
   state.differentIn[stretch] = (state.differentIn[stretch] ?? 0) + found;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
@@ -126,6 +126,21 @@ export function compared(
     ),
     true,
   );
+}
+
+/** The log hears of a stretch's first difference at once, because the comparison may never end. */
+function noteDifference(state: SourceState, stretch: number, result: VerifyResult): void {
+  const { disk = null, firstPage = 0 } = state.stretches[stretch] ?? {};
+  const { terms, to } = state.options;
+  const [from, end] = [state.comparedPages, result.comparedPages];
+  const page = result.firstDifferent.find((each) => each >= from && each < end);
+  // The peer lists only the first few pages of the whole guest. The block stands in for a later page.
+  const where =
+    page === undefined
+      ? `among pages ${from - firstPage} to ${end - 1 - firstPage}`
+      : `in page ${page - firstPage} (byte ${(page - firstPage) * terms.pageBytes})`;
+  const what = disk === null ? 'the memory' : `disk "${disk.name}"`;
+  state.note('different', `${what} of "${terms.guestName}" differs on ${to}, first ${where}`);
 }
 
 export function verificationFailed(state: SourceState, error: DwcpError): void {
