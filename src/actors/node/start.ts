@@ -98,8 +98,9 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const flags = new NodeFlags(options.id);
     const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
+      // A guest that arrived different must show in a log that keeps only errors.
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
-        logger?.info(fields, message);
+        logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const { random, bulk, hypervisors, digest } = parts;
       const control = parts.makeControl(credentials);
       const ports = {
