@@ -70,6 +70,29 @@ test('a VM of libvirt', (t) =>
       assert.ok(known('disk') > 2_000 && known('stream') > 2_000);
     });
 
+    await t.test('moves on over the same connections after its link was cut', async () => {
+      // Empty caches make the disk cross the link in full.
+      await lab.startRelays();
+      const { relayLog } = lab.source;
+      const midway = (await lab.linkBytes()) + 2 ** 20;
+      // The limit keeps the move from ending between two looks.
+      const moving = lab.move('ports', ['--bandwidth', '12']);
+      await until('the disk is on its way', async () => (await lab.linkBytes()) > midway);
+      const earlier = relayLog.length;
+      const events = () => relayLog.slice(earlier).map(({ msg }) => msg);
+      await lab.wan.set({ cut: true });
+      await until('the relay has lost its link', () => events().includes('a link is down'));
+      await lab.wan.set({ cut: false });
+      assert.equal((await moving).error, null);
+      const ended = () => events().filter((msg) => msg === 'a connection ended');
+      await until('disk and memory have ended', () => ended().length === 2);
+      assert.equal(
+        events().find((msg) => msg === 'a link stands' || msg === 'a connection ended'),
+        'a link stands',
+        'no connection ended before the link was back',
+      );
+    });
+
     await t.test('has a host whose relay the doctor finds', async () => {
       const report = await lab.source.run(...DWCP, 'doctor', '--libvirt');
       t.diagnostic(report);
