@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { MigrateOptions, MovedDisk } from '../../src/api.ts';
+import type { MigrateOptions, MigrationProgress, MovedDisk } from '../../src/api.ts';
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
 import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
@@ -15,6 +15,7 @@ import { asGuest, contentOf, loopDevice, MIB, makeQcow2 } from './images.ts';
 
 /** The name becomes part of paths on QEMU's command line. */
 const VM = 'web "1", old';
+const MEMORY_BYTES = 8 * MIB;
 /** What each drive must hold. */
 const model = { data: randomBytes(4 * MIB), top: randomBytes(4 * MIB), disc: randomBytes(MIB) };
 let hosts: Hosts;
@@ -42,8 +43,15 @@ before(async () => {
     { 'node-name': 'top', driver: 'qcow2', file: 'top-file', backing: 'base' },
   ];
   args = [
-    ...['-machine', 'pc,memory-backend=ram', '-m', '8M', '-accel', 'tcg,tb-size=8'],
-    ...['-object', 'memory-backend-memfd,id=ram,size=8M,share=on'],
+    ...[
+      '-machine',
+      'pc,memory-backend=ram',
+      '-m',
+      `${MEMORY_BYTES / MIB}M`,
+      '-accel',
+      'tcg,tb-size=8',
+    ],
+    ...['-object', `memory-backend-memfd,id=ram,size=${MEMORY_BYTES},share=on`],
     ...['-nodefaults', '-display', 'none', '-bios', hosts.firmware],
     ...['-drive', `id=disk,index=0,file=${path('disk.qcow2')}`],
     ...['-drive', `id=disc,index=2,media=cdrom,file=${path('disc.iso')}`],
@@ -61,6 +69,7 @@ after(() => hosts?.stop());
 async function move(
   to: string,
   wishes: Partial<MigrateOptions> = {},
+  onProgress: (progress: MigrationProgress) => void = () => {},
 ): Promise<Record<string, MovedDisk>> {
   turn += 1;
   for (const name of ['data', 'top'] as const) {
@@ -71,7 +80,7 @@ async function move(
   const { disks, verified } = await at.client.migrate(
     VM,
     { to, disks: 'auto', ...wishes },
-    () => {},
+    onProgress,
   );
   at = host(to);
   assert.ok(verified && disks.every((disk) => disk.verified), JSON.stringify(disks));
@@ -141,7 +150,7 @@ test('the way back goes to the old images with what changed, and a paused VM sta
   await monitor((qmp) => qmp.ask('cont'));
 });
 
-test('a cancelled move goes on where it was; without its base a disk comes flat', async () => {
+test('a cancelled move counts its disks and goes on where it was; without its base a disk comes flat', async () => {
   // All hosts of this test see all files: a record keeps c from building on the base.
   const base = { vm: 'other', disk: 'base', file: path('base.raw'), format: 'raw', sizeBytes: 0 };
   new ImageRecords(host('c').dataDir).write({
@@ -152,17 +161,23 @@ test('a cancelled move goes on where it was; without its base a disk comes flat'
     writtenMs: 0,
   });
   const diskChoices = { data: path('data-c.raw'), disc: path('disc-c.iso') };
-  const cancelled = assert.rejects(move('c', { diskChoices, maxBandwidth: MIB }), {
-    code: 'ERR_DWCP_CANCELLED',
-  });
+  const reports: MigrationProgress[] = [];
+  const moving = move('c', { diskChoices, maxBandwidth: MIB }, (each) => reports.push(each));
+  const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
   const landedBytes = (): number =>
     (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
   await comesTo(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
   // The list of guests names a move only after the agent's next look at the guest.
   const moveId = async () => (await at.client.guests())[0]?.migrationId ?? '';
   await comesTo(async () => (await moveId()) !== '', 'the guest is listed with its move');
+  const firstSent = () => reports.find(({ rawBytes }) => rawBytes > 0);
+  await comesTo(() => firstSent() !== undefined, 'progress tells of sent bytes');
   await at.client.cancel(await moveId());
   await cancelled;
+  // Disks go first, so the first sent bytes are theirs and all memory is still to go.
+  const { totalBytes = 0, remainingBytes = 0 } = firstSent() ?? {};
+  assert.ok(totalBytes >= MEMORY_BYTES + model.data.length, `${totalBytes} bytes in all`);
+  assert.ok(remainingBytes > MEMORY_BYTES, `${remainingBytes} bytes remain`);
   const { data, disc } = await move('c', { diskChoices });
   assert.ok(data && data.wireBytes < 3.9 * MIB, JSON.stringify(data));
   assert.equal(disc?.file, diskChoices.disc);
