@@ -35,12 +35,14 @@ const VICTIMS = ['source', 'destination', 'both agents', 'link', 'twin', 'image 
 /** At 50 a second: the guest has read each of its 64 blocks since. */
 const CHECKED_AFTER_TICKS = 40;
 const LOOK_EVERY_MS = 100;
+/** A shorter run may draw only faults that end their moves. */
+const SEEDS_WITH_A_MOVE = 10;
 
 const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
 const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dirty=${MIB / 2}`;
 const { qemu, args } = await linuxMachine('disk', 128 * MIB, workload);
 const cluster = await startDemoCluster({
-  settings: { qemu, log: { level: 'fatal' } },
+  settings: { qemu, log: { level: 'error' } },
   program: fileURLToPath(new URL('../integration/faults/faulty-agent.js', import.meta.url)),
   environment: (directory, node) => ({ DWCP_FAIL_POINT: join(directory, `${node}.fail`) }),
 });
@@ -50,12 +52,19 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
 }
 try {
   let home = await startGuest();
+  const counts = { moved: 0, stayed: 0 };
   for (let seed = Number(first); seed <= Number(last); seed += 1) {
     const story = await moveWithFault(home, new Draw(seed));
+    const before = home;
     home = await settled();
+    // The guest's place decides, because an agent that was killed gives no receipt.
+    counts[home === before ? 'stayed' : 'moved'] += 1;
     console.log(`seed ${seed}: ${story}; whole on ${home}`);
   }
-  console.log(`seeds ${first} to ${last}, ${format}: no bad block`);
+  const { moved, stayed } = counts;
+  const tally = `seeds ${first} to ${last}, ${format}: ${moved} moved, ${stayed} stayed`;
+  assert.ok(moved > 0 || stayed < SEEDS_WITH_A_MOVE, `${tally}: no disk was checked after a move`);
+  console.log(`${tally}, no bad block`);
 } finally {
   watch.close();
   await cluster.stop();
