@@ -80,7 +80,7 @@ export function describeCheck(check: MoveCheck): string {
     ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
     `size    ${formatBytes(check.totalBytes)} before zeros and encoding${writes}`,
     `time    ${describeTime(check)}`,
-    ...(disks.length === 0 ? [] : [`not checked: the devices, and the room for disks on ${to}`]),
+    ...(disks.length === 0 ? [] : [`not checked: the VM's devices on ${to}`]),
   ].join('\n');
 }
 
