@@ -10,6 +10,8 @@ export interface MachineFacts {
   readonly cpu: string;
   readonly cores: number;
   readonly kernel: string;
+  /** Of the first processor, as in `L2 1024K, L3 32768K`. Absent in older documents. */
+  readonly caches?: string | undefined;
 }
 
 export interface BenchResult {

@@ -1,4 +1,5 @@
 /** Runs ours and its peers in turns (A B A B), never one side after the other. */
+import { existsSync, readFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -79,7 +80,17 @@ export function benchDocument(name: string, results: readonly BenchResult[]): Be
 
 export function machineFacts(): MachineFacts {
   const all = cpus();
-  return { cpu: all[0]?.model.trim() ?? 'unknown', cores: all.length, kernel: release() };
+  const cpu = all[0]?.model.trim() ?? 'unknown';
+  return { cpu, cores: all.length, kernel: release(), caches: cacheSizes() };
+}
+
+/** Machines of one name differ in their caches, and the transport's rate differs with those. */
+function cacheSizes(): string {
+  const sizes = [2, 3].flatMap((level) => {
+    const path = `/sys/devices/system/cpu/cpu0/cache/index${level}/size`;
+    return existsSync(path) ? [`L${level} ${readFileSync(path, 'utf8').trim()}`] : [];
+  });
+  return sizes.join(', ') || 'unknown';
 }
 
 export function formatFigure(value: number): string {

@@ -3,6 +3,8 @@
  * pages are touched and cold, and counted by the receiver. After each run both memories are compared.
  */
 import { cpus, freemem } from 'node:os';
+import { accept, listOf } from '../../src/util/input/form.ts';
+import { word } from '../../src/util/input/number.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type {
   Bench,
@@ -15,6 +17,7 @@ import type {
   Target,
 } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
+import { chosen } from '../settings.ts';
 import { atLeast, atMost, pairwise, summarize } from '../statistics.ts';
 import { CONGESTION_CONTROL } from './congestion-control.ts';
 import {
@@ -36,8 +39,13 @@ const CHUNKS = [4 * KIB, 64 * KIB, 256 * KIB, MIB, 16 * MIB];
 /** More streams with the largest chunks need gigabytes of staging in the landing peer. */
 const LARGE_CHUNK_STREAMS_MAX = 32;
 
+const CASES: readonly string[] = ['cold', 'hot', 'grid', 'growth'];
+/** The target for the cold case's processor time, as a ratio to that of landing.cc. */
+const CPU_RATIO_MAX = 1.1;
+
 export const transportBench: Bench = {
   name: 'transport',
+  takesSettings: true,
   describe: 'goodput of one link by streams and chunk size, against landing.cc and iperf3',
   run: async (options) => runTransportBench(options),
 };
@@ -53,11 +61,14 @@ interface Cell {
 }
 
 async function runTransportBench(options: BenchRunOptions): Promise<BenchDocument> {
+  const { cases } = chosen({ cases: CASES.join() }, options.settings);
+  const asked = accept(listOf(word(CASES)), 'cases', cases.split(','));
+  const cells = [mainCell(), hotCell(), ...gridCells()].filter(({ name }) => asked.includes(name));
   const iperf = iperfVersion();
   const floor = memcpyFloor(options.quick ? 16 * MIB : 256 * MIB);
   const results: BenchResult[] = [];
   const medians = new Map<number, number>();
-  for (const cell of options.quick ? [quickCell()] : [mainCell(), hotCell(), ...gridCells()]) {
+  for (const cell of options.quick ? [quickCell()] : cells) {
     const [goodput, cpu] = await measureCell(cell, iperf, floor, options);
     results.push(goodput, cpu);
     const { streams, chunkBytes, regionBytes } = cell.shape;
@@ -66,7 +77,7 @@ async function runTransportBench(options: BenchRunOptions): Promise<BenchDocumen
     }
   }
   results.push(...scalingResults(medians));
-  results.push(await measureGrowth(options));
+  if (asked.includes('growth')) results.push(await measureGrowth(options));
   return benchDocument('transport', results);
 }
 
@@ -178,7 +189,9 @@ async function measureCell(
   }
   const [mine = [], ...theirs] = cpu.map((samples) => samples.slice(cell.warmups));
   const cpuPeers = peers.map((peer, index) => pairwise(peer.name, mine, theirs[index] ?? []));
-  return [goodput, sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers)];
+  const ratio = cpuPeers[0]?.ratio.median ?? 0;
+  const targets = cell.name === 'cold' ? [atMost('ratio to landing.cc', CPU_RATIO_MAX, ratio)] : [];
+  return [goodput, { ...sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers), targets }];
 }
 
 /** Scaling by stream count. The targets check that surplus streams keep most of the best rate. */

@@ -20,7 +20,7 @@ import {
   moveMemoryGuest,
   withCluster,
 } from './memory.ts';
-import { qemuResults } from './qemu.ts';
+import { qemuResults, type VmSettings } from './qemu.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -30,6 +30,15 @@ const TOTAL_SHARE_MAX = 1.3;
 const MAKE_UP_RUNS_MAX = 3;
 /** On a slow machine cells without a target are repeated no more once this much time has passed. */
 const SIDE_CELLS_UNTIL_MS = 6 * 60_000;
+
+const QUICK_VMS = { size: '160MiB', writes: '4MiB/s', fill: '80', runs: '1' };
+const WHOLE_VMS = {
+  size: '512MiB,4GiB,16GiB',
+  writes: '20MiB/s,200MiB/s,0',
+  fill: '80,80,2',
+  runs: '5',
+};
+type VmSetting = keyof typeof WHOLE_VMS | 'pages' | 'links';
 
 interface PlannedCell extends MemoryCell {
   readonly repetitions: number;
@@ -52,32 +61,34 @@ export const migrationBench: Bench = {
 };
 
 async function runMigrationBench(options: BenchRunOptions): Promise<BenchDocument> {
-  const [size, writes] = options.quick ? ['160MiB', '4MiB/s'] : ['512MiB', '20MiB/s'];
   const defaults = {
     guests: 'memory,qemu',
     links: 'gigabit,loopback',
     pages: 'small',
-    size,
-    writes,
-    fill: '80',
-    runs: options.quick ? '1' : '5',
+    ...(options.quick ? QUICK_VMS : WHOLE_VMS),
   };
   const set = chosen(defaults, options.settings);
   const guests = accept(listOf(word(GUEST_KINDS)), 'guests', set.guests.split(','));
-  const vm = {
-    memoryBytes: parseBytes(set.size),
-    dirtyBytesPerSec: parseBytes(set.writes),
-    fillPercent: accept(whole({ min: 1, max: 90 }), 'fill', Number(set.fill)),
+  const vms = plannedVms(set);
+  const results = guests.includes('memory') ? await memoryResults(options) : [];
+  for (const vm of guests.includes('qemu') ? vms : []) {
+    results.push(...(await qemuResults(options, vm)));
+  }
+  for (const line of verdicts(results)) options.onProgress(line);
+  return benchDocument('migration', results);
+}
+
+/** Each size is a VM. The last of `writes` and of `fill` also holds for all further sizes. */
+function plannedVms(set: Readonly<Record<VmSetting, string>>): readonly VmSettings[] {
+  const nth = (list: string, index: number): string => list.split(',', index + 1).at(-1) ?? '';
+  return set.size.split(',').map((size, index) => ({
+    memoryBytes: parseBytes(size),
+    dirtyBytesPerSec: parseBytes(nth(set.writes, index)),
+    fillPercent: accept(whole({ min: 1, max: 90 }), 'fill', Number(nth(set.fill, index))),
     repetitions: accept(whole({ min: 1, max: 100 }), 'runs', Number(set.runs)),
     hasHugePages: accept(word(['small', 'huge']), 'pages', set.pages) === 'huge',
     links: accept(listOf(word(['gigabit', 'loopback'] as const)), 'links', set.links.split(',')),
-  };
-  const results = [
-    ...(guests.includes('memory') ? await memoryResults(options) : []),
-    ...(guests.includes('qemu') ? await qemuResults(options, vm) : []),
-  ];
-  for (const line of verdicts(results)) options.onProgress(line);
-  return benchDocument('migration', results);
+  }));
 }
 
 async function memoryResults(options: BenchRunOptions): Promise<BenchResult[]> {

@@ -10,19 +10,20 @@ import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';
 import { moveByAgents, moveByQemu, type VmHosts, type VmMove } from './qemu-run.ts';
-import type { SavedVm } from './qemu-vm.ts';
+import type { BenchVm } from './qemu-vm.ts';
 
-/** `agents` is ours; `qemu` without channels is its plain migration, with channels multifd. */
+/** `agents` is ours; `qemu` without channels is its plain migration, with channels multifd. `devices` moves no memory. */
 export type VmContender =
   | {
       readonly type: 'agents';
       readonly road: MemoryRoad['road'];
       readonly verify: 'strict' | 'off';
     }
-  | { readonly type: 'qemu'; readonly channels: number };
+  | { readonly type: 'qemu'; readonly channels: number }
+  | { readonly type: 'devices' };
 
 export interface VmLabPlan {
-  readonly vm: SavedVm;
+  readonly vm: BenchVm;
   readonly folder: string;
   readonly hosts: VmHosts;
   readonly addressA: string;
@@ -62,7 +63,7 @@ async function runLab({ vm, folder, hosts, addressA, contenders, repetitions }: 
           const move =
             contender.type === 'agents'
               ? await moveByAgents(options, cluster, contender)
-              : await moveByQemu(options, contender.channels);
+              : await moveByQemu(options, contender);
           report({ type: 'moved', contender: index, move });
         } catch (error) {
           if (!(error instanceof DwcpError)) throw error;

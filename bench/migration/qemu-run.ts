@@ -11,8 +11,9 @@ import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { anonymousBytes } from '../endurance/growth.ts';
 import type { VmContender } from './qemu-lab.ts';
-import { killVm, launchVm, migrated, restoreVm, type SavedVm, serialFolderOf } from './qemu-vm.ts';
+import { type BenchVm, killVm, launchTwin, migrated, serialFolderOf, startVm } from './qemu-vm.ts';
 
 export interface VmMove {
   /** The time from the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */
@@ -24,6 +25,8 @@ export interface VmMove {
   /** Source and destination together: agents, if any, and both QEMUs with the guest in them. */
   readonly cpuSecondsPerGb: number;
   readonly wireBytes: number;
+  /** The most private memory that either agent had at a report of progress. 0 without agents. */
+  readonly agentBytes: number;
 }
 
 export interface VmHosts {
@@ -39,25 +42,26 @@ const POLL_MS = 20;
 const TICKS_PER_SEC = 100;
 
 interface RunOptions {
-  readonly vm: SavedVm;
+  readonly vm: BenchVm;
   readonly hosts: VmHosts;
   readonly folder: string;
   readonly name: string;
 }
 
-/** `channels` 0 is QEMU's plain migration, else multifd. */
-export async function moveByQemu(options: RunOptions, channels: number): Promise<VmMove> {
+type QemuWay = Exclude<VmContender, { readonly type: 'agents' }>;
+
+export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmMove> {
   const { vm, hosts, folder, name } = options;
   const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const source = await restoreVm(vm, folder, name);
+  const sharesRam = way.type === 'devices';
+  const source = await startVm(vm, folder, name, sharesRam ? 'direct' : 'stream');
   try {
-    const more = ['-incoming', 'defer'];
     const launchedAt = performance.now();
-    const target = await launchVm(vm, folder, `twin-${name}`, more, hosts.enterB);
+    const target = await launchTwin(vm, folder, name, sharesRam ? source.running : hosts.enterB);
     try {
       const uri = `tcp:${hosts.addressB}:${await freePort()}`;
-      await configure(source.qmp, channels);
-      await configure(target.qmp, channels);
+      await configure(source.qmp, way);
+      await configure(target.qmp, way);
       await source.qmp.ask('migrate-set-parameters', {
         'max-bandwidth': 0,
         'downtime-limit': DOWNTIME_LIMIT_MS,
@@ -81,6 +85,7 @@ export async function moveByQemu(options: RunOptions, channels: number): Promise
         totalMs,
         wholeMs,
         wireBytes,
+        agentBytes: 0,
         ...(await arrived(watch)),
         ...perGb(cpuSeconds, wireBytes),
       };
@@ -103,15 +108,20 @@ export async function moveByAgents(
   const { vm, folder, name } = options;
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
   const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const source = await restoreVm(vm, folder, name, road);
+  const source = await startVm(vm, folder, name, road);
   try {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
     await settled(watch);
-    const cpu = new CpuMeter([...agentPids(cluster), source.running.process.pid]);
+    const agents = agentPids(cluster);
+    const cpu = new CpuMeter([...agents, source.running.process.pid]);
+    let agentBytes = 0;
     const startedAt = performance.now();
     const move = { to: 'b', verify, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-    const receipt = await a.migrate(name, move, () => cpu.sample());
+    const receipt = await a.migrate(name, move, () => {
+      cpu.sample();
+      agentBytes = Math.max(agentBytes, ...agents.map(anonymousBytes));
+    });
     const totalMs = performance.now() - startedAt;
     cpu.join(processesWith(serialArgument(folder, name)));
     const cpuSeconds = cpu.seconds();
@@ -123,7 +133,14 @@ export async function moveByAgents(
     process.kill(guest.pid, 'SIGKILL');
     await gone(b, name);
     const { wireBytes } = receipt;
-    return { totalMs, wholeMs: totalMs, wireBytes, ...moved, ...perGb(cpuSeconds, wireBytes) };
+    return {
+      totalMs,
+      wholeMs: totalMs,
+      wireBytes,
+      agentBytes,
+      ...moved,
+      ...perGb(cpuSeconds, wireBytes),
+    };
   } finally {
     watch.close();
     await killVm(source.running);
@@ -136,10 +153,12 @@ function serialArgument(folder: string, name: string): string {
   return `file,id=serial0,path=${path},append=on`;
 }
 
-async function configure(qmp: Qmp, channels: number): Promise<void> {
+async function configure(qmp: Qmp, way: QemuWay): Promise<void> {
+  const channels = way.type === 'qemu' ? way.channels : 0;
   const capabilities = [
     { capability: 'return-path', state: true },
     { capability: 'multifd', state: channels > 0 },
+    { capability: 'x-ignore-shared', state: way.type === 'devices' },
   ];
   await qmp.ask('migrate-set-capabilities', { capabilities });
   if (channels > 0) await qmp.ask('migrate-set-parameters', { 'multifd-channels': channels });

@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { linuxGuest } from '../../src/cli/demo/linux-guest.ts';
+import { type LinuxGuestOptions, linuxGuest } from '../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { kill, readStartTicks } from '../../src/hypervisors/process-fence.ts';
-import { OwnRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import {
   launchQemu,
   openQmp,
@@ -39,15 +39,18 @@ const POLL_MS = 5;
 /** Counts before the VM is saved: its memory is filled by then, and its workload is going. */
 const TICKS_BEFORE_SAVE = 25;
 
-export async function saveVm(
+export interface BenchVm extends SavedVm {
+  /**
+   * The VM boots for each run, and QEMU's stream gets private memory. Saving, loading and sending shared memory all read
+   * the untouched pages, and reading allocates them.
+   */
+  readonly isSparse: boolean;
+}
+
+export async function benchVm(
   folder: string,
-  options: {
-    readonly memoryBytes: number;
-    readonly dirtyBytesPerSec: number;
-    readonly fillPercent?: number;
-    readonly hasHugePages?: boolean;
-  },
-): Promise<SavedVm> {
+  options: LinuxGuestOptions & { readonly hasHugePages: boolean; readonly isSparse: boolean },
+): Promise<BenchVm> {
   const { qemu, args: plain } = await linuxGuest(options);
   const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
   const all = plain.map((word) => (word.startsWith('memory-backend-memfd') ? word + pages : word));
@@ -58,7 +61,14 @@ export async function saveVm(
     ...all.with(serial, 'chardev:serial0'),
   ];
   const statePath = join(folder, 'saved-vm');
-  const vm = { qemu, args, statePath, memoryBytes: options.memoryBytes };
+  const { memoryBytes, isSparse } = options;
+  const vm = { qemu, args, statePath, memoryBytes, isSparse };
+  if (!isSparse) await save(vm, folder);
+  return vm;
+}
+
+async function save(vm: SavedVm, folder: string): Promise<void> {
+  const { statePath } = vm;
   const serialFolder = serialFolderOf(folder, 'boot');
   const watch = new TickWatch([serialFolder]);
   const { running, qmp } = await launchVm(vm, folder, 'boot', []);
@@ -71,7 +81,6 @@ export async function saveVm(
     await qmp.ask('migrate', { uri: `file:${statePath}` });
     await migrated(qmp);
     assert(existsSync(statePath), 'QEMU wrote the state of the VM');
-    return vm;
   } finally {
     watch.close();
     qmp.close();
@@ -92,7 +101,7 @@ export async function launchVm(
   name: string,
   more: readonly string[],
   enter: readonly string[] = [],
-  road: MemoryRoad['road'] = 'stream',
+  ram: OwnRamUse | null = null,
 ): Promise<VmHandle> {
   const run = name.replace(/^twin-/, '');
   const serial = join(serialFolderOf(folder, run), 'qemu-guests', 'vm', 'serial');
@@ -100,8 +109,8 @@ export async function launchVm(
   const runDirectory = join(folder, name);
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
-    : road === 'direct'
-      ? launchWithOwnRam(vm.qemu, args, runDirectory)
+    : ram !== null
+      ? launchWithOwnRam(vm.qemu, new OwnRam(args, ram), runDirectory)
       : launchQemu(vm.qemu, args, runDirectory));
   return { running, qmp: await open(running.qmpPath) };
 }
@@ -109,10 +118,9 @@ export async function launchVm(
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
 function launchWithOwnRam(
   qemu: QemuBinary,
-  args: readonly string[],
+  ram: OwnRam,
   runDirectory: string,
 ): Promise<RunningQemu> {
-  const ram = new OwnRam(args);
   const started = launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors);
   return started.finally(() => ram.close());
 }
@@ -154,11 +162,43 @@ export async function restoreVm(
   name: string,
   road: MemoryRoad['road'] = 'stream',
 ): Promise<VmHandle> {
-  const handle = await launchVm(vm, folder, name, ['-S', '-incoming', 'defer'], [], road);
+  const handle = await launchVm(vm, folder, name, ['-S', '-incoming', 'defer'], [], ramFor(road));
   await handle.qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
   await migrated(handle.qmp);
   await handle.qmp.ask('cont');
   return handle;
+}
+
+export function startVm(
+  vm: BenchVm,
+  folder: string,
+  name: string,
+  road: MemoryRoad['road'],
+): Promise<VmHandle> {
+  if (!vm.isSparse) return restoreVm(vm, folder, name, road);
+  return launchVm(road === 'direct' ? vm : forStream(vm), folder, name, [], [], ramFor(road));
+}
+
+/** The QEMU that waits for QEMU's own migration: behind the words that enter a host, or on the RAM of another QEMU. */
+export function launchTwin(
+  vm: BenchVm,
+  folder: string,
+  name: string,
+  place: readonly string[] | RunningQemu,
+): Promise<VmHandle> {
+  const [twin, more] = [`twin-${name}`, ['-incoming', 'defer']];
+  if ('process' in place) return launchVm(vm, folder, twin, more, [], { former: place.process });
+  return launchVm(forStream(vm), folder, twin, more, place);
+}
+
+function ramFor(road: MemoryRoad['road']): OwnRamUse | null {
+  return road === 'direct' ? {} : null;
+}
+
+function forStream(vm: BenchVm): SavedVm {
+  if (!vm.isSparse) return vm;
+  const shared = /^memory-backend-memfd(.*),share=on/;
+  return { ...vm, args: vm.args.map((word) => word.replace(shared, 'memory-backend-ram$1')) };
 }
 
 export async function killVm({ process }: RunningQemu): Promise<void> {

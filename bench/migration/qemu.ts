@@ -10,34 +10,18 @@ import { fileURLToPath } from 'node:url';
 import { commandLine } from '../../src/hypervisors/qemu/find-process.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes } from '../../src/util/units.ts';
-import type { BenchResult, BenchRunOptions, PeerResult, Target } from '../document.ts';
-import { formatFigure, sideResult } from '../harness.ts';
+import type { BenchResult, BenchRunOptions } from '../document.ts';
+import { formatFigure } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
-import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
 import { onShapedLink } from './namespaces.ts';
-import type { VmContender, VmLabPlan, VmLabReport } from './qemu-lab.ts';
+import type { VmLabPlan, VmLabReport } from './qemu-lab.ts';
+import { type Contender, type Course, courseResults } from './qemu-results.ts';
 import type { VmMove } from './qemu-run.ts';
-import { type SavedVm, saveVm } from './qemu-vm.ts';
+import { type BenchVm, benchVm } from './qemu-vm.ts';
 
 const LINK_BITS_PER_SEC = 1e9;
-/** The margin by which dwcp's downtime may exceed QEMU's. */
-const DOWNTIME_OVER_MS_MAX = 50;
-
-interface Contender {
-  readonly name: string;
-  readonly plan: VmContender;
-}
-
-interface Course {
-  readonly name: string;
-  readonly repetitions: number;
-  /** The targets on this link, as ratios of dwcp's figures to those of QEMU's fastest method. */
-  readonly ratiosMax: Readonly<Partial<Record<Figure, number>>>;
-  /** Ours comes first. */
-  readonly contenders: readonly Contender[];
-  /** Moves of each contender, null where one failed. */
-  readonly moves: readonly (VmMove | null)[][];
-}
+/** A guest that fills no more than this share stays sparse, and never gets huge pages. */
+const SPARSE_PERCENT_MAX = 10;
 
 export interface VmSettings {
   readonly memoryBytes: number;
@@ -60,11 +44,12 @@ export async function qemuResults(
     rmSync(folder, { recursive: true, force: true });
   };
   return cleanedUp(remove, async () => {
-    const vm = await saveVm(folder, settings);
-    const size =
-      formatBytes(settings.memoryBytes) + (settings.hasHugePages ? ' in huge pages' : '');
+    const isSparse = settings.fillPercent <= SPARSE_PERCENT_MAX;
+    const hasHugePages = settings.hasHugePages && !isSparse;
+    const vm = await benchVm(folder, { ...settings, isSparse, hasHugePages });
+    const size = formatBytes(settings.memoryBytes) + (hasHugePages ? ' in huge pages' : '');
     const guest = `qemu ${size} fill=${settings.fillPercent}% writes=${formatBytes(settings.dirtyBytesPerSec)}/s`;
-    options.onProgress(`${guest}: booted, filled and saved`);
+    options.onProgress(`${guest}: ready`);
     const contenders = [OURS, OURS_STREAM, ...plannedRivals(options.quick)];
     const common = { vm, folder, options, repetitions: settings.repetitions };
     const gigabit = (): Promise<Course> =>
@@ -72,7 +57,7 @@ export async function qemuResults(
         runCourse({
           ...common,
           name: `${guest}, link of 1 Gbit/s`,
-          ratiosMax: options.quick ? {} : { totalMs: 1.15 },
+          aims: options.quick ? null : { ratiosMax: { totalMs: 1.15 } },
           contenders,
           enterA: enter.a,
           addressA: addresses.a,
@@ -83,16 +68,26 @@ export async function qemuResults(
       runCourse({
         ...common,
         name: `${guest}, bare loopback`,
-        ratiosMax: options.quick ? {} : { totalMs: 1, cpuSecondsPerGb: 1.2 },
+        aims: options.quick ? null : loopbackAims(hasHugePages),
         enterA: [],
         addressA: '127.0.0.1',
-        contenders: [...contenders, OURS_STRICT],
+        contenders: [...contenders, OURS_STRICT, DEVICES],
         hosts: { addressB: '127.0.0.1', enterB: [] },
       });
     const courses: Course[] = [];
-    for (const link of settings.links) courses.push(await { gigabit, loopback }[link]());
+    for (const link of settings.links) {
+      const isOutwritten = link === 'gigabit' && settings.dirtyBytesPerSec >= LINK_BITS_PER_SEC / 8;
+      if (isOutwritten) options.onProgress(`${guest}: not moved over 1 Gbit/s, which it outwrites`);
+      else courses.push(await { gigabit, loopback }[link]());
+    }
     return courses.flatMap(courseResults);
   });
+}
+
+/** Only memory that is there already has a rate to reach: fresh pages cost more than their transfer. */
+function loopbackAims(hasHugePages: boolean): Course['aims'] {
+  const aims = { ratiosMax: { totalMs: 1, cpuSecondsPerGb: 1.2 }, downtimeMsMax: 100 };
+  return hasHugePages ? { ...aims, bytesPerSecMin: 2.4e9 } : aims;
 }
 
 /** QEMU does not compare memory, so neither do we where the two are held against each other. */
@@ -109,6 +104,11 @@ const OURS_STRICT: Contender = {
   plan: { type: 'agents', road: 'direct', verify: 'strict' },
 };
 
+const DEVICES: Contender = {
+  name: "floor: QEMU's devices alone, both QEMUs on one RAM file",
+  plan: { type: 'devices' },
+};
+
 function plannedRivals(quick: boolean): Contender[] {
   return (quick ? [0] : [0, 2, 4, 8]).map((channels) => ({
     name: channels === 0 ? 'QEMU plain' : `QEMU multifd ${channels}`,
@@ -117,7 +117,7 @@ function plannedRivals(quick: boolean): Contender[] {
 }
 
 interface CourseOptions extends Omit<Course, 'moves'> {
-  readonly vm: SavedVm;
+  readonly vm: BenchVm;
   readonly folder: string;
   readonly options: BenchRunOptions;
   readonly enterA: readonly string[];
@@ -126,7 +126,7 @@ interface CourseOptions extends Omit<Course, 'moves'> {
 }
 
 async function runCourse(course: CourseOptions): Promise<Course> {
-  const { name, vm, folder, contenders, repetitions, ratiosMax, options } = course;
+  const { name, vm, folder, contenders, repetitions, aims, options } = course;
   const { enterA, addressA, hosts } = course;
   const moves = contenders.map((): (VmMove | null)[] => []);
   const plan: VmLabPlan = {
@@ -150,7 +150,7 @@ async function runCourse(course: CourseOptions): Promise<Course> {
         `CPU ${formatFigure(report.move.cpuSecondsPerGb)} s/GB`,
     );
   });
-  return { name, repetitions, ratiosMax, contenders, moves };
+  return { name, repetitions, aims, contenders, moves };
 }
 
 function runLab(
@@ -192,78 +192,4 @@ export function killVms(folder: string): void {
       // The process has already exited.
     }
   }
-}
-
-// ---- the document -------------------------------------------------------------------------------
-
-type Figure = 'totalMs' | 'wholeMs' | 'downtimeMs' | 'cpuSecondsPerGb';
-
-/** The rounds that every contender finished, so that samples stay paired. */
-function wholeRuns({ moves }: Course): VmMove[][] {
-  const rounds = Math.max(...moves.map((of) => of.length));
-  const whole = Array.from({ length: rounds }, (_, run) => run).filter((run) =>
-    moves.every((of) => (of[run] ?? null) !== null),
-  );
-  return moves.map((of) => whole.flatMap((run) => of[run] ?? []));
-}
-
-/** Failed moves are reported for every contender. */
-function failures({ name, contenders, moves }: Course): BenchResult[] {
-  return contenders.flatMap((contender, index) => {
-    const failed = (moves[index] ?? []).filter((move) => move === null).length;
-    if (failed === 0) return [];
-    return [sideResult(`${name}: ${contender.name}: failed moves`, 'moves', false, [failed])];
-  });
-}
-
-function courseResults(course: Course): BenchResult[] {
-  const { contenders } = course;
-  const runs = wholeRuns(course);
-  const samples = (index: number, figure: Figure) =>
-    (runs[index] ?? []).map((each) => each[figure]);
-  const count = runs[0]?.length ?? 0;
-  if (count === 0) {
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${course.name}: no run was finished by all`);
-  }
-  const peersOf = (figure: Figure): PeerResult[] =>
-    contenders
-      .slice(1)
-      .map(({ name }, index) => pairwise(name, samples(0, figure), samples(index + 1, figure)));
-  const result = (what: string, unit: string, figure: Figure): BenchResult => ({
-    case: `${course.name}, memory not compared: ${what}`,
-    unit,
-    higherIsBetter: false,
-    ours: summarize(samples(0, figure)),
-    peers: peersOf(figure),
-    targets: [],
-    floor: null,
-  });
-  const rivals = contenders.flatMap(({ plan }, index) => (plan.type === 'qemu' ? [index] : []));
-  const best = rivals.reduce((one, other) =>
-    median(samples(other, 'totalMs')) < median(samples(one, 'totalMs')) ? other : one,
-  );
-  const bestName = contenders[best]?.name ?? '';
-  const judged = (figure: Figure): Target[] => {
-    const max = course.ratiosMax[figure];
-    const { ratio } = pairwise(bestName, samples(0, figure), samples(best, figure));
-    return max === undefined
-      ? []
-      : [atMost(`ratio to the best of QEMU (${bestName})`, max, ratio.median)];
-  };
-  const isJudged = course.ratiosMax.totalMs !== undefined;
-  const enough = isJudged ? [atLeast('runs that count', course.repetitions, count)] : [];
-  const over = median(samples(0, 'downtimeMs')) - median(samples(best, 'downtimeMs'));
-  return [
-    { ...result('total', 'ms', 'totalMs'), targets: [...judged('totalMs'), ...enough] },
-    result("total with the twin's start and the source's end", 'ms', 'wholeMs'),
-    {
-      ...result('downtime', 'ms', 'downtimeMs'),
-      targets: isJudged ? [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)] : [],
-    },
-    {
-      ...result('CPU, guests included', 's/GB', 'cpuSecondsPerGb'),
-      targets: judged('cpuSecondsPerGb'),
-    },
-    ...failures(course),
-  ];
 }

@@ -45,7 +45,7 @@ const section = z.object({
 const report = z.object({
   name: z.literal('report'),
   commit: text,
-  machine: z.object({ cpu: text, cores: figure, kernel: text }),
+  machine: z.object({ cpu: text, cores: figure, kernel: text, caches: text.optional() }),
   quick: z.boolean(),
   sections: z.array(section),
 });
