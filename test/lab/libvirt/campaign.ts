@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
 import type { LibvirtHost } from '../../../bench/libvirt/hosts.ts';
-import { type LibvirtLab, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import { type LibvirtLab, type Move, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
 import { randomOf } from '../../../bench/wan/guest-content.ts';
 
 /** Post-copy is left out: there a relay's death costs the guest, by design. */
@@ -36,24 +36,21 @@ async function kill(lab: LibvirtLab, host: LibvirtHost): Promise<void> {
   await lab.startRelay(host);
 }
 
-/** True when the VM has moved. */
-async function moveUnderFault(lab: LibvirtLab, seed: number, usualMs: number): Promise<boolean> {
+async function moveUnderFault(lab: LibvirtLab, seed: number, withinMs: number): Promise<Move> {
   const random = randomOf(seed);
   const flags = MODES[random() % MODES.length] ?? [];
   const fault = FAULTS[random() % FAULTS.length] ?? 'cut';
-  const atMs = Math.round((random() / 2 ** 32) * usualMs);
+  const atMs = Math.round((random() / 2 ** 32) * withinMs);
   const victim = fault === 'source' || fault === 'destination' ? lab[fault] : null;
   const strike = (): Promise<void> =>
     victim === null ? cut(lab, fault === 'cut' ? SHORT_CUT_MS : LONG_CUT_MS) : kill(lab, victim);
-  const [{ error, totalMs }] = await Promise.all([
-    lab.move('sockets', flags),
-    delay(atMs).then(strike),
-  ]);
+  const [move] = await Promise.all([lab.move('sockets', flags), delay(atMs).then(strike)]);
+  const { error, totalMs } = move;
   console.log(JSON.stringify({ seed, flags, fault, atMs, totalMs: Math.round(totalMs), error }));
   // After a long cut libvirt may begin before the link is back, and is refused.
   assert.ok(error === null || fault !== 'cut', 'a short cut ended a move');
   await Promise.all([lab.source.linked(), lab.destination.linked()]);
-  return error === null;
+  return move;
 }
 
 const [first = 0, last = first] = (process.argv[2] ?? '1..100').split('..').map(Number);
@@ -66,8 +63,13 @@ await withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
   const usual = await lab.move('sockets');
   assert.equal(usual.error, null);
   let moved = 0;
+  // A first move on a busy machine takes long, and faults drawn by its time would come after later moves.
+  let fastestMs = usual.totalMs;
   for (let seed = first; seed <= last; seed += 1) {
-    if (await moveUnderFault(lab, seed, usual.totalMs)) moved += 1;
+    const { error, totalMs } = await moveUnderFault(lab, seed, fastestMs);
+    if (error !== null) continue;
+    moved += 1;
+    fastestMs = Math.min(fastestMs, totalMs);
   }
   console.log(
     `${moved} moved, ${last - first + 1 - moved} stayed: no bad block, the guest in one place each time`,
