@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "codec/delta.h"
+#include "core/reuse.h"
 
 namespace dwcp {
 
@@ -58,7 +59,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     slot = place - 1;
     if (slots_[slot].seq >= seq) return -1;
     *base = slots_[slot].digest;
-    if (slots_[slot].seq <= acked_seq) length = EncodeDelta(Sent(slot), bytes, out);
+    if (MayBase(slots_[slot].seq, acked_seq)) length = EncodeDelta(Sent(slot), bytes, out);
     // The page is unchanged, so the acknowledged baseline stays valid.
     if (length == 0) return 0;
   } else {
@@ -95,7 +96,7 @@ uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes
       const Slot& slot = slots_[place - 1];
       // An unacknowledged twin is not usable yet, but keeps its entry for later pages.
       if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
-        return slot.seq <= acked_seq ? other : none;
+        return MayBase(slot.seq, acked_seq) ? other : none;
       }
     }
   }

@@ -3,6 +3,8 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "core/reuse.h"
+
 namespace dwcp {
 namespace {
 
@@ -89,11 +91,9 @@ bool Sealer::Unseal(const uint8_t* nonce, const SealPart& associated, const Seal
 
 bool Sealer::IsStale(const uint8_t* nonce) {
   const Nonce sealed = Nonce::Read(nonce);
-  {
-    std::lock_guard<std::mutex> lock(keys_mutex_);
-    if (sealed.generation + size_t{1} != keys_.size()) return true;
-  }
-  return lanes_[sealed.lane].counter - sealed.counter >= kReplayWindow / 2;
+  std::lock_guard<std::mutex> lock(keys_mutex_);
+  return IsStaleSeal(keys_.size() - 1 - sealed.generation,
+                     lanes_[sealed.lane].counter - sealed.counter, kReplayWindow);
 }
 
 }  // namespace dwcp

@@ -101,6 +101,10 @@ export interface CoreAddon {
   readonly HeldPaths: Class<[], HeldPaths>;
   readonly SeenNonces: Class<[lanes: number], SeenNonces>;
   readonly PacingBucket: Class<[], PacingBucket>;
+  /** `native/core/reuse.h` has the next three. */
+  readonly mayBase: (seq: number, ackedSeq: number) => boolean;
+  readonly isReplay: (isFreshNonce: boolean, isHeldChunk: boolean) => boolean;
+  readonly isStaleSeal: (laterKeys: number, laterNonces: number, window: number) => boolean;
 }
 
 export const LinkSendCore: CoreAddon['LinkSendCore'] = addon.LinkSendCore;
@@ -110,3 +114,6 @@ export const RefusalLog: CoreAddon['RefusalLog'] = addon.RefusalLog;
 export const HeldPaths: CoreAddon['HeldPaths'] = addon.HeldPaths;
 export const SeenNonces: CoreAddon['SeenNonces'] = addon.SeenNonces;
 export const PacingBucket: CoreAddon['PacingBucket'] = addon.PacingBucket;
+export const mayBase: CoreAddon['mayBase'] = addon.mayBase;
+export const isReplay: CoreAddon['isReplay'] = addon.isReplay;
+export const isStaleSeal: CoreAddon['isStaleSeal'] = addon.isStaleSeal;

@@ -1,4 +1,4 @@
-// The classes of core/ for the simulator and for tests, in the order of src/native/core.ts.
+// The rules of core/ for the simulator and for tests, in the order of src/native/core.ts.
 #include <utility>
 
 #include "binding/engine/core_wrap.h"
@@ -9,6 +9,7 @@
 #include "core/page_batches.h"
 #include "core/refusal_log.h"
 #include "core/replay_window.h"
+#include "core/reuse.h"
 
 namespace dwcp {
 namespace {
@@ -193,6 +194,13 @@ void ExportPacingBucket(Napi::Object exports) {
   W::Export(exports, "PacingBucket", methods);
 }
 
+void ExportRule(Napi::Object exports, const char* name, bool (*rule)(Arguments)) {
+  const auto call = [rule](const Napi::CallbackInfo& info) {
+    return ToValue(info.Env(), rule({info}));
+  };
+  exports.Set(name, Napi::Function::New(exports.Env(), call, name));
+}
+
 }  // namespace
 
 void RegisterCore(Napi::Object exports) {
@@ -203,6 +211,9 @@ void RegisterCore(Napi::Object exports) {
   ExportHeldPaths(exports);
   ExportSeenNonces(exports);
   ExportPacingBucket(exports);
+  ExportRule(exports, "mayBase", [](Arguments a) { return MayBase(a[0], a[1]); });
+  ExportRule(exports, "isReplay", [](Arguments a) { return IsReplay(a.Bool(0), a.Bool(1)); });
+  ExportRule(exports, "isStaleSeal", [](Arguments a) { return IsStaleSeal(a[0], a[1], a[2]); });
 }
 
 }  // namespace dwcp

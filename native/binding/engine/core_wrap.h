@@ -11,10 +11,11 @@
 
 namespace dwcp {
 
-// The arguments of a call, as whole numbers and lists of them.
+// The arguments of a call, as truth values, whole numbers and lists of numbers.
 struct Arguments {
   uint64_t operator[](size_t index) const { return Whole(info[index]); }
   int Int(size_t index) const { return static_cast<int>((*this)[index]); }
+  bool Bool(size_t index) const { return info[index].As<Napi::Boolean>(); }
   template <typename T>
   std::vector<T> List(size_t index) const {
     const auto array = info[index].As<Napi::Array>();

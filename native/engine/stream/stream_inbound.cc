@@ -2,6 +2,7 @@
 // decoded and checked before any of its bytes land.
 #include <cstring>
 
+#include "core/reuse.h"
 #include "engine/engine.h"
 #include "engine/stream/stream.h"
 
@@ -127,10 +128,8 @@ bool Stream::OnChunk() {
     pool.Give(buffer);
     return Refuse(wrong);
   }
-  // A chunk that lost its stream comes again as the identical frame, and is then a duplicate for
-  // the receiver, too. A repeated frame whose chunk is new is a replay, or too late to tell from a
-  // replay. The stream then ends, and its real chunks are sealed anew for another stream.
-  if (!is_fresh && !receiver->core().Holds(frame_.seq)) {
+  // A replay ends the stream. Its real chunks are sealed anew for another stream.
+  if (IsReplay(is_fresh, receiver->core().Holds(frame_.seq))) {
     pool.Give(buffer);
     return Replayed();
   }

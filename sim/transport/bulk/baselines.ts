@@ -1,4 +1,5 @@
 /** The sender's copies of sent pages, as bases for deltas; see `native/codec/baselines.h`. */
+import { mayBase } from '../../../src/native.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 import type { PageRecord } from './frame.ts';
 
@@ -42,7 +43,7 @@ export class SimBaselines {
       this.#remember(page, { seq, content, words: words.slice() });
       return null;
     }
-    const changes = this.mayBase(known.seq, ackedSeq) ? changesOf(known.words, words) : null;
+    const changes = mayBase(known.seq, ackedSeq) ? changesOf(known.words, words) : null;
     const record =
       changes === null
         ? null
@@ -51,11 +52,6 @@ export class SimBaselines {
     known.content = content;
     known.words.set(words);
     return record;
-  }
-
-  /** Whether the version sent in chunk `seq` may be the base of a delta. */
-  mayBase(seq: number, ackedSeq: number): boolean {
-    return seq <= ackedSeq;
   }
 
   /** Drops a baseline after the peer refused the page, or the page went as zeros. */

@@ -2,7 +2,7 @@
  * Everything between one host and one peer, over any number of attached streams; see `native/engine/link.cc`.
  * The file is long because the port `BulkLink` has twenty methods over one state.
  */
-import { PacingBucket } from '../../../src/native.ts';
+import { isReplay, PacingBucket } from '../../../src/native.ts';
 import { NO_RDMA_COUNTERS, type RdmaWish } from '../../../src/ports/rdma.ts';
 import type {
   BulkKeys,
@@ -330,8 +330,7 @@ export class SimBulkLink implements BulkLink {
     }
     const receiver = this.#receivers.find(({ name }) => isSame(name, chunk));
     if (receiver === undefined) return stream.sendReset(nameOf(chunk));
-    // A reinjected chunk may repeat its nonce as a duplicate. An old nonce on new data is a replay.
-    if (!isFresh && !receiver.holds(chunk.seq)) return this.replayed(stream);
+    if (isReplay(isFresh, receiver.holds(chunk.seq))) return this.replayed(stream);
     this.#take(stream, receiver, chunk, frame.length);
     if (seal !== null) this.#listenIn(stream, frame, seal);
   }

@@ -2,7 +2,7 @@
  * The simulator's model of AES-GCM: a seal records only the key and the nonce. A seal opens only
  * under the same key, and never on a damaged frame. See `native/crypto/`.
  */
-import { SeenNonces } from '../../../src/native.ts';
+import { isStaleSeal, SeenNonces } from '../../../src/native.ts';
 import type { BulkKeys } from '../../../src/ports/transport.ts';
 
 export interface Seal {
@@ -26,8 +26,8 @@ const CHUNK_LANES = 2;
 const SMALL_LANE = CHUNK_LANES;
 /** The limit is small, so that keys rotate in short runs, but exceeds a link's window. */
 const BYTES_PER_KEY = 512 * 1024;
-/** Far fewer than in the engine, so that chunks are sealed anew in short runs. */
-const STALE_NONCES = 32;
+/** The window is far smaller than the engine's, so that chunks are sealed anew in short runs. */
+const REPLAY_WINDOW = 64;
 const KEYS_KEPT = 3;
 
 export class SimLinkKeys {
@@ -73,10 +73,9 @@ export class SimSealer {
     return counter;
   }
 
-  /** A later key is in use, or the receiver is about to forget this nonce. */
   isStale({ generation, lane, counter }: Seal): boolean {
     const behind = (this.#counters[lane] as number) - counter;
-    return generation !== this.#generation || behind >= STALE_NONCES;
+    return isStaleSeal(this.#generation - generation, behind, REPLAY_WINDOW);
   }
 
   get generation(): number {
