@@ -1,8 +1,8 @@
 /** Signatures of a simulation: as long as real ones, and bound to statement and signer. No lie signs for another member. */
 import { hash } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
-import { isEqual } from '../../src/protocols/pbft/bytes.ts';
 import type { MemberId } from '../../src/protocols/pbft/types.ts';
+import { isEqual } from '../../src/util/equal-bytes.ts';
 
 /** Messages travel by reference, so most statements are signed and checked as the same object. */
 const known = new WeakMap<

@@ -7,7 +7,7 @@
  * The old engine runs until the host enters: others may need it to apply the last entry. Every message may be lost.
  */
 import { dwcp } from '#wire';
-import { isEqual } from '../pbft/bytes.ts';
+import { isEqual } from '../../util/equal-bytes.ts';
 import { quorumOf } from '../pbft/quorum.ts';
 import {
   certificateFromWire,

@@ -3,7 +3,7 @@
  * consents of a quorum. The carrying consent is the last entry of its era: nothing changes the state after it, so all
  * hosts hand over the same bytes.
  */
-import { isEqual } from '../pbft/bytes.ts';
+import { isEqual } from '../../util/equal-bytes.ts';
 import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
 import { type ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readEra, writeConsent, writeEra, writeMotion } from './era-codec.ts';

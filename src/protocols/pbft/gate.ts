@@ -4,7 +4,7 @@
  */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
-import { isEqual } from './bytes.ts';
+import { isEqual } from '../../util/equal-bytes.ts';
 import type { Effect, MemberId } from './types.ts';
 
 /** The bounds of one generation of known signatures. The gate holds two. */

@@ -1,7 +1,7 @@
 /** Incoming messages: decoded, checked against their signatures, shown to the witness, then taken. */
 
+import { isEqual } from '../../util/equal-bytes.ts';
 import { decodeBatch } from './batch.ts';
-import { isEqual } from './bytes.ts';
 import {
   certificateChecks,
   checkOf,

@@ -3,7 +3,7 @@
  * behind a certificate's signatures can be rebuilt from their shared vote.
  */
 import { dwcp } from '#wire';
-import { isEqual } from './bytes.ts';
+import { isEqual } from '../../util/equal-bytes.ts';
 import type {
   Body,
   Certificate,

@@ -1,6 +1,6 @@
 /** From a contradiction that was heard to a conviction that everybody can check. */
 
-import { isEqual } from '../bytes.ts';
+import { isEqual } from '../../../util/equal-bytes.ts';
 import { checkOf } from '../certificate.ts';
 import { primaryOf } from '../quorum.ts';
 import type { PbftState } from '../state.ts';
