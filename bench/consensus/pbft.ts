@@ -5,8 +5,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
-import { faultyMax } from '../../src/protocols/pbft/quorum.ts';
 import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';

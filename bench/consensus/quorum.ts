@@ -1,10 +1,10 @@
 /** The cost of verifying a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
 import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
+import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
 import { certificateChecks, type Rules } from '../../src/protocols/pbft/certificate.ts';
 import { Gate } from '../../src/protocols/pbft/gate.ts';
 import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';
-import { quorumOf } from '../../src/protocols/pbft/quorum.ts';
 import { voteStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Certificate } from '../../src/protocols/pbft/types.ts';
 import { ed25519, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';

@@ -1,7 +1,7 @@
 /** The rate at which this machine could order commands if checking signatures were all the work. */
 import { generateKeyPairSync, sign, verify } from 'node:crypto';
 import { availableParallelism } from 'node:os';
-import { quorumOf } from '../../src/protocols/pbft/quorum.ts';
+import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
 import type { Floor } from '../document.ts';
 
 /** For each batch, each member of a quorum checks two votes of every other. */

@@ -1,5 +1,5 @@
 /** The members of one run, their lies and the messages between them. */
-import { faultyMax } from '../../src/protocols/pbft/quorum.ts';
+import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import type {
   MemberId,
   Message,

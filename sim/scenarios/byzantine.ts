@@ -1,6 +1,6 @@
 /** PBFT cores of which some lie, a key-value store on them, and all that breaks among honest hosts too. */
 
-import { faultyMax } from '../../src/protocols/pbft/quorum.ts';
+import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import { checkers } from '../checkers/checkers.ts';
 import { type KvInput, models } from '../checkers/models.ts';
 import { PbftCluster, type PbftClusterOptions } from '../pbft/cluster.ts';

@@ -1,4 +1,4 @@
-import { faultyMax } from '../../../src/protocols/pbft/quorum.ts';
+import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
 import { isBearable, otherRun, type PbftChecker } from './facts.ts';
 
 /** Honest members run the same batch at the same place, while no more lie than may. */

@@ -1,5 +1,5 @@
+import { weakQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import { culprits } from '../../../src/protocols/pbft/evidence/forensics.ts';
-import { weakQuorumOf } from '../../../src/protocols/pbft/quorum.ts';
 import { courtOf } from './court.ts';
 import { otherRun, type PbftChecker } from './facts.ts';
 

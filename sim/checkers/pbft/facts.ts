@@ -1,5 +1,5 @@
 /** The facts for the checkers of a group with liars: the executions and accusations of honest members. */
-import { faultyMax } from '../../../src/protocols/pbft/quorum.ts';
+import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
 import type {
   Body,
   Certificate,

@@ -1,4 +1,4 @@
-import { quorumOf } from '../../../src/protocols/pbft/quorum.ts';
+import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Body, Effect, Input, Pbft } from '../../../src/protocols/pbft/types.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 

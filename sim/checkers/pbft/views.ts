@@ -1,4 +1,4 @@
-import { quorumOf } from '../../../src/protocols/pbft/quorum.ts';
+import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type {
   Body,

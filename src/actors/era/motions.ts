@@ -1,10 +1,10 @@
 /** Motions for operators: a change's terms for the next era, its obstacles, and its name. */
 import type { GroupChange } from '../../ports/group/group.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
+import { quorumOf } from '../../protocols/consensus/quorum.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { Motion } from '../../protocols/ownership/types.ts';
-import { quorumOf } from '../../protocols/pbft/quorum.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, nodeId } from '../../util/input/name.ts';

@@ -3,7 +3,7 @@ import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
-import { faultyMax } from '../../protocols/pbft/quorum.ts';
+import { faultyMax } from '../../protocols/consensus/quorum.ts';
 import { gauge } from './gauge.ts';
 
 export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {

@@ -2,7 +2,7 @@
 import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { EngineName } from '../ownership/types.ts';
-import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
+import { MEMBERS_MIN, quorumOf } from './quorum.ts';
 
 /** A motion carries the key of every host, and every voter sends every batch to each of them. */
 export const PBFT_HOSTS_MAX = 64;

@@ -8,7 +8,6 @@
  */
 import { dwcp } from '#wire';
 import { isEqual } from '../../util/equal-bytes.ts';
-import { quorumOf } from '../pbft/quorum.ts';
 import {
   certificateFromWire,
   certificateToWire,
@@ -21,6 +20,7 @@ import {
   type Signer,
   signHandOver,
 } from './hand-over.ts';
+import { quorumOf } from './quorum.ts';
 import { joined } from './sessions/table.ts';
 
 /** An era's starting point: the previous era's last state, and the certificates for that state. */

@@ -4,7 +4,7 @@
  * hosts hand over the same bytes.
  */
 import { isEqual } from '../../util/equal-bytes.ts';
-import { MEMBERS_MIN, quorumOf } from '../pbft/quorum.ts';
+import { MEMBERS_MIN, quorumOf } from '../consensus/quorum.ts';
 import { type ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readEra, writeConsent, writeEra, writeMotion } from './era-codec.ts';
 import type { HostTable } from './hosts.ts';

@@ -5,7 +5,7 @@
  * A change names the revision that it replaces. Under PBFT a change stays a draft until more voters than may lie have put the
  * same text.
  */
-import { weakQuorumOf } from '../pbft/quorum.ts';
+import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Charter } from './charter.ts';
 import { readDraft, writeDraft } from './codec.ts';

@@ -2,7 +2,7 @@
  * Testimonies: what must be in the log before a VM leaves its owner, where hosts do not trust each other. A commit needs
  * the source's fence. A claim needs more voters than may lie. A host has one testimony a VM, which bounds the table.
  */
-import { weakQuorumOf } from '../pbft/quorum.ts';
+import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readTestimony, writeTestimony } from './era-codec.ts';
 import type { HostTable } from './hosts.ts';

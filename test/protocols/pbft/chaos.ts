@@ -1,7 +1,7 @@
 /** One random history of a group, judged by what must hold whatever happens. */
 import assert from 'node:assert/strict';
 import { type Core, type GroupOptions, PbftGroup } from '../../../sim/pbft/group.ts';
-import { faultyMax } from '../../../src/protocols/pbft/quorum.ts';
+import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
 import type { MemberId } from '../../../src/protocols/pbft/types.ts';
 
 const SECOND_US = 1_000_000;

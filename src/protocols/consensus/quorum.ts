@@ -2,7 +2,7 @@
  * How many members it takes. Two quorums share at least one more member than may lie, for every number
  * of members; the well-known 2f + 1 does that only where there are exactly 3f + 1 of them.
  */
-import type { MemberId } from './types.ts';
+import type { MemberId } from '../pbft/types.ts';
 
 /** The fewest members that survive a liar. */
 export const MEMBERS_MIN = 4;
