@@ -1,7 +1,7 @@
 /** The leader's part in who votes: brings its core, step by step, to what the table of hosts says. */
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { nextSeating } from '../../protocols/ownership/seating.ts';
+import { nextSeating } from '../../protocols/raft/configuration/seating.ts';
 import type { Input, Raft } from '../../protocols/raft/types.ts';
 import type { ReplicaProposals } from './proposals.ts';
 

@@ -4,10 +4,11 @@
  *
  *   learner in the table -> learner in the core -> holds the log -> voter in the table -> voter in the core
  */
-import { isJoint } from '../raft/configuration/configuration.ts';
-import type { ConfigurationChange, ConfigurationMode, RaftStatus } from '../raft/types.ts';
-import type { OwnershipMachine } from './machine.ts';
-import type { GroupHost, HostCommand } from './types.ts';
+
+import type { OwnershipMachine } from '../../ownership/machine.ts';
+import type { GroupHost, HostCommand } from '../../ownership/types.ts';
+import type { ConfigurationChange, ConfigurationMode, RaftStatus } from '../types.ts';
+import { isJoint } from './configuration.ts';
 
 export type SeatingStep =
   | {
