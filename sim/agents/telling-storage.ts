@@ -1,6 +1,5 @@
 /** The stores of a simulated agent. They tell the scenario of each failure, after which an operator restarts the agent. */
-import type { OpenRaftLog } from '../../src/actors/consensus/engine.ts';
-import type { RaftLog } from '../../src/ports/group/raft-log.ts';
+import type { OpenRaftLog, RaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { openEraDisk } from '../../src/storage/era-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';

@@ -7,7 +7,7 @@ import { NODE_DEFAULTS } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
 import type { Disk } from '../ports/disk.ts';
 import type { HostPort } from '../ports/transport.ts';
-import type { ReadGuarantee } from '../protocols/raft/types.ts';
+import type { ReadGuarantee } from '../protocols/consensus/replica.ts';
 import { lockDataDirectory } from '../storage/data-directory-lock.ts';
 import { NodeDisk } from '../storage/node-disk.ts';
 import { systemClock } from '../system/clock.ts';

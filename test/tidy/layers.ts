@@ -45,6 +45,10 @@ const REAL_STORAGE: ReadonlySet<string> = new Set([
   'src/storage/data-directory-lock.ts',
 ]);
 
+/** These folders serve both engines, so they import neither, not even a type or a port. */
+const ABOVE_ENGINES = /^src\/(?:actors\/consensus|protocols\/(?:consensus|ownership))\//;
+const OF_AN_ENGINE = /\b(?:raft|pbft)\b/;
+
 export function layerProblems(file: SourceFile): string[] {
   const from = layerOf(file.path);
   const allowed = ARROWS.get(from);
@@ -64,6 +68,9 @@ export function layerProblems(file: SourceFile): string[] {
     const known = to === from || allowed.includes(to);
     const wildcard = allowed.includes('src/*') && to.startsWith('src/');
     if (!known && !wildcard) problems.push(`${file.path}: ${from} may not import ${specifier}`);
+    if (ABOVE_ENGINES.test(file.path) && OF_AN_ENGINE.test(target ?? '')) {
+      problems.push(`${file.path}: what both engines share may not import ${specifier}`);
+    }
     if (!typeOnly && from === 'src/ports') {
       problems.push(`${file.path}: ports may import only types: ${specifier}`);
     }

@@ -66,6 +66,16 @@ describe('layers', () => {
     assertRefused(layerProblems, 'src/attic/a.ts', ['export const a = 1;']);
   });
 
+  it('would refuse an engine in what both engines share', () => {
+    for (const folder of ['actors/consensus', 'protocols/consensus', 'protocols/ownership']) {
+      assertRefused(layerProblems, `src/${folder}/a.ts`, [
+        "import type { B } from '../../protocols/raft/types.ts';",
+        "import { b } from '../pbft/b.ts';",
+        "import type { B } from '../../ports/group/raft-log.ts';",
+      ]);
+    }
+  });
+
   it('would allow an arrow that points down', () => {
     assertAllowed(layerProblems, 'src/protocols/deep/a.ts', [
       "import { assert } from '../../util/assert.ts';\nimport type { P } from '../../ports/p.ts';",

@@ -7,9 +7,9 @@
 import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
+import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
-import { hasMajority } from '../../protocols/raft/configuration/seating.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { StewardMessage } from '../era/steward.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';

@@ -3,21 +3,23 @@
  * owner to the migrations, know neither protocol.
  */
 import type { dwcp } from '#wire';
-import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { Restored } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { Evidence, PbftParts } from '../pbft/options.ts';
 import type { FlagChoices } from '../rollout/choices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { OwnerSeat } from './owner-records.ts';
 
-/** Opens what the host keeps of the era. Nothing is said to any peer before `spawn`. */
-export type Engine = (parts: EngineParts, place: EraPlace, done: Completion<OpenedEngine>) => void;
+/** Opens what the host keeps of the era. Nothing is said to any peer before `spawn`. `Own` is what this engine alone needs. */
+export type Engine<Own> = (
+  parts: EngineParts & Own,
+  place: EraPlace,
+  done: Completion<OpenedEngine>,
+) => void;
 
 export interface OpenedEngine {
   /** Whether `machine` means an earlier host, with another data directory, where it names this one. */
@@ -26,22 +28,11 @@ export interface OpenedEngine {
   readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
 }
 
-export type OpenRaftLog = (
-  era: number,
-  identity: RaftLogIdentity,
-  /** The state from which an empty log starts. */
-  founding: Restored,
-  done: Completion<OpenedRaftLog>,
-) => void;
-
 export interface EngineParts {
   readonly host: string;
   readonly storage: Storage;
   readonly random: Random;
   readonly digest: SnapshotDigest;
-  /** The replica closes the log. */
-  readonly openRaftLog: OpenRaftLog;
-  readonly pbft: PbftParts;
   /** Absent: every flag is on. */
   readonly flags?: Pick<FlagChoices, 'isOn'>;
 }
@@ -67,8 +58,15 @@ export interface EngineWiring {
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly report: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   readonly onSuspicion: (host: string, reason: string) => void;
-  readonly onEvidence: (evidence: Evidence) => void;
+  /** The engine has tried to store the evidence by then. */
+  readonly onConviction: (conviction: Conviction) => void;
   readonly onHalt: (error: DwcpError) => void;
+}
+
+/** A host that is proven to have lied. */
+export interface Conviction {
+  readonly accused: string;
+  readonly offence: string;
 }
 
 /** The length of the digest in a group's name. */

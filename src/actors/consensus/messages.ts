@@ -3,7 +3,7 @@
  * inside the replica.
  */
 import type { dwcp } from '#wire';
-import type { ReadGuarantee, Role } from '../../protocols/raft/types.ts';
+import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 
 /**

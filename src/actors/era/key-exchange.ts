@@ -6,14 +6,15 @@ import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';
 import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerNews } from '../router.ts';
+import type { EraParts } from './open.ts';
 
 export const KEYS_PATH = 'keys';
 
-type KeyExchangeOptions = Pick<EngineParts, 'pbft' | 'digest'> &
+type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
 /** One at a time. Under PBFT only `newcomer` is asked: the era has the other cards, of dead hosts too. */

@@ -3,7 +3,7 @@ import type { Regime } from '../../protocols/consensus/hand-over.ts';
 import type { EngineName } from '../../protocols/ownership/types.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { type Beginning, firstState } from '../consensus/applied-log.ts';
-import type { Engine, EngineParts, OpenedEngine } from '../consensus/engine.ts';
+import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
   beginLife,
   type OwnerLife,
@@ -11,11 +11,20 @@ import {
   type OwnerSeat,
 } from '../consensus/owner-records.ts';
 import { pbftEngine } from '../pbft/engine.ts';
+import type { PbftParts } from '../pbft/options.ts';
 import { tooFewVoters } from '../pbft/status.ts';
-import { raftEngine } from '../raft/engine.ts';
+import { type RaftParts, raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
-const ENGINES: Readonly<Record<EngineName, Engine>> = { raft: raftEngine, pbft: pbftEngine };
+/** A host has the parts of both engines, because any era may be the next. */
+export interface EraParts extends RaftParts {
+  readonly pbft: PbftParts;
+}
+
+const ENGINES: Readonly<Record<EngineName, Engine<EraParts>>> = {
+  raft: raftEngine,
+  pbft: pbftEngine,
+};
 
 export interface OpenedEra {
   readonly record: EraRecord;
@@ -31,7 +40,7 @@ export interface OpenedGroup {
 
 /** `voters` and `engine` are the configuration's, and count in the first era only. A host that is no voter joins. */
 export function openGroup(
-  parts: EngineParts,
+  parts: EraParts,
   voters: readonly string[],
   engine: EngineName,
   done: Completion<OpenedGroup>,
@@ -59,7 +68,7 @@ export function openGroup(
 }
 
 export function openEra(
-  parts: EngineParts,
+  parts: EraParts,
   record: EraRecord,
   regime: Regime,
   seat: OwnerSeat | null,

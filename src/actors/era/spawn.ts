@@ -1,13 +1,12 @@
 /** This host in its group: the owner before the engine of the present era, and the actors that change eras. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import type { EngineParts, EngineWiring } from '../consensus/engine.ts';
+import type { EngineWiring } from '../consensus/engine.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import { keepEvidence } from '../pbft/evidence.ts';
 import type { PeerNews } from '../router.ts';
 import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
-import type { OpenedGroup } from './open.ts';
+import type { EraParts, OpenedGroup } from './open.ts';
 import { SignedRunWords } from './run-words.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
 import { ERA_PATH, successorActor } from './successor.ts';
@@ -15,7 +14,7 @@ import { EngineSwitch } from './switch.ts';
 import { WaryOwnership } from './wary-ownership.ts';
 
 export interface SpawnGroupOptions
-  extends EngineParts,
+  extends EraParts,
     OpenedGroup,
     Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
     Pick<StewardOptions, 'trust' | 'quarantineAt'> {
@@ -31,7 +30,7 @@ export interface SpawnedGroup {
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
-  const { host, life, era, storage, electionMs, send, report, onHalt } = options;
+  const { host, life, era, electionMs, send, report, onHalt } = options;
   const engines: EngineSwitch = new EngineSwitch(era, {
     actors,
     electionMs,
@@ -39,10 +38,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     report,
     onHalt,
     onSuspicion: (suspect, reason) => steward.tell({ type: 'suspected', host: suspect, reason }),
-    onEvidence: (evidence) =>
-      keepEvidence(storage, evidence, () =>
-        steward.tell({ type: 'convicted', convictions: [evidence] }),
-      ),
+    onConviction: (conviction) => steward.tell({ type: 'convicted', convictions: [conviction] }),
   });
   const owner = spawnOwner(actors, {
     ...options,

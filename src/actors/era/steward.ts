@@ -23,10 +23,9 @@ import {
   notTaken,
   unfinished,
 } from '../consensus/change-errors.ts';
-import type { EngineParts, EngineWiring } from '../consensus/engine.ts';
+import type { Conviction, EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { readConvictions } from '../pbft/evidence.ts';
-import type { Evidence } from '../pbft/options.ts';
 import type { KeyExchangeMessage } from './key-exchange.ts';
 import {
   consentMissing,
@@ -38,10 +37,11 @@ import {
   refusalOf,
   wordsOf,
 } from './motions.ts';
+import type { EraParts } from './open.ts';
 import type { WaryOwnership } from './wary-ownership.ts';
 
 export interface StewardOptions
-  extends Pick<EngineParts, 'host' | 'storage' | 'pbft'>,
+  extends Pick<EraParts, 'host' | 'storage' | 'pbft'>,
     Pick<EngineWiring, 'log' | 'report'> {
   readonly trust: 'all' | 'none';
   readonly quarantineAt: number;
@@ -50,7 +50,7 @@ export interface StewardOptions
   readonly links: ReadonlySet<string>;
 }
 
-type Convictions = readonly Pick<Evidence, 'accused' | 'offence'>[];
+type Convictions = readonly Conviction[];
 
 /** On `full` or `dead` the sender answers `done` itself; a suspicion is lost. */
 export type StewardMessage =

@@ -10,18 +10,18 @@ import { namesAfter } from '../../protocols/ownership/charter.ts';
 import { assert } from '../../util/assert.ts';
 import { type Outcome, succeeded } from '../../util/errors.ts';
 import { type AppliedLog, firstState } from '../consensus/applied-log.ts';
-import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { OpenedKeys } from '../pbft/options.ts';
 import type { PeerNews } from '../router.ts';
-import { type OpenedEra, type OpenedGroup, openEra } from './open.ts';
+import { type EraParts, type OpenedEra, type OpenedGroup, openEra } from './open.ts';
 import { keepEra } from './record.ts';
 import type { EngineSwitch } from './switch.ts';
 
 export const ERA_PATH = 'era';
 
 export interface SuccessorOptions
-  extends EngineParts,
+  extends EraParts,
     Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
   readonly life: OpenedGroup['life'];
   readonly log: AppliedLog;

@@ -10,15 +10,15 @@ import {
 } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
+import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
-import type { OpenRaftLog } from '../consensus/engine.ts';
 import { votersOf } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
 import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';

@@ -9,7 +9,8 @@ import {
   groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
-import type { OpenedKeys } from './options.ts';
+import { keepEvidence } from './evidence.ts';
+import type { OpenedKeys, PbftParts } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
 import { pbftStatus } from './status.ts';
 
@@ -17,7 +18,7 @@ import { pbftStatus } from './status.ts';
 const REQUEST_PER_ELECTION = 8;
 const PATH = 'replica/pbft';
 
-export const pbftEngine: Engine = (parts, place, done) => {
+export const pbftEngine: Engine<{ readonly pbft: PbftParts }> = (parts, place, done) => {
   const { host, pbft, digest } = parts;
   const { era } = place.first.charter;
   pbft.openKeys(groupOf(place.founders, digest), (keys) => {
@@ -35,7 +36,7 @@ export const pbftEngine: Engine = (parts, place, done) => {
 };
 
 function inside(
-  { host, digest }: EngineParts,
+  { host, digest, storage }: EngineParts,
   { founders, first }: EraPlace,
   { tampered, ...keys }: OpenedKeys,
   log: OpenedPbftLog,
@@ -43,7 +44,16 @@ function inside(
   const { era } = first.charter;
   return {
     isOfNamesake: () => false,
-    spawn: ({ actors, log: applied, electionMs, send, report, onEvidence, onSuspicion, onHalt }) =>
+    spawn: ({
+      actors,
+      log: applied,
+      electionMs,
+      send,
+      report,
+      onConviction,
+      onSuspicion,
+      onHalt,
+    }) =>
       spawnPbftReplica(actors, {
         ...applied.hooks(),
         ...keys,
@@ -56,7 +66,7 @@ function inside(
         log,
         digest,
         report,
-        onEvidence,
+        onEvidence: (evidence) => keepEvidence(storage, evidence, () => onConviction(evidence)),
         onSuspicion,
         onHalt,
         send: (peer, said) => {

@@ -1,7 +1,8 @@
 /** A member's status in the form that all engines share. The PBFT view is reported as the term. */
 
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
-import { MEMBERS_MIN, primaryOf, quorumOf } from '../../protocols/consensus/quorum.ts';
+import { MEMBERS_MIN, quorumOf } from '../../protocols/consensus/quorum.ts';
+import { primaryOf } from '../../protocols/pbft/primary.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';

@@ -2,7 +2,7 @@
  * Raft as the engine of an era. A host that votes when the era begins has a replica. Any other host follows a voter, and
  * gets its replica when an operator gives it a seat.
  */
-import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
+import type { OpenedRaftLog, OpenRaftLog } from '../../ports/group/raft-log.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
 import type { Configuration, Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
@@ -24,9 +24,14 @@ import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
-type RaftOptions = EngineParts & EraPlace & EngineWiring;
+export interface RaftParts extends EngineParts {
+  /** The replica closes the log. */
+  readonly openRaftLog: OpenRaftLog;
+}
 
-export const raftEngine: Engine = (parts, place, done) => {
+type RaftOptions = RaftParts & EraPlace & EngineWiring;
+
+export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
   const { founders, first, namesake, seat } = place;
   const voters = first.hosts.list().filter((host) => host.seat === 'voter');
   const own = seat ?? voters.find(({ host, number }) => host === parts.host && number !== namesake);
@@ -47,7 +52,7 @@ export const raftEngine: Engine = (parts, place, done) => {
   });
 };
 
-function following(parts: EngineParts, place: EraPlace, log: OpenedRaftLog | null): OpenedEngine {
+function following(parts: RaftParts, place: EraPlace, log: OpenedRaftLog | null): OpenedEngine {
   return {
     isOfNamesake: ({ hosts }) =>
       place.namesake !== null && hosts.numberOf(parts.host) === place.namesake,

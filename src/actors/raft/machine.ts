@@ -2,8 +2,7 @@
  * The core's work for the state machine runs strictly in order: entries, snapshots to restore,
  * snapshots to cut. A restore waits for the disk, and all later work waits too.
  */
-import type { SnapshotDigest } from '../../ports/group/raft-log.ts';
-import type { Application } from '../../protocols/consensus/application.ts';
+import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { SessionMachine } from '../../protocols/raft/sessions/machine.ts';
 import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';

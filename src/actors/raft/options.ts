@@ -1,8 +1,8 @@
 /** The options of a replica: its identity, its peers and its ports. */
 import type { dwcp } from '#wire';
-import type { OpenedRaftLog, SnapshotDigest } from '../../ports/group/raft-log.ts';
+import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
-import type { Application } from '../../protocols/consensus/application.ts';
+import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { DEFAULT_LIMITS, DEFAULT_TIMING } from '../../protocols/raft/limits.ts';
 import type { RaftLimits, RaftTiming } from '../../protocols/raft/types.ts';

@@ -55,5 +55,10 @@ export interface SnapshotCarrier {
   collect(from: string, name: string, done: Completion<Uint8Array | null>): void;
 }
 
-/** The name of a snapshot's bytes: lower-case hex of SHA-256. */
-export type SnapshotDigest = (data: Uint8Array) => string;
+export type OpenRaftLog = (
+  era: number,
+  identity: RaftLogIdentity,
+  /** The state from which an empty log starts. */
+  founding: Restored,
+  done: Completion<OpenedRaftLog>,
+) => void;

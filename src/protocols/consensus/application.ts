@@ -15,3 +15,6 @@ export interface AuthoredApplication {
   encode(): Uint8Array;
   restore(bytes: Uint8Array): void;
 }
+
+/** The name of a snapshot's bytes: lower-case hex of SHA-256. */
+export type SnapshotDigest = (data: Uint8Array) => string;

@@ -2,7 +2,6 @@
  * How many members it takes. Two quorums share at least one more member than may lie, for every number
  * of members; the well-known 2f + 1 does that only where there are exactly 3f + 1 of them.
  */
-import type { MemberId } from '../pbft/types.ts';
 
 /** The fewest members that survive a liar. */
 export const MEMBERS_MIN = 4;
@@ -21,6 +20,7 @@ export function weakQuorumOf(members: number): number {
   return faultyMax(members) + 1;
 }
 
-export function primaryOf(view: number, members: number): MemberId {
-  return 1 + ((view - 1) % members);
+/** Among hosts that trust each other, more than half are enough. */
+export function hasMajority<T>(voters: readonly T[], isAlive: (voter: T) => boolean): boolean {
+  return 2 * voters.filter(isAlive).length > voters.length;
 }

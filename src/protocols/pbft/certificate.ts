@@ -1,7 +1,8 @@
 /** Certificates: what a quorum says, checkable by whoever has the members' keys. */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
-import { primaryOf, quorumOf } from '../consensus/quorum.ts';
+import { quorumOf } from '../consensus/quorum.ts';
+import { primaryOf } from './primary.ts';
 import { decodeStatement, voteStatement } from './statement.ts';
 import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
 

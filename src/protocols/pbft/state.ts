@@ -1,6 +1,6 @@
 /** The state that all parts of a member share, and how they put effects down. */
 import { assert } from '../../util/assert.ts';
-import { primaryOf, quorumOf, weakQuorumOf } from '../consensus/quorum.ts';
+import { quorumOf, weakQuorumOf } from '../consensus/quorum.ts';
 import { NULL_BATCH } from './batch.ts';
 import type { Rules, SignedViewChange } from './certificate.ts';
 import { Witness } from './evidence/witness.ts';
@@ -8,6 +8,7 @@ import { Gate } from './gate.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
+import { primaryOf } from './primary.ts';
 import { LastWords } from './recovery/last-words.ts';
 import type { Transfer } from './recovery/transfer.ts';
 import { Sayings } from './sayings.ts';

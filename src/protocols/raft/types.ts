@@ -9,6 +9,9 @@
  * The file is long because it is one contract: every input, message and effect, with its rule.
  */
 import type { RandomStream } from '../../ports/random.ts';
+import type { ReadGuarantee, Role } from '../consensus/replica.ts';
+
+export type * from '../consensus/replica.ts';
 
 /** A member of the group; host names are mapped outside. A positive safe integer. */
 export type ReplicaId = number;
@@ -211,29 +214,6 @@ export interface ReadIndexReply extends Addressed {
   /** Null when refused: not the leader any more, or too many reads wait. */
   readonly index: LogIndex | null;
 }
-
-// Reads ------------------------------------------------------------------------------------------
-
-/** Sees every write acknowledged before the read began; costs a round to a majority. */
-export interface Linearizable {
-  readonly kind: 'linearizable';
-}
-
-/**
- * Linearizable without a round, on the leader only, as long as no clock of the group drifts more
- * than `maxDriftPpm` against true time. Where the lease does not hold it becomes a linearizable read.
- */
-export interface Lease {
-  readonly kind: 'lease';
-  readonly maxDriftPpm: number;
-}
-
-/** Whatever this replica has applied, however old. */
-export interface Stale {
-  readonly kind: 'stale';
-}
-
-export type ReadGuarantee = Linearizable | Lease | Stale;
 
 // Inputs -----------------------------------------------------------------------------------------
 
@@ -449,8 +429,6 @@ export type ConfigurationRejectionCode =
   | 'badId';
 
 // Construction and view --------------------------------------------------------------------------
-
-export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /** The disk's contents at start. */
 export interface Restored {

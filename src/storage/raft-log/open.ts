@@ -1,6 +1,7 @@
 /** Opens a replica's log, or founds it: see `recovery.ts` for what is refused. */
 import type { Disk } from '../../ports/disk.ts';
-import type { OpenedRaftLog, RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
+import type { OpenedRaftLog, RaftLogIdentity } from '../../ports/group/raft-log.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';

@@ -3,7 +3,8 @@
  * untouched. The unacknowledged leftovers of a crash are removed at the end.
  */
 import type { Disk, DiskFile } from '../../ports/disk.ts';
-import type { RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
+import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { reaches } from '../../protocols/raft/damage.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';

@@ -1,6 +1,7 @@
 /** The snapshot files: complete snapshots under their names, and at most one partial snapshot. */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLogIdentity, SnapshotDigest } from '../../ports/group/raft-log.ts';
+import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';

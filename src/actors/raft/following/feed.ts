@@ -3,7 +3,7 @@
  * gone. Followers acknowledge, so that no follower gets more than it can take.
  */
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
+import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
 import type { Entry } from '../../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from '../wire.ts';

@@ -9,8 +9,8 @@
  */
 
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../../ports/group/raft-log.ts';
 import type { Random } from '../../../ports/random.ts';
+import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command, Snapshot } from '../../../protocols/raft/types.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';

@@ -1,8 +1,7 @@
 /** The real twin of `SnapshotCarrier`: bulk state in a space that the embedder does not see. */
-import type { SnapshotCarrier } from '../../../ports/group/raft-log.ts';
+import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import type { OpenRaftLog } from '../../consensus/engine.ts';
 import { StateFace } from './face.ts';
 
 export class StateCarrier implements SnapshotCarrier {

@@ -1,8 +1,8 @@
 /** From a contradiction that was heard to a conviction that everybody can check. */
 
 import { isEqual } from '../../../util/equal-bytes.ts';
-import { primaryOf } from '../../consensus/quorum.ts';
 import { checkOf } from '../certificate.ts';
+import { primaryOf } from '../primary.ts';
 import type { PbftState } from '../state.ts';
 import { voteStatement } from '../statement.ts';
 import type { Body, MemberId, Said, Signed, Vote } from '../types.ts';

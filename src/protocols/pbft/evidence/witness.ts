@@ -3,7 +3,7 @@
  * as soon as the second of two contradicting statements arrives, by any route.
  */
 
-import { primaryOf } from '../../consensus/quorum.ts';
+import { primaryOf } from '../primary.ts';
 import { voteStatement } from '../statement.ts';
 import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from '../types.ts';
 import { isContradiction, isForgotten } from './evidence.ts';

@@ -5,6 +5,7 @@
  *   learner in the table -> learner in the core -> holds the log -> voter in the table -> voter in the core
  */
 
+import { hasMajority } from '../../consensus/quorum.ts';
 import type { OwnershipMachine } from '../../ownership/machine.ts';
 import type { GroupHost, HostCommand } from '../../ownership/types.ts';
 import type { ConfigurationChange, ConfigurationMode, RaftStatus } from '../types.ts';
@@ -101,8 +102,4 @@ function nextSeat(
 
 function votersOf(hosts: readonly GroupHost[]): readonly number[] {
   return hosts.filter(({ seat }) => seat === 'voter').map(({ number }) => number);
-}
-
-export function hasMajority<T>(voters: readonly T[], isAlive: (voter: T) => boolean): boolean {
-  return 2 * voters.filter(isAlive).length > voters.length;
 }
