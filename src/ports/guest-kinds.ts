@@ -1,4 +1,10 @@
-/** The abilities of each kind of guest. Code outside the hypervisors consults this table, never a kind's name. */
+/**
+ * The abilities of each kind of guest. A move consults this table, never a kind's name. Only code that makes a guest
+ * from a command line or a definition asks for the name, because each kind has settings of its own.
+ *
+ * The default comparison is not here, because it differs between two moves of one guest: see `comparesBefore` in
+ * `hypervisor.ts`.
+ */
 export const GUEST_KINDS = ['memory', 'qemu'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];
 

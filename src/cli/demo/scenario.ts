@@ -11,6 +11,7 @@ import type {
 import type { WorkloadReport } from '../../ports/hypervisor.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { TransferProfile } from '../../ports/transfer-profile.ts';
+import type { GuestKind } from '../../ports/guest-kinds.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { DemoClient } from './cluster.ts';
 
@@ -30,7 +31,7 @@ const POSTCOPY = { allowPostcopy: true } as const;
 const COPY_DISKS = { disks: 'copy' } as const;
 
 export interface DemoOptions {
-  readonly guest: 'memory' | 'qemu';
+  readonly guest: GuestKind;
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
   readonly mode: LinkMode;
@@ -58,7 +59,7 @@ type Workload = Pick<WorkloadReport, 'operations' | 'longestGapMs' | 'invariantH
 
 /** Stable: design section 9. Times are fractions of milliseconds where the clock gives them. */
 export interface DemoDocument {
-  readonly guest: 'memory' | 'qemu';
+  readonly guest: GuestKind;
   readonly mode: string;
   readonly memoryBytes: number;
   readonly rounds: number;
@@ -118,7 +119,7 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
       to: 'b',
       profile: options.profile,
       ...(options.disk ? COPY_DISKS : {}),
-      ...(options.allowPostcopy ? POSTCOPY : verification(options.guest, mode)),
+      ...(options.allowPostcopy ? POSTCOPY : verification(mode)),
     },
     options.onProgress,
   );
@@ -137,10 +138,9 @@ async function withWayBack(
 ): Promise<DemoDocument> {
   options.say('and back, with what it wrote since');
   const wishes = { to: 'a', profile: options.profile, ...COPY_DISKS } as const;
-  const { verify } = verification(options.guest, document.mode);
   const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
     GUEST,
-    verify === undefined ? wishes : { ...wishes, verify },
+    { ...wishes, ...verification(document.mode) },
     options.onProgress,
   );
   const after = await ownerAtWork(cluster, options.watch);
@@ -150,8 +150,8 @@ async function withWayBack(
 }
 
 /** Digests cost a round trip or two, so on a long path the comparison follows the resume. */
-function verification(guest: string, mode: string): { readonly verify?: 'after' } {
-  return guest === 'qemu' && mode === 'internet' ? { verify: 'after' } : {};
+function verification(mode: string): { readonly verify?: 'after' } {
+  return mode === 'internet' ? { verify: 'after' } : {};
 }
 
 /**
