@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryStorage } from '../../sim/storage/memory-storage.ts';
+import { MemoryStorage } from '../storage/memory-storage.ts';
 import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {

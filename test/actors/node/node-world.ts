@@ -1,7 +1,7 @@
 /** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
-import { MemoryStorage } from '../../../sim/storage/memory-storage.ts';
+import { MemoryStorage } from '../../storage/memory-storage.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
