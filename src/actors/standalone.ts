@@ -48,7 +48,6 @@ export interface StandaloneMember {
   readonly ports: ListeningPorts;
   propose(command: Uint8Array, patienceMs: number | null): Promise<Uint8Array>;
   read(guarantee: ReadGuarantee, patienceMs: number | null): Promise<ReadPoint>;
-  transferLeadership(to: string): Promise<void>;
   status(): Promise<ReplicaStatus>;
   stop(): Promise<void>;
 }
@@ -125,7 +124,6 @@ function memberOf(
     propose: (command, patienceMs) =>
       ask((done) => ({ type: 'propose', command, patienceMs, done })),
     read: (guarantee, patienceMs) => ask((done) => ({ type: 'read', guarantee, patienceMs, done })),
-    transferLeadership: (to) => ask((done) => ({ type: 'transferLeadership', to, done })),
     status: () => ask((done) => ({ type: 'status', done })),
     stop: () => {
       stopped ??= close();

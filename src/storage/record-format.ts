@@ -13,7 +13,7 @@ const CRC_TABLE: readonly number[] = Array.from({ length: 256 }, (_, byte) => {
   return value >>> 0;
 });
 
-export function crc32(bytes: Uint8Array, seed: number = 0): number {
+function crc32(bytes: Uint8Array, seed: number = 0): number {
   let crc = ~seed;
   for (const byte of bytes) crc = (crc >>> 8) ^ (CRC_TABLE[(crc ^ byte) & 0xff] ?? 0);
   return ~crc >>> 0;

@@ -1,4 +1,4 @@
-/** The Storage port in memory, for simulations: keeps its records when the host that used it crashes. */
+/** The Storage port in memory, for tests: keeps its records when the host that used it crashes. */
 import type { Storage, StoredRecord } from '../../src/ports/storage.ts';
 import { type Completion, type Outcome, succeeded } from '../../src/util/errors.ts';
 

@@ -4,9 +4,9 @@ import type { BulkLinkCounters } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export const RDMA_FEATURE = 'rdma';
+const RDMA_FEATURE = 'rdma';
 /** The handshake feature for region-to-region writes. */
-export const RDMA_DIRECT_FEATURE = 'rdma-direct';
+const RDMA_DIRECT_FEATURE = 'rdma-direct';
 
 export interface RdmaPlan {
   /** Both values use RDMA where available. `rdma` also reports why RDMA is unavailable. */

@@ -59,7 +59,7 @@ export function spawnReplica(spawner: Spawner, options: ReplicaOptions): ActorRe
   return spawner.spawn(replicaActor(options));
 }
 
-export function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMessage> {
+function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMessage> {
   return {
     name: `replica-${options.group}`,
     mailboxLimit: MAILBOX_LIMIT,

@@ -28,7 +28,7 @@ export interface JoinRequest {
 export const NONCE_BYTES = 16;
 const LINK_ID_BYTES = 16;
 
-export function linkIdOf(key: JoinKey): Uint8Array {
+function linkIdOf(key: JoinKey): Uint8Array {
   return key.hmac(key.secret, text('dwcp link id')).slice(0, LINK_ID_BYTES);
 }
 

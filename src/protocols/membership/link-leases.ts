@@ -28,7 +28,7 @@ interface Lease {
 }
 
 /** Several `keep`s may be lost, and the next move to the same host finds its link. */
-export const LINGER_US = 20_000_000;
+const LINGER_US = 20_000_000;
 const SAY_EVERY_US = 5_000_000;
 const UP_WITHIN_US = 3_000_000;
 

@@ -52,7 +52,7 @@ export function isStable(certificate: Certificate, rules: Rules): boolean {
 }
 
 /** Apart from signatures. An honest member never says one that is not sound. */
-export function isSoundViewChange({ view, stable, prepared }: ViewChange, rules: Rules): boolean {
+function isSoundViewChange({ view, stable, prepared }: ViewChange, rules: Rules): boolean {
   if (stable !== null && !isStable(stable, rules)) return false;
   const low = stable?.vote.sequence ?? 0;
   let last = low;

@@ -33,7 +33,7 @@ const STALE_RENEWALS = 3;
 const TOLD_MAX = 12;
 
 /** Renewals grow rarer with the group, so that an idle host takes in one record a second at any size. */
-export function renewalUs(hosts: number): number {
+function renewalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
 }
 

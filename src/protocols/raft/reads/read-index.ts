@@ -38,7 +38,7 @@ function readAsLeader(state: ReplicaState, requestId: number, guarantee: ReadGua
   startWaitingReads(state);
 }
 
-export function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
+function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
   // A negative drift would stretch the lease beyond the promise.
   if (!(maxDriftPpm >= 0 && maxDriftPpm < MILLION)) return false;
   if (state.leaseRevoked || !state.hasCommittedInTerm) return false;

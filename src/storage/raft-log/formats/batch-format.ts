@@ -44,7 +44,7 @@ export interface Batch {
 }
 
 /** The checksum seed of a position, so that bytes from another position fail their check. */
-export function seedOf(segment: number, offset: number): number {
+function seedOf(segment: number, offset: number): number {
   return (Math.imul(segment, 0x9e3779b1) ^ offset) >>> 0;
 }
 

@@ -10,7 +10,7 @@ import { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
 import { corrupt } from '../log-error.ts';
 
-export const FORMAT_VERSION = 1;
+const FORMAT_VERSION = 1;
 const PREFIX_BYTES = 16;
 const GROUP_BYTES_MAX = 256;
 
