@@ -7,6 +7,7 @@ import { clusterScenario } from '../../sim/scenarios/cluster.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
 import { decodeCommand, encodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
+import { SegmentWriter } from '../../src/storage/raft-log/segment-writer.ts';
 import { assertFound } from './planted.ts';
 
 const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
@@ -25,6 +26,16 @@ test('clean seeds with every fault of the depth find nothing, with three hosts a
     }
   }
   assert.ok(sometimes.has('a snapshot was restored'));
+  assert.ok(sometimes.has('a VM was unregistered'));
+});
+
+test('a seed rotates the segments of its logs, and crowds out the sessions of its members', (context) => {
+  const begin = context.mock.method(SegmentWriter.prototype, 'begin');
+  const { violation, sometimes } = simulate(clusterScenario(), { seed: 47, hosts: 3, ...small });
+  assert.equal(violation, null);
+  assert.ok(sometimes['strangers opened more sessions than the group keeps']);
+  // A log that never rotates begins one segment only.
+  assert.ok(begin.mock.callCount() > 10, `${begin.mock.callCount()} segments`);
 });
 
 /**

@@ -61,6 +61,9 @@ test('clean seeds with every fault of the depth find nothing', () => {
     'a leader was elected',
     'a configuration was joint',
     'a snapshot was installed',
+    'a replica was told to campaign',
+    'an operator acted right behind a change',
+    'a group had a learner',
   ]) {
     assert.ok(sometimes.has(label), label);
   }
