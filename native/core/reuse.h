@@ -6,9 +6,7 @@ namespace dwcp {
 
 // The page sent in chunk `seq` may be the base of a delta, or the twin of another page. Only an
 // acknowledged version is sure to be at the peer.
-constexpr bool MayBase(uint64_t seq, uint64_t acked_seq) {
-  return seq <= acked_seq;
-}
+constexpr bool MayBase(uint64_t seq, uint64_t acked_seq) { return seq <= acked_seq; }
 
 // A chunk that lost its stream comes again as the identical frame, and is then a duplicate for the
 // receiver, too. A repeated frame whose chunk is new is a replay, or too late to tell from one.

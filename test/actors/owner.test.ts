@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryStorage } from '../storage/memory-storage.ts';
 import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
@@ -20,6 +19,7 @@ import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
+import { MemoryStorage } from '../storage/memory-storage.ts';
 import { until } from '../util/until.ts';
 
 const VOTERS = ['a', 'b', 'c'];

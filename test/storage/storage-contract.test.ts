@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';
-import { MemoryStorage } from './memory-storage.ts';
 import type { Storage, StoredRecord } from '../../src/ports/storage.ts';
 import { FileStorage } from '../../src/storage/file-storage.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
+import { MemoryStorage } from './memory-storage.ts';
 
 interface Arm {
   readonly name: string;

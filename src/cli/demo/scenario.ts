@@ -8,10 +8,10 @@ import type {
   PeerStatus,
   VmOwner,
 } from '../../api.ts';
+import type { GuestKind } from '../../ports/guest-kinds.ts';
 import type { WorkloadReport } from '../../ports/hypervisor.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { TransferProfile } from '../../ports/transfer-profile.ts';
-import type { GuestKind } from '../../ports/guest-kinds.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { DemoClient } from './cluster.ts';
 

@@ -1,7 +1,6 @@
 /** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
-import { MemoryStorage } from '../../storage/memory-storage.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
@@ -15,6 +14,7 @@ import type { BulkLink } from '../../../src/ports/transport.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
 import { promised } from '../../../src/util/promised.ts';
+import { MemoryStorage } from '../../storage/memory-storage.ts';
 import { InstantOwnership } from './instant-ownership.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
