@@ -43,16 +43,13 @@ for (const scenario of depths) {
 
   test(`default seeds of depth ${name} last a minute, ask 1,000 times, are hit by every model, and heal`, () => {
     const hit = new Set<string>();
-    let badRecords = 0;
     for (const seed of [1, 2, 3]) {
-      const { violation, simulatedMs, history, faults, sometimes } = simulate(scenario, { seed });
+      const { violation, simulatedMs, history, faults } = simulate(scenario, { seed });
       assert.equal(violation, null);
       assert.ok(simulatedMs >= 60_000, `${simulatedMs} ms`);
       assert.ok(history.length >= 1_000, `${history.length} operations`);
       for (const kind of Object.keys(faults)) hit.add(kind);
-      badRecords += sometimes['one record alone failed'] ?? 0;
     }
-    if (name === 'migration') assert.ok(badRecords > 0, 'no record failed alone');
     for (const model of models)
       assert.ok(
         model.some((kind) => hit.has(kind)),

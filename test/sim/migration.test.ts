@@ -23,6 +23,13 @@ test('clean seeds with every fault of the depth find nothing; VMs moved, and lin
   assert.ok(switched > 0, 'no link changed its mode');
 });
 
+test('a seed in which single records fail finds nothing', () => {
+  const scenario = migrationScenario({ hasBadRecords: true });
+  const { violation, sometimes } = simulate(scenario, { seed: 13, ...small });
+  assert.equal(violation, null);
+  assert.ok(sometimes['one record alone failed']);
+});
+
 test('a seed is the same run twice', () => {
   const { equal, difference } = checkDeterminism(migrationScenario(), { seed: 5, ...small });
   assert.ok(equal, JSON.stringify(difference));
