@@ -122,6 +122,11 @@ function whole(option: string, text: string | undefined, hint: string): number {
   throw new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${text}"`, { hint });
 }
 
+function road({ memory, memoryReason }: MigrationReceipt): readonly string[] {
+  if (memory === 'stream') return [`memory went within QEMU's stream: ${memoryReason}`];
+  return memory === 'direct' ? ['memory went by the direct road'] : [];
+}
+
 function fallback({ transport, transportFallback }: MigrationReceipt): readonly string[] {
   if (transportFallback !== null) return [`carried by TCP: ${transportFallback}`];
   return transport === 'rdma' ? ['carried by RDMA'] : [];
@@ -141,6 +146,7 @@ function describeReceipt(receipt: MigrationReceipt, options: MigrateCommandOptio
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
     `${receipt.rounds} rounds, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    ...road(receipt),
     ...fallback(receipt),
     ...survived(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),

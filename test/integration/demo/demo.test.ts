@@ -10,6 +10,8 @@ const environment = { ...process.env, DWCP_NO_SETUP: '1' };
 
 interface DemoDocument {
   readonly memoryBytes: number;
+  readonly memory: string;
+  readonly memoryReason: string | null;
   readonly rounds: number;
   readonly rawBytes: number;
   readonly wireBytes: number;
@@ -54,6 +56,7 @@ test('the demo moves a real Linux VM whose counter has no gap and no step back',
   assert.equal(document.workload.invariantHeld, true);
   assert.deepEqual(document.owner, { before: 'a', after: 'b', epoch: 2 });
   assert.ok(document.workload.operationsAfter > document.workload.operationsBefore);
+  assert.deepEqual([document.memory, document.memoryReason], ['direct', null]);
   const pages = document.memoryBytes / 4096;
   assert.ok(document.pages.raw > 0.75 * pages, 'three quarters of its memory are not zero');
 });
