@@ -37,11 +37,12 @@ interface Backend {
 export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
   const listed = await qmp.ask<readonly { readonly id?: string }[]>('query-memdev');
   const mapped = sharedFiles(pid);
+  const addresses = await blockAddresses(qmp);
   const files: RamFile[] = [];
   for (const { id = '' } of listed) {
     // A backend that QEMU cannot describe counts as not shared.
     const backend = await readBackend(qmp, id).catch(() => null);
-    const file = backend === null ? null : fileOf(backend, pid, mapped);
+    const file = backend === null ? null : fileOf(backend, pid, mapped, addresses.get(id));
     if (file === null) return { reason: `its RAM "${id}" is in no shared file` };
     files.push({ ...file, id });
   }
@@ -67,13 +68,29 @@ async function readBackend(qmp: Qmp, id: string): Promise<Backend | null> {
   };
 }
 
-/** Matches a backend to a mapping by inode. An unlinked file is matched by size, if that size is unique. */
+/** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
+async function blockAddresses(qmp: Qmp): Promise<ReadonlyMap<string, bigint>> {
+  const command = { 'command-line': 'info ramblock' };
+  const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
+  // The columns are name, page size, offset, used, total and address.
+  const rows = table.matchAll(/^ *(?:\/objects\/)?(\S+) +\d+ \w+(?: +0x\w+){3} +(0x\w+)/gm);
+  return new Map([...rows].map(([, id = '', address = '']) => [id, BigInt(address)]));
+}
+
+/**
+ * Matches a backend to a mapping by address, because its path may name a folder or another file by now. Without an
+ * address the inode at the path decides, and for an unlinked file a size that is unique.
+ */
 function fileOf(
   { isShared, path, sizeBytes }: Backend,
   pid: number,
   mapped: readonly MappedFile[],
+  address: bigint | undefined,
 ): MappedFile | null {
   if (!isShared) return null;
+  if (address !== undefined) {
+    return mapped.find((file) => file.address === address && file.sizeBytes === sizeBytes) ?? null;
+  }
   const named = identityOf(path, pid);
   const same = mapped.filter((file) => `${file.device} ${file.inode}` === named);
   const found = same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);

@@ -1,0 +1,117 @@
+/** The choice of road, on real QEMUs that stand still. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { freeze } from '../../src/hypervisors/process-fence.ts';
+import { findRam } from '../../src/hypervisors/qemu/direct/ram-files.ts';
+import { memoryRoad } from '../../src/hypervisors/qemu/direct/road.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import { promised } from '../../src/util/promised.ts';
+import { kill } from './waiting.ts';
+
+const qemu = JSON.parse(
+  execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
+) as QemuBinary;
+const DIRECT = { road: 'direct', reason: null };
+
+function scratch(t: TestContext): string {
+  const folder = mkdtempSync('/dev/shm/dwcp-road-');
+  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+/** A machine with a NUMA node on each path. */
+async function start(t: TestContext, paths: readonly string[], share: string = 'on') {
+  const nodes = paths.flatMap((path, at) => [
+    ...['-object', `memory-backend-file,id=n${at},size=16M,share=${share},mem-path=${path}`],
+    ...['-numa', `node,memdev=n${at}`],
+  ]);
+  const machine = ['-M', 'q35', '-accel', 'tcg,tb-size=8', '-m', `${16 * paths.length}M`];
+  const words = [...machine, '-nodefaults', '-display', 'none', '-S', ...nodes];
+  const { process, qmpPath } = await launchQemu(qemu, words, scratch(t));
+  t.after(() => kill(process));
+  const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+  t.after(() => qmp.close());
+  return { process, pid: process.pid, qmp, ram: await findRam(qmp, process.pid) };
+}
+
+function underKvm(enabled: boolean): Pick<Qmp, 'ask'> {
+  return { ask: async <T>() => ({ enabled }) as T };
+}
+
+test('private RAM takes the stream, and the reason has the argument that shares it', async (t) => {
+  const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
+  const { road, reason } = await memoryRoad(qmp, pid, ram, false);
+  assert.equal(road, 'stream');
+  assert.match(reason ?? '', /"n0" is in no shared file.*memory-backend-file.*share=on/);
+});
+
+test('under KVM the direct road is taken only where the host allows it', async (t) => {
+  const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
+  const { road, reason } = await memoryRoad(underKvm(true), pid, ram, false);
+  assert.equal(road, 'stream');
+  assert.match(reason ?? '', /migrations\.directUnderKvm/);
+  assert.deepEqual(await memoryRoad(underKvm(true), pid, ram, true), DIRECT);
+});
+
+test('another process that maps one of the RAM files is named, for as long as it lives', async (t) => {
+  const paths = [join(scratch(t), 'first'), join(scratch(t), 'second')];
+  const { pid, qmp, ram } = await start(t, paths);
+  const other = await start(t, paths.slice(1));
+  const reason = `process ${other.pid} writes to its RAM past QEMU`;
+  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), { road: 'stream', reason });
+  await kill(other.process);
+  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), DIRECT);
+});
+
+test('a device that writes past QEMU is named', async (t) => {
+  // The devices are plain files in a /dev that only their holder sees.
+  const own = ['--map-root-user', '--mount', 'sh', '-c'];
+  const mount = 'mount -t tmpfs tmpfs /dev && mkdir /dev/vfio';
+  if (spawnSync('unshare', [...own, mount]).status !== 0) return t.skip('no mount namespace');
+  for (const [path, name] of [
+    ['/dev/vfio/7', /VFIO/],
+    ['/dev/vhost-vdpa-0', /vhost-vdpa/],
+    ['/dev/vhost-scsi', /vhost-scsi/],
+  ] as const) {
+    const holder = spawn('unshare', [...own, `${mount} && exec 3>${path} && echo && read _`]);
+    t.after(() => holder.kill('SIGKILL'));
+    await once(holder.stdout, 'readable');
+    const found = await memoryRoad(underKvm(false), holder.pid ?? 0, { files: [] }, false);
+    assert.equal(found.road, 'stream');
+    assert.match(found.reason ?? '', name);
+  }
+});
+
+test("a QEMU whose writes cannot be tracked takes the stream, with the tracker's reason", async (t) => {
+  const { process, pid, ram } = await start(t, [join(scratch(t), 'ram')]);
+  await promised<void>((done) => freeze(process, done));
+  const { road, reason } = await memoryRoad(underKvm(false), pid, ram, false);
+  assert.equal(road, 'stream');
+  assert.match(reason ?? '', /does not tell what QEMU writes: .*the process is frozen/);
+});
+
+test('RAM files of one size are told apart without their names', async (t) => {
+  const folder = scratch(t);
+  const { pid, qmp, ram } = await start(t, [folder, folder]);
+  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), DIRECT);
+  assert.ok('files' in ram);
+  assert.equal(new Set(ram.files.map(({ inode }) => inode)).size, 2);
+});
+
+test('RAM files that swapped their names stay with their nodes', async (t) => {
+  const folder = scratch(t);
+  const [first, second, aside] = [join(folder, '0'), join(folder, '1'), join(folder, 'aside')];
+  const { pid, qmp } = await start(t, [first, second]);
+  const inodes = [first, second].map((path) => statSync(path).ino);
+  renameSync(first, aside);
+  renameSync(second, first);
+  renameSync(aside, second);
+  const ram = await findRam(qmp, pid);
+  assert.deepEqual('files' in ram ? ram.files.map(({ inode }) => inode) : ram, inodes);
+});
