@@ -3,7 +3,7 @@
  * manager that stops the agent would otherwise kill the guests too.
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /** The parent of the guests' groups, directly under the cgroup v2 root. */
 const GROUPS = 'dwcp-guests';
@@ -28,9 +28,12 @@ export function leaveOurGroup(pid: number, done: () => void): void {
   try {
     const group = makeGroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');
-    // The write is asynchronous, because the kernel is slow to move a process.
-    writeFile(join(group, 'cgroup.procs'), String(pid), (error) => {
-      finish(error === null || error.code === 'ESRCH' ? null : refused(error));
+    // The memory controller gives each guest its own account. A host without that controller refuses, at no harm.
+    writeFile(join(dirname(group), 'cgroup.subtree_control'), '+memory', () => {
+      // The write is asynchronous, because the kernel is slow to move a process.
+      writeFile(join(group, 'cgroup.procs'), String(pid), (error) => {
+        finish(error === null || error.code === 'ESRCH' ? null : refused(error));
+      });
     });
   } catch (error) {
     setImmediate(finish, refused(error as NodeJS.ErrnoException));

@@ -23,6 +23,13 @@ const START_WITHIN_MS = 10_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const END_WITHIN_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
+/**
+ * A shell that becomes QEMU once it reads a line. A page is charged to the control group that allocates it, so a QEMU
+ * that allocates ahead waits until it has its own group.
+ */
+const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
+/** The exit statuses of a shell whose program is not executable, or missing. */
+const CANNOT_RUN = [126, 127];
 
 /**
  * Resolves once QEMU listens for QMP. `@RUN@` in `args` stands for `runDirectory`. `folder` becomes the working
@@ -41,10 +48,13 @@ export async function launchQemu(
   const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
   const qmp = ['-qmp', qmpArgument(runDirectory)];
-  const child = spawn(qemu.binary, [...qemu.args, ...placed, ...qmp], {
+  const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
+  const isGated = command.some((word) => word.includes('prealloc'));
+  const [program = '', ...words] = isGated ? [...GATE, ...command] : command;
+  const child = spawn(program, words, {
     detached: true,
     ...(existsSync(folder) ? { cwd: folder } : {}),
-    stdio: ['ignore', log, log, ...inherited],
+    stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
     env: { ...process.env, ...qemu.env },
   });
   closeSync(log);
@@ -53,12 +63,15 @@ export async function launchQemu(
     missing = error;
   });
   let hasExited = false;
-  child.on('exit', () => {
+  child.on('exit', (status) => {
     hasExited = true;
+    if (isGated && CANNOT_RUN.includes(status ?? 0)) missing = new Error(lastWords(runDirectory));
   });
   child.unref();
   const born = child.pid;
   if (born !== undefined) await new Promise<void>((resolve) => leaveOurGroup(born, resolve));
+  // A gate that died is reported by its exit.
+  child.stdin?.on('error', () => {}).end('\n');
   await promised<void>((done) =>
     pollUntil(
       { holds: () => isListening(qmpPath), isPossible: () => missing === null && !hasExited },

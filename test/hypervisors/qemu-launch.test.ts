@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { rootOfGroups } from '../../src/hypervisors/control-group.ts';
+import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+const AHEAD = ['-object', 'memory-backend-memfd,id=ram0,size=64M,share=on,prealloc=on'];
+
+function lacksGroups(): string | false {
+  try {
+    accessSync(rootOfGroups() ?? '/nowhere', constants.W_OK);
+    return false;
+  } catch {
+    return 'no writable cgroup v2';
+  }
+}
+
+test('a QEMU that allocates ahead is in its own control group from its first step', {
+  skip: lacksGroups(),
+}, async () => {
+  // The stand-in tells its group and ends, and the error quotes its log.
+  const qemu = { binary: 'sh', args: ['-c', 'exec grep ^0:: /proc/self/cgroup'], env: {} };
+  const launching = launchQemu(qemu, AHEAD, folder);
+  // This process moves no child while it is blocked, so a child that did not wait tells this process's group.
+  execFileSync(process.execPath, ['--eval', '']);
+  await assert.rejects(launching, /QEMU did not start: 0::\/dwcp-guests\/\d+$/);
+});
+
+test('a missing QEMU is named as missing, whether or not it would allocate ahead', async () => {
+  const qemu = { binary: join(folder, 'no-qemu'), args: [], env: {} };
+  for (const args of [[], AHEAD]) {
+    await assert.rejects(launchQemu(qemu, args, folder), { code: 'ERR_DWCP_QEMU_MISSING' });
+  }
+});
