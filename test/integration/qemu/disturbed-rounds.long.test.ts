@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { descriptorLinks, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
@@ -10,6 +9,7 @@ import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import {
   comesTo,
   countsOn,
+  endlessMove,
   type Hosts,
   LOUD,
   PAGES,
@@ -55,18 +55,6 @@ async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
 for (const road of ['direct', 'stream'] as const) {
   test(`a twin that is killed while pages come (${road}) is started anew, and its source never notices`, () =>
     withHosts((hosts) => twinIsKilled(hosts, road), 'internet'));
-}
-
-/** Starts a move that lasts until the link's limit is lifted, and resolves once pages go. */
-async function endlessMove(a: AdminClient) {
-  await a.setMaxBandwidth('b', 100_000);
-  let isUnderWay = false;
-  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
-    isUnderWay ||= wireBytes > 0;
-  });
-  moving.catch(() => {});
-  await comesTo(() => isUnderWay, 'pages go');
-  return { moving };
 }
 
 async function killTwins(cluster: DemoCluster, count: number): Promise<readonly number[]> {

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { after } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import type { MigrationReceipt } from '../../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../../src/hypervisors/qemu/find-process.ts';
@@ -160,6 +161,18 @@ function operatorsDir(cluster: DemoCluster): string {
 
 export function operatorsGuest(cluster: DemoCluster): string {
   return join(operatorsDir(cluster), 'qemu-guests', 'vm');
+}
+
+/** Starts a move that lasts until the link's limit is lifted, and resolves once pages go. */
+export async function endlessMove(a: AdminClient): Promise<{ moving: Promise<MigrationReceipt> }> {
+  await a.setMaxBandwidth('b', 100_000);
+  let isUnderWay = false;
+  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
+    isUnderWay ||= wireBytes > 0;
+  });
+  moving.catch(() => {});
+  await comesTo(() => isUnderWay, 'pages go');
+  return { moving };
 }
 
 /** QEMUs of a host that live. */

@@ -1,0 +1,122 @@
+/** Direct moves of guests whose RAM files are several, huge, replaced, or on a file system without room. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, renameSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { hugePages } from '../../../src/hypervisors/host-memory.ts';
+import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { HUGETLBFS } from '../../../src/hypervisors/qemu/ram-words.ts';
+import {
+  comesTo,
+  countsOn,
+  endlessMove,
+  type Hosts,
+  LOUD,
+  PAGES,
+  start,
+  states,
+  withHosts,
+} from './hosts.ts';
+
+const MIB = 2 ** 20;
+const needsRoot = process.getuid?.() === 0 ? false : 'mounting a small tmpfs needs root';
+const hasPool = hugePages('/').some(
+  ({ pageBytes, freeBytes }) => pageBytes === 2 * MIB && freeBytes >= 128 * MIB,
+);
+
+function backedBy(backend: string): readonly string[] {
+  return LOUD.map((word) => word.replace('memory-backend-memfd', backend));
+}
+
+function smallTmpfs(t: TestContext, sizeBytes: number): string {
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-small-'));
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${sizeBytes}`, 'tmpfs', folder]);
+  t.after(() => {
+    execFileSync('umount', ['--lazy', folder]);
+    rmSync(folder, { recursive: true });
+  });
+  return folder;
+}
+
+/** Resolves with the guest's process at the destination. */
+async function arrives(
+  { a, b, watch }: Hosts,
+  moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, () => {}),
+): Promise<number> {
+  const { memory, memoryReason, comparedPages, differentPages } = await moving;
+  assert.deepEqual([memory, memoryReason], ['direct', null]);
+  assert.deepEqual([comparedPages, differentPages], [PAGES, 0]);
+  await countsOn(watch, 10);
+  assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
+  return (await b.guests())[0]?.pid ?? 0;
+}
+
+test('two NUMA nodes move directly, and each is allocated ahead at the destination', () =>
+  withHosts(async (hosts) => {
+    // The noise lies across both nodes, whose ids sort against their order in the guest.
+    const nodes = ['low,size=24M', 'high,size=40M'].flatMap((node) => [
+      ...['-object', `memory-backend-memfd,share=on,prealloc=on,id=${node}`],
+      ...['-numa', `node,memdev=${node.split(',')[0]}`],
+    ]);
+    const machine = ['-machine', 'q35,accel=tcg', '-m', '64M', '-nodefaults'];
+    await start(hosts, [...machine, ...nodes, ...LOUD.slice(LOUD.indexOf('-display'))]);
+    const moving = hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+    const pid = await arrives(hosts, moving);
+    assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
+  }));
+
+test(
+  'a guest on huge pages moves directly, onto huge pages',
+  { skip: !hasPool && 'this host has no 64 free huge pages of 2 MiB' },
+  () =>
+    withHosts(async (hosts) => {
+      await start(hosts, backedBy('memory-backend-memfd,hugetlb=on,hugetlbsize=2M'));
+      const types = sharedFiles(await arrives(hosts)).map(({ path }) => statfsSync(path).type);
+      assert.deepEqual(types, [HUGETLBFS]);
+    }),
+);
+
+test('a RAM file that is replaced, before its move and during it, leaves the guest its own memory', (t) =>
+  withHosts(async (hosts) => {
+    const file = `/dev/shm/dwcp-test-replaced-${process.pid}`;
+    t.after(() => rmSync(file, { force: true }));
+    const replace = (): void => {
+      writeFileSync(`${file}.new`, Buffer.alloc(64 * MIB, 0xff));
+      renameSync(`${file}.new`, file);
+    };
+    await start(hosts, backedBy(`memory-backend-file,mem-path=${file}`));
+    replace();
+    const { moving } = await endlessMove(hosts.a);
+    replace();
+    await hosts.a.setMaxBandwidth('b', 0);
+    await arrives(hosts, moving);
+  }));
+
+test('a guest leaves a tmpfs that is full', { skip: needsRoot }, (t) =>
+  withHosts(async (hosts) => {
+    const folder = smallTmpfs(t, 32 * MIB);
+    await start(hosts, backedBy(`memory-backend-file,mem-path=${join(folder, 'ram')}`));
+    // The counter touches no new page after its first count.
+    await countsOn(hosts.watch, 2);
+    assert.throws(() => writeFileSync(join(folder, 'rest'), Buffer.alloc(32 * MIB)), /ENOSPC/);
+    await arrives(hosts);
+  }),
+);
+
+test("a twin's tmpfs that fills up fails the move by name", { skip: needsRoot }, (t) =>
+  withHosts(async (hosts) => {
+    const { a, b, watch } = hosts;
+    const backend = `memory-backend-file,mem-path=${smallTmpfs(t, 24 * MIB)}`;
+    // A backend that is no RAM of the guest makes the twin keep the paths of its source.
+    const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
+    await start(hosts, [...backedBy(backend), ...spare]);
+    await countsOn(watch, 2);
+    const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+    await assert.rejects(moving, /incoming QEMU was truncated, or its file system is full/);
+    await countsOn(watch, 10);
+    const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
+    await comesTo(isHome, 'only the source lists the guest');
+  }),
+);

@@ -1,0 +1,53 @@
+/** The road of a guest and its reason, as an operator reads them. */
+import assert from 'node:assert/strict';
+import { execFile, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import type { GuestStatus } from '../../../src/api.ts';
+import { comesTo, countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts';
+
+const CAUSE = 'this host does not tell what QEMU writes: .*PTRACE_SEIZE';
+
+async function dwcp({ cluster }: Hosts, host: string, ...words: string[]): Promise<string> {
+  const args = ['bin/dwcp.js', ...words, '--config', join(cluster.directory, `${host}.yaml`)];
+  const env = { ...process.env, DWCP_NO_SETUP: '1' };
+  return (await promisify(execFile)(process.execPath, args, { env })).stdout;
+}
+
+test('a QEMU that may not be traced takes the stream, and list, status and receipt name the cause', (t) =>
+  withHosts(async (hosts) => {
+    const { a, watch } = hosts;
+    const program = join(folder, 'tracer');
+    execFileSync('g++', ['-o', program, 'test/integration/qemu/tracer.cc']);
+    await start(hosts, LOUD);
+    const isListed = (road: string) => async () => (await a.guests())[0]?.memory === road;
+    await comesTo(isListed('direct'), 'the agent has tried the direct road');
+    const tracer = spawn(program, [String((await a.guests())[0]?.pid)]);
+    t.after(() => tracer.kill('SIGKILL'));
+    const [said] = await once(tracer.stdout, 'data');
+    if (String(said) !== 'traced\n') return t.skip('this user may not trace a QEMU');
+
+    // The limit holds the move while the test reads what the agent says.
+    await a.setMaxBandwidth('b', 10_000);
+    const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
+    const moving = dwcp(hosts, 'a', ...move, 'b');
+    await Promise.race([moving, comesTo(isListed('stream'), 'the move has chosen its road')]);
+    // The fence does not count a traced thread as stopped.
+    tracer.kill('SIGKILL');
+    await once(tracer, 'exit');
+    const [listed] = JSON.parse(await dwcp(hosts, 'a', 'vm', 'list', '--json')) as GuestStatus[];
+    assert.match(`${listed?.memory} ${listed?.memoryReason}`, new RegExp(`^stream ${CAUSE}`));
+    for (const words of [['vm', 'list'], ['status']]) {
+      const line = new RegExp(`^vm moves within QEMU's own stream: ${CAUSE}`, 'm');
+      assert.match(await dwcp(hosts, 'a', ...words), line);
+    }
+    await a.setMaxBandwidth('b', 0);
+    assert.match(await moving, new RegExp(`^memory went within QEMU's stream: ${CAUSE}`, 'm'));
+    assert.match(await moving, /^16384 pages compared, 0 differ$/m);
+    await countsOn(watch, 10);
+
+    assert.match(await dwcp(hosts, 'b', ...move, 'a'), /^memory went by the direct road$/m);
+    await countsOn(watch, 10);
+  }));

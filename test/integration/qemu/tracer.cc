@@ -1,0 +1,18 @@
+// Traces the process in its argument and does nothing else. A process has only one tracer, so the
+// kernel refuses ptrace to everybody else. The line on stdout says whether the tracing began.
+#include <sys/ptrace.h>
+#include <sys/wait.h>
+
+#include <cstdio>
+#include <cstdlib>
+
+int main(int, char** words) {
+  const pid_t pid = std::atoi(words[1]);
+  const bool is_traced = ptrace(PTRACE_SEIZE, pid, nullptr, nullptr) == 0;
+  std::puts(is_traced ? "traced" : "refused");
+  std::fflush(stdout);
+  int status = 0;
+  while (waitpid(pid, &status, __WALL) == pid && WIFSTOPPED(status)) {
+    ptrace(PTRACE_CONT, pid, nullptr, static_cast<long>(WSTOPSIG(status)));
+  }
+}
