@@ -1,8 +1,8 @@
 /**
  * One guest of each kind moves from host to host, and at every move an agent is killed or a connection
  * cut, at a named step. The same guest goes through all of it: an operation lost or doubled anywhere
- * stays visible to the end. A run draws half of the steps: `DWCP_KILLS_SEED` replays one, and
- * `DWCP_KILLS` says how many moves of each guest it has.
+ * stays visible to the end. A run draws half of the steps for the memory guest and a quarter for QEMU.
+ * `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` says how many moves of each guest it has.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,8 +13,8 @@ import { memoryScenarios, qemuScenarios, type Scenario } from './faults/scenario
 
 const seed = Number(process.env['DWCP_KILLS_SEED'] ?? Date.now() % 1_000_000);
 
-function outlives(make: () => Arm, scenarios: readonly Scenario[]): void {
-  const count = Number(process.env['DWCP_KILLS'] ?? Math.ceil(scenarios.length / 2));
+function outlives(make: () => Arm, scenarios: readonly Scenario[], share: number): void {
+  const count = Number(process.env['DWCP_KILLS'] ?? Math.ceil(scenarios.length * share));
   const arm = make();
   const name = `a ${arm.kind} guest outlives ${count} moves that fail, seed ${seed}`;
   test(name, { timeout: 1_200_000 }, async (t) => {
@@ -45,5 +45,5 @@ function nameOf({ action, victim, seenBy, step, isClaimed }: Scenario): string {
 
 test('every step has its turn', () => assert.ok(memoryScenarios.length >= 50));
 
-outlives(memoryArm, memoryScenarios);
-outlives(qemuArm, qemuScenarios);
+outlives(memoryArm, memoryScenarios, 1 / 2);
+outlives(qemuArm, qemuScenarios, 1 / 4);

@@ -1,6 +1,7 @@
 /** The kinds of guest that a fault test moves, each the smallest of its kind. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
@@ -8,6 +9,8 @@ import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
 import type { Census } from './census.ts';
 import { MemoryCensus } from './memory-census.ts';
 import { QemuCensus } from './qemu-census.ts';
+
+const FILLED_BYTES = 16 * 2 ** 20;
 
 export interface Arm {
   readonly kind: 'memory' | 'qemu';
@@ -20,7 +23,7 @@ export interface Arm {
 }
 
 export function memoryArm(): Arm {
-  const options = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
+  const options = { memoryBytes: FILLED_BYTES, dirtyBytesPerSec: 2 ** 20 };
   return {
     kind: 'memory',
     settings: {},
@@ -30,20 +33,24 @@ export function memoryArm(): Arm {
   };
 }
 
-/** Firmware that counts on the serial port, in an emulated machine. */
+/** Firmware that counts on the serial port, in an emulated machine. Its shared RAM takes the direct road. */
 export function qemuArm(): Arm {
   const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
   const { binary, args, env } = JSON.parse(found) as QemuBinary;
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
   const firmware = join(folder, 'counter.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
+  // The noise makes the first round last, because untouched pages are not sent.
+  const noise = join(folder, 'noise.bin');
+  writeFileSync(noise, randomBytes(FILLED_BYTES));
+  const loader = ['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
   const machine = ['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', '64M', '-nodefaults'];
   const memory = ['-object', 'memory-backend-memfd,id=mem0,size=64M,share=on'];
   const devices = ['-display', 'none', '-bios', firmware, '-serial', 'file:@RUN@/serial'];
   return {
     kind: 'qemu',
     settings: { qemu: { binary, args, env } },
-    options: { args: [...machine, ...memory, ...devices] },
+    options: { args: [...machine, ...memory, ...devices, ...loader] },
     census: ({ directory, dataDirs }) => new QemuCensus(directory, dataDirs),
     dispose: () => rmSync(folder, { recursive: true, force: true }),
   };

@@ -339,6 +339,7 @@ function failPointFile(directory: string, node: string): string {
 function assertEnding(ending: Ending, { action, ends, isClaimed, victim }: Scenario): void {
   if (!(ending instanceof DwcpError)) {
     assert.equal(ends, 'destination', 'a receipt says where the guest is');
+    assert.equal(ending.memory, 'direct', describe(ending));
     if (action === 'cutStream') assert.equal(ending.verified, true, 'bit for bit');
     return;
   }

@@ -117,25 +117,5 @@ export const memoryScenarios: readonly Scenario[] = [
   at('destination', 'destination', 'before send resumed', { action: 'cutLink' }),
 ];
 
-/** The same for a guest that is compared before it is fenced, and whose stream QEMU itself writes. */
-export const qemuScenarios: readonly Scenario[] = [
-  at('source', 'source', 'before send prepareRequest'),
-  at('source', 'destination', 'after round'),
-  at('source', 'destination', 'after stopAndCopy'),
-  at('source', 'destination', 'before outgoing.digests'),
-  at('source', 'destination', 'after fence'),
-  at('source', 'source', 'after put fence'),
-  at('source', 'either', 'after send fenced'),
-  at('source', 'destination', 'before release'),
-  at('source', 'destination', 'before remove fence'),
-  at('destination', 'source', 'after prepareIncoming'),
-  at('destination', 'source', 'before load'),
-  at('destination', 'source', 'before send loaded'),
-  at('destination', 'source', 'before put arrival', { isFenced: true }),
-  at('destination', 'source', 'after put arrival', { isFenced: true }),
-  at('destination', 'destination', 'before resume', { isUnknown: true }),
-  at('destination', 'source', 'before resume', { isUnknown: true, isClaimed: true }),
-  at('destination', 'destination', 'after resume', { isUnknown: true }),
-  at('destination', 'destination', 'before remove arrival'),
-  at('destination', 'either', 'before send loaded', { action: 'cutLink' }),
-];
+/** A QEMU on the direct road takes the steps of the memory guest, with the same outcomes. */
+export const qemuScenarios: readonly Scenario[] = memoryScenarios;
