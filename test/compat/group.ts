@@ -38,13 +38,13 @@ export class Group {
   #ports: readonly number[] = [];
 
   /** On data directories that the release wrote, with certificates issued anew by its authority. */
-  static async onSaved(archive: string): Promise<Group> {
+  static async onSaved(archive: string, more: object = {}): Promise<Group> {
     const group = new Group();
     execFileSync('tar', ['-C', group.folder, '-xzf', join(SAVED, archive)]);
     group.#ports = await freePorts(HOSTS.length * PORTS_EACH);
     for (const name of [...HOSTS, 'operator']) await group.dwcp('keys', 'issue', name);
     await group.dwcp('keys', 'crl');
-    for (const host of HOSTS) group.#configure(host);
+    for (const host of HOSTS) group.#configure(host, more);
     return group;
   }
 
@@ -92,14 +92,18 @@ export class Group {
   }
 
   /** An embedded guest that checks itself; resolves when it runs, with its process. */
-  async guest(host: Host, name: string, wanted: GuestOptions = {}): Promise<number> {
+  guest(host: Host, name: string, wanted: GuestOptions = {}): Promise<number> {
+    const plain = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
+    return this.startGuest(host, 'memory', name, { ...plain, ...wanted });
+  }
+
+  async startGuest(host: Host, kind: string, name: string, wanted: object): Promise<number> {
     const admin = this.admin(host);
     try {
-      const plain = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
-      const options = JSON.stringify({ ...plain, ...wanted });
+      const options = JSON.stringify(wanted);
       // A leader may be on its way.
       const { pid } = await until(`${name} starts on ${host}`, () =>
-        admin.ask('StartGuest', { kind: 'memory', name, options_json: options }).catch((error) => {
+        admin.ask('StartGuest', { kind, name, options_json: options }).catch((error) => {
           if (codeOf(error) === 'ERR_DWCP_NO_QUORUM') return null;
           throw error;
         }),
@@ -151,8 +155,8 @@ export class Group {
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** The release's own example, every key of it, with the places of this machine. */
-  #configure(host: Host): void {
+  /** The release's own example, every key of it, with the places of this machine and `more` settings. */
+  #configure(host: Host, more: object): void {
     const text = readFileSync(join(SAVED, 'agent.yaml'), 'utf8');
     const example = parse(text) as Record<string, Record<string, unknown>>;
     const address = (which: Parameters<Group['port']>[1], of: Host = host) =>
@@ -182,6 +186,7 @@ export class Group {
       metrics: { ...example['metrics'], listen: address('metrics') },
       cache: { dir: `cache-${host}`, maxBytes: '64MiB', secretFile: 'content.secret' },
       log: { level: 'error' },
+      ...more,
     };
     writeFileSync(join(this.folder, `${host}.yaml`), stringify(settings));
   }
