@@ -18,9 +18,10 @@ import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
 import { PROFILES, type WanProfile } from '../lab/profiles.ts';
 import { withWan } from '../lab/wan.ts';
+import { writeImage } from '../libvirt/image.ts';
 import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
-import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, writeImage } from './guest.ts';
+import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS } from './guest.ts';
 
 const COMMON = { hot: '256KiB', peers: 'libvirt,tuned', storage: 'local' };
 const DEFAULTS = {
@@ -110,9 +111,9 @@ async function runAll(
     Number(settings.repetitions),
   );
   const writes = accept(whole({ min: 1, max: 10_000 }), 'writes', Number(settings.writes));
-  const [sizeBytes, workBytes] = [parseBytes(settings.disk), parseBytes(settings.hot)];
+  const [diskBytes, workBytes] = [parseBytes(settings.disk), parseBytes(settings.hot)];
   const usedBytes = accept(
-    whole({ min: workBytes, max: sizeBytes }),
+    whole({ min: workBytes, max: diskBytes }),
     'used',
     parseBytes(settings.used),
   );
@@ -124,7 +125,7 @@ async function runAll(
   const guest = await linuxMachine('disk', parseBytes(settings.size), workload.join(' '));
   const checkMs = (1000 * workBytes) / BLOCK_BYTES / writes;
   const [template, folder] = [join(root, 'template.raw'), join(root, 'run')];
-  writeImage(template, { workBytes, usedBytes, sizeBytes });
+  writeImage(template, { workBytes, usedBytes, diskBytes });
   await withWan({ profile }, async ({ addresses, enter }) => {
     for (let turn = 1; turn <= repetitions; turn += 1) {
       for (const [arm, done] of runs) {

@@ -1,13 +1,10 @@
 /** The VM of `bench disk-migration`, and its moves as seen from the source's host. */
-import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
 import type { LinuxGuest } from '../../src/cli/demo/linux-guest.ts';
 import { assert } from '../../src/util/assert.ts';
-import { DwcpError } from '../../src/util/errors.ts';
-import { formatBytes } from '../../src/util/units.ts';
 import type { Wan } from '../lab/wan.ts';
-import { realFiles } from '../wan/guest-content.ts';
 import type { WriteSpan, WriteWatch } from './write-watch.ts';
 
 export type Arm = 'ours' | 'libvirt' | 'tuned';
@@ -37,25 +34,6 @@ export interface DiskMove {
 }
 
 export const MAX_DOWNTIME_MS = 300;
-const BLOCK_BYTES = 4096;
-
-/** Behind the blocks that the guest works on come files of this machine, each from the start of a block. */
-export function writeImage(
-  image: string,
-  { workBytes, usedBytes, sizeBytes }: Record<'workBytes' | 'usedBytes' | 'sizeBytes', number>,
-): void {
-  writeFileSync(image, '');
-  let endBytes = workBytes;
-  for (const file of realFiles(1)) {
-    truncateSync(image, endBytes);
-    appendFileSync(image, readFileSync(file).subarray(0, usedBytes - endBytes));
-    endBytes = Math.ceil(statSync(image).size / BLOCK_BYTES) * BLOCK_BYTES;
-    if (endBytes >= usedBytes) return truncateSync(image, sizeBytes);
-  }
-  throw new DwcpError('ERR_DWCP_USAGE', `this machine has only ${formatBytes(endBytes)} of files`, {
-    hint: 'Ask for less with --set used=SIZE.',
-  });
-}
 
 export function argumentsWith({ guest }: DiskPlan, filename: string): readonly string[] {
   return [...guest.args, ...rawDiskArguments(filename)];

@@ -1,4 +1,4 @@
-/** The raw image of the lab's VM: the blocks that the guest works on, then files of this machine, then a hole. */
+/** The raw image of a benchmark's VM: the blocks that the guest works on, then files of this machine, then a hole. */
 import { randomBytes } from 'node:crypto';
 import { closeSync, ftruncateSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 import { realFiles } from '../wan/guest-content.ts';
