@@ -106,7 +106,7 @@ describe('a case', () => {
   it('goes into a document that names machine and commit', () => {
     const document = benchDocument('planted', []);
     assert.deepEqual(Object.keys(document), ['name', 'commit', 'machine', 'results']);
-    assert.deepEqual(Object.keys(document.machine), ['cpu', 'cores', 'kernel']);
+    assert.deepEqual(Object.keys(document.machine), ['cpu', 'cores', 'kernel', 'caches']);
     assert.ok(document.machine.cores > 0);
     assert.match(document.commit, /^[0-9a-f]{40}(?:-dirty)?$|^unknown$/);
   });
