@@ -1,5 +1,6 @@
 // Runs the test files of dist/test whose path contains an argument, or all files.
 // `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
+// `--shard I/N` runs every N-th of the files, from the I-th on.
 // Tests that need an RDMA guest or libvirt run only when named: `npm run test:rdma`, `npm run test:libvirt`.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -20,6 +21,7 @@ const take = (flag, words = 1) => {
 const name = take('--name', 2);
 const isQuick = take('--quick') !== null;
 const isLong = take('--long') !== null;
+const [shard, shards] = (take('--shard', 2) ?? '1/1').split('/').map(Number);
 const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 const ON_DEMAND = [
   ...['dist/test/rdma/', 'dist/test/rdma-devices/', 'dist/test/lab/rdma/'],
@@ -37,7 +39,8 @@ const files = readdirSync(join(root, 'dist/test'), { recursive: true })
       : wanted.some((part) => path.includes(part)),
   )
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
-  .sort();
+  .sort()
+  .filter((_, index) => index % shards === shard - 1);
 if (files.length === 0) {
   console.error(`no test file matches ${wanted.join(' ')}`);
   process.exit(1);
