@@ -49,6 +49,18 @@ test('of huge pages only the small pages that changed go again', async (t) => {
   assert.equal(second.pendingPages, 0);
 });
 
+test('one bit anywhere in a page of a huge page makes that page go again', async (t) => {
+  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  t.after(() => world.close());
+  const bytes = randomBytes(8 * MIB);
+  world.write(0, bytes);
+  await world.send();
+  // Each page changes two bytes further on than the page before, so every word has its turn.
+  for (let at = 0; at < bytes.length; at += PAGE_BYTES + 2) bytes[at] = (bytes[at] ?? 0) ^ 1;
+  world.write(0, bytes);
+  assert.ok((await world.send()).duplicatePages <= 1);
+});
+
 test('a page of a huge page that returns to its old content goes again, whichever way the new content went', async (t) => {
   const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
   t.after(() => world.close());

@@ -1,6 +1,5 @@
 // Pages of a region: the map says which, zero pages are never bytes, each page is read once.
 #include <algorithm>
-#include <optional>
 
 #include "codec/thread_time.h"
 #include "engine/engine.h"
@@ -106,23 +105,22 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   {
     Engine::Outside outside(link_->engine());
     baselines.reset();
-    std::optional<SentPages::Notes> notes;
-    if (sent != nullptr) notes.emplace(sent.get());
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < raw_pages_max && !map.full()) {
       const uint64_t next = share.After(page);
       if (next < share.end) PrefetchPage(region_->page(next));
       if (IsZeroPage(region_->page(page))) {
-        if (notes) notes->Forget(page);
+        if (sent) sent->Forget(page);
         map.Add(page, true);
         built.zero++;
+      } else if (sent && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
+        // The first page goes in any case, because a chunk is never empty.
+        unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
-        digests[built.whole] = CopyPageWithDigest(copy, region_->page(page));
-        // The first page goes in any case, because a chunk is never empty.
-        const bool goes = !notes || notes->Changed(page, copy) || page == share.first;
-        if (goes) map.Add(page, false);
-        (goes ? built.whole : unchanged)++;
+        digests[built.whole++] = CopyPageWithDigest(copy, region_->page(page));
+        if (sent) sent->Note(page, copy);
+        map.Add(page, false);
       }
       page = next;
     }
