@@ -59,10 +59,13 @@ export function courseResults(course: Course): BenchResult[] {
   if (count === 0) {
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${course.name}: no run was finished by all`);
   }
+  const devices = contenders.findIndex(({ plan }) => plan.type === 'devices');
   const peersOf = (figure: Figure): PeerResult[] =>
-    contenders
-      .slice(1)
-      .map(({ name }, index) => pairwise(name, samples(0, figure), samples(index + 1, figure)));
+    contenders.flatMap(({ name }, index) =>
+      index === 0 || index === devices
+        ? []
+        : [pairwise(name, samples(0, figure), samples(index, figure))],
+    );
   const result = (what: string, unit: string, figure: Figure): BenchResult => ({
     case: `${course.name}, memory not compared: ${what}`,
     unit,
@@ -94,6 +97,10 @@ export function courseResults(course: Course): BenchResult[] {
     result("total with the twin's start and the source's end", 'ms', 'wholeMs'),
     {
       ...result('downtime', 'ms', 'downtimeMs'),
+      floor:
+        devices < 0
+          ? null
+          : { name: "QEMU's devices alone", value: Math.min(...samples(devices, 'downtimeMs')) },
       targets: [
         ...(aims === null ? [] : [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)]),
         ...(downtimeMsMax === undefined ? [] : [atMost('median ms', downtimeMsMax, downtimeMs)]),
