@@ -38,6 +38,8 @@ export type VmLabReport =
 
 /** The most extra rounds that replace rounds with a failure. */
 const MAKE_UP_RUNS_MAX = 2;
+/** A destination that saw the source's QEMU would count its untouched memory as promised, and refuse a large VM. */
+const OWN_PROCESSES = ['unshare', '--pid', '--mount-proc', '--kill-child'];
 
 async function runLab({ vm, folder, hosts, addressA, contenders, repetitions }: VmLabPlan) {
   const { addressB, enterB } = hosts;
@@ -45,7 +47,7 @@ async function runLab({ vm, folder, hosts, addressA, contenders, repetitions }: 
     // QEMU's own migration is not encrypted either.
     settings: { qemu: { ...vm.qemu }, link: { encryption: 'off' } },
     hosts: { a: addressA, b: addressB, c: addressA },
-    prefix: (node) => (node === 'b' ? enterB : []),
+    prefix: (node) => (node === 'b' ? [...enterB, ...(vm.isSparse ? OWN_PROCESSES : [])] : []),
   });
   const stop = () => cluster.stop();
   await cleanedUp(stop, async () => {

@@ -123,14 +123,15 @@ export async function moveByAgents(
       agentBytes = Math.max(agentBytes, ...agents.map(anonymousBytes));
     });
     const totalMs = performance.now() - startedAt;
-    cpu.join(processesWith(serialArgument(folder, name)));
+    const twins = processesWith(serialArgument(folder, name));
+    cpu.join(twins);
     const cpuSeconds = cpu.seconds();
     assert(receipt.memory === road, `it took the road that was planned: ${receipt.memoryReason}`);
     assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
     const moved = await arrived(watch);
     const guest = (await b.guests()).find((each) => each.name === name);
     assert(guest?.state === 'running', `"${name}" runs on b`);
-    process.kill(guest.pid, 'SIGKILL');
+    for (const pid of twins) process.kill(pid, 'SIGKILL');
     await gone(b, name);
     const { wireBytes } = receipt;
     return {
