@@ -19,11 +19,14 @@ const MAX_DOWNTIME_MS = 300;
 const BYTES_PER_SEC = 2 ** 24;
 const NOISE_BYTES = 3 * BYTES_PER_SEC;
 
-/** `stages`: QEMU leaves the stop to dwcp, so that pages of private memory can be staged and compared afterwards. */
+/**
+ * `stages`: QEMU leaves the stop to dwcp, so that pages of private memory can be staged and compared afterwards.
+ * `size`: without KVM, QEMU 7.2 loses writes from its own stream unless its RAM ends within a word of its dirty bitmap.
+ */
 const RELEASES = [
-  { words: ['--suite', 'bookworm'], stages: false },
-  { words: [], stages: true },
-  { words: ['--suite', 'sid'], stages: false },
+  { words: ['--suite', 'bookworm'], stages: false, size: '262152K' },
+  { words: [], stages: true, size: '256M' },
+  { words: ['--suite', 'sid'], stages: false, size: '256M' },
 ];
 const MEMORIES = [
   { memory: 'private', backend: 'memory-backend-ram', road: 'stream' },
@@ -36,13 +39,13 @@ const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin'
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 
-for (const { words, stages } of RELEASES) {
+for (const { words, stages, size } of RELEASES) {
   const found = execFileSync('node', ['scripts/qemu.mjs', ...words], { encoding: 'utf8' });
   const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
   for (const { memory, backend, road } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the stop is within the downtime`, async (t) => {
-        const { receipt, longestGapMs } = await move(qemu, backend, mode);
+        const { receipt, longestGapMs } = await move(qemu, backend, size, mode);
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
         assert.equal(receipt.memory, road, receipt.memoryReason ?? '');
@@ -53,10 +56,10 @@ for (const { words, stages } of RELEASES) {
   }
 }
 
-async function move(qemu: QemuBinary, backend: string, mode: string) {
+async function move(qemu: QemuBinary, backend: string, size: string, mode: string) {
   const args = [
-    ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', '256M', '-nodefaults'],
-    ...['-object', `${backend},id=mem0,size=256M`, '-display', 'none'],
+    ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', size, '-nodefaults'],
+    ...['-object', `${backend},id=mem0,size=${size}`, '-display', 'none'],
     ...['-bios', firmware, '-serial', 'file:@RUN@/serial'],
     ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
   ];
