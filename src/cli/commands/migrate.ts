@@ -145,7 +145,7 @@ function describeReceipt(receipt: MigrationReceipt, options: MigrateCommandOptio
       : `${receipt.comparedPages} pages compared, ${receipt.differentPages} differ`;
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
-    `${receipt.rounds} rounds, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
     ...road(receipt),
     ...fallback(receipt),
     ...survived(receipt),
