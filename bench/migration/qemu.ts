@@ -71,7 +71,8 @@ export async function qemuResults(
         aims: options.quick ? null : loopbackAims(hasHugePages),
         enterA: [],
         addressA: '127.0.0.1',
-        contenders: [...contenders, OURS_STRICT, DEVICES],
+        // A strict comparison reads all of the twin's RAM, and so allocates it.
+        contenders: [...contenders, ...(isSparse ? [] : [OURS_STRICT]), DEVICES],
         hosts: { addressB: '127.0.0.1', enterB: [] },
       });
     const courses: Course[] = [];
