@@ -9,11 +9,11 @@ import { test } from 'node:test';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { Draw } from './faults/draw.ts';
 import { FaultyMoves } from './faults/faulty-moves.ts';
-import { memoryScenarios, qemuScenarios, type Scenario } from './faults/scenarios.ts';
+import { type Scenario, scenarios } from './faults/scenarios.ts';
 
 const seed = Number(process.env['DWCP_KILLS_SEED'] ?? Date.now() % 1_000_000);
 
-function outlives(make: () => Arm, scenarios: readonly Scenario[], share: number): void {
+function outlives(make: () => Arm, share: number): void {
   const count = Number(process.env['DWCP_KILLS'] ?? Math.ceil(scenarios.length * share));
   const arm = make();
   const name = `a ${arm.kind} guest outlives ${count} moves that fail, seed ${seed}`;
@@ -43,7 +43,7 @@ function nameOf({ action, victim, seenBy, step, isClaimed }: Scenario): string {
   return `${action} at the ${victim} ${where}${isClaimed ? ', claimed' : ''}`;
 }
 
-test('every step has its turn', () => assert.ok(memoryScenarios.length >= 50));
+test('every step has its turn', () => assert.ok(scenarios.length >= 50));
 
-outlives(memoryArm, memoryScenarios, 1 / 2);
-outlives(qemuArm, qemuScenarios, 1 / 4);
+outlives(memoryArm, 1 / 2);
+outlives(qemuArm, 1 / 4);

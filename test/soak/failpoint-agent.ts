@@ -14,7 +14,7 @@ import { type Library, loadLibrary } from '../../src/cli/library.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { faultyParts } from '../integration/faults/faulty-parts.ts';
-import { stepsOf } from './steps.ts';
+import { stepsOfMove } from './steps.ts';
 
 interface Flags {
   readonly testFailpoints?: string;
@@ -70,7 +70,7 @@ const program = new Command('failpoint-agent')
   .action((options: { readonly list?: true }, command: Command) => {
     if (options.list !== true) command.help();
     for (const kind of ['memory', 'qemu'] as const) {
-      for (const { side, step } of stepsOf(kind)) console.log(`${kind}  ${side}  ${step}`);
+      for (const { side, step } of stepsOfMove()) console.log(`${kind}  ${side}  ${step}`);
     }
   });
 let flags: Flags = {};

@@ -1,5 +1,5 @@
 /** The steps of a move at which an agent can be made to stop: those at which the kill tests kill. */
-import { memoryScenarios, qemuScenarios } from '../integration/faults/scenarios.ts';
+import { scenarios } from '../integration/faults/scenarios.ts';
 
 export interface Step {
   /** Whose agent reaches it. */
@@ -9,8 +9,7 @@ export interface Step {
   readonly delayMs: number;
 }
 
-export function stepsOf(guest: 'memory' | 'qemu'): readonly Step[] {
-  const scenarios = guest === 'memory' ? memoryScenarios : qemuScenarios;
+export function stepsOfMove(): readonly Step[] {
   const steps = new Map<string, Step>();
   // A kill test may wait for a step of the other side.
   for (const { victim, seenBy: side = victim, step, delayMs } of scenarios) {

@@ -45,7 +45,8 @@ function at(
 /** After the start of the first round, and well before its end at the test's pace. */
 const MID_ROUND = { delayMs: 60 } as const;
 
-export const memoryScenarios: readonly Scenario[] = [
+/** A memory guest and a QEMU on the direct road take the same steps, with the same outcomes. */
+export const scenarios: readonly Scenario[] = [
   // The source dies before `fenced` was sent: it is the source's guest, whatever the other side did. Once it
   // had noted its rounds the next agent goes on with them, as long as it did not note its fence.
   at('source', 'source', 'before send prepareRequest'),
@@ -116,6 +117,3 @@ export const memoryScenarios: readonly Scenario[] = [
   at('destination', 'destination', 'before resume', { action: 'cutLink' }),
   at('destination', 'destination', 'before send resumed', { action: 'cutLink' }),
 ];
-
-/** A QEMU on the direct road takes the steps of the memory guest, with the same outcomes. */
-export const qemuScenarios: readonly Scenario[] = memoryScenarios;
