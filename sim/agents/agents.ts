@@ -205,7 +205,10 @@ export class SimAgents {
         group: strangers.includes(host.name)
           ? { voters: [], join: true }
           : { voters, ...this.#options.group(host) },
-        log: (fields, message) => onLog(host, fields, message),
+        log: (fields, message) => {
+          this.#noteModeChange(host, fields);
+          onLog(host, fields, message);
+        },
       },
       {
         random: randomOf(host),
@@ -240,7 +243,7 @@ export class SimAgents {
         this.#nodes.set(host.name, started.value);
         this.#watch(started.value);
         this.#options.onStarted(host, started.value);
-        this.#watchModes(host, started.value);
+        this.#watchModes(started.value);
       },
     );
   }
@@ -257,20 +260,26 @@ export class SimAgents {
     });
   }
 
-  #watchModes(host: SimHost, { view }: SpawnedNode): void {
+  #watchModes({ view }: SpawnedNode): void {
     view.events$.subscribe((event) => {
       if (event.type !== 'linkMode') return;
-      const { peer, change } = event;
-      const { number, outcome, forced } = change;
+      const { outcome } = event.change;
       const isMoving = [...view.migrations.values()].some(({ phase }) => phase === 'precopy');
       this.world.sometimes(
         'a link switched its mode while pages moved',
         outcome === 'agreed' && isMoving,
       );
       this.world.sometimes('a change of a mode was taken back', outcome === 'rolledBack');
-      if (outcome !== 'inForce' || forced || host.name > peer) return;
-      this.modeChanges.changed(host.name, peer, number, host.clock.nowUs());
     });
+  }
+
+  /** The link logs a change as it happens. The event passes the node's mailbox first, and comes late by a varying time. */
+  #noteModeChange(
+    host: SimHost,
+    { peer, outcome, forced }: Readonly<Record<string, unknown>>,
+  ): void {
+    if (outcome !== 'inForce' || forced !== false || host.name > String(peer)) return;
+    this.modeChanges.changed(host.name, String(peer), host.clock.nowUs());
   }
 
   /** Both ends of a way see the same. */

@@ -381,10 +381,12 @@ export class LinkModes {
     this.#options.report({ mode, policy: this.#policy, change: this.#change }, context);
   }
 
-  #log({ from, to, outcome, reason, problem }: LinkModeChange, context: LinkContext): void {
+  #log(change: LinkModeChange, context: LinkContext): void {
+    const { from, to, outcome, forced, reason, problem } = change;
     const { links, peer } = this.#options;
     const text = problem === null ? reason : `${reason}; ${problem}`;
-    context.effect(() => links.log?.({ peer, from, to, outcome }, `mode of the link: ${text}`));
+    const fields = { peer, from, to, outcome, forced };
+    context.effect(() => links.log?.(fields, `mode of the link: ${text}`));
   }
 }
 
