@@ -132,6 +132,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
   #nextSeq = 1;
   #written = 0;
   #localBytes = 0;
+  #wireBytes = 0;
   #returnEnded = false;
   #isOver = false;
 
@@ -161,6 +162,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     const offer = this.#core.offered(chunk.seq, frameBytes);
     if (offer !== 'new') return offer === 'duplicate' ? offer : null;
     this.#held.set(chunk.seq, chunk);
+    this.#wireBytes += frameBytes;
     this.#flush();
     return 'landed';
   }
@@ -170,7 +172,8 @@ export class ByteReceiving implements Receiving, ByteReceiver {
   }
 
   counters(): ByteCounters {
-    return { localBytes: this.#localBytes, ackedBytes: this.#localBytes, wireBytes: 0 };
+    const localBytes = this.#localBytes;
+    return { localBytes, ackedBytes: localBytes, wireBytes: this.#wireBytes };
   }
 
   close(): void {
