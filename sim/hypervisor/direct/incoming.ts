@@ -64,9 +64,10 @@ export class DirectIncoming implements IncomingGuest {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const digests =
-      this.#landed?.(firstPage, pageCount) ?? this.#arriving.digests(firstPage, pageCount);
-    this.#guests.answer(done, () => succeeded(digests));
+    const digests = attempt(
+      () => this.#landed?.(firstPage, pageCount) ?? this.#arriving.digests(firstPage, pageCount),
+    );
+    this.#guests.answer(done, () => digests);
   }
 
   held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
@@ -83,11 +84,9 @@ export class DirectIncoming implements IncomingGuest {
     this.#twin.resume((resumed) => {
       if (!resumed.ok) return done(resumed);
       this.#guests.host.world.sometimes('a QEMU arrived by the direct road');
-      const kept = attempt(() => {
-        if (this.#options.verify === 'after') this.#landed = this.#arriving.landedDigests();
-        this.#close();
-      });
-      done(kept.ok ? resumed : kept);
+      if (this.#options.verify === 'after') this.#landed = this.#arriving.landedDigests();
+      this.#close();
+      done(resumed);
     });
   }
 

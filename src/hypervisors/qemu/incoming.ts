@@ -17,6 +17,7 @@ import { ReturnPath } from '../../protocols/qemu/return-path.ts';
 import { stagingBytes } from '../../protocols/qemu/staging.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
+import { attempt } from '../page-rounds.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from './carrier.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
@@ -186,7 +187,8 @@ export class QemuIncoming implements IncomingGuest {
       if (this.#saidLoaded && this.#isCompleted) {
         // The RESUME event precedes the answer to `cont`, by a long time on a busy host.
         const continued = this.#guest.insist((qmp) => qmp.ask('cont'));
-        await Promise.race([continued, this.#whenRunning()]);
+        // A stream that breaks now says nothing about the guest, so only the answer may fail the resume.
+        await Promise.race([continued, this.#whenRunning().catch(() => continued)]);
         this.#running = null;
         this.#keepLanded();
         this.#close();
@@ -194,7 +196,9 @@ export class QemuIncoming implements IncomingGuest {
         await this.#runEarly();
         this.#maybeLoaded();
       }
-      this.#guest.settle();
+      // The guest runs. A failed resume would invite an operator to wake the source's copy beside this one.
+      const settled = attempt(() => this.#guest.settle());
+      if (!settled.ok) this.#options.onFailure(settled.error);
       // Switches learn where the guest is now; a guest without a network has nobody to tell.
       this.#qmp.execute('announce-self', ANNOUNCE, () => {});
       return this.#guest;

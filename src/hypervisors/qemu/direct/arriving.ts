@@ -3,6 +3,7 @@ import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { attempt } from '../../page-rounds.ts';
 import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { TwinRam } from './shared-ram.ts';
@@ -65,11 +66,17 @@ export class ArrivingMemory {
     return this.#ram.host.digestPages(this.#ram.region, firstPage, pageCount, null);
   }
 
-  /** A snapshot of the digests of landed pages, for use once the guest runs. The snapshot outlives `close`. */
+  /**
+   * A snapshot of the digests of landed pages, for use once the guest runs. The snapshot outlives `close`. A lost link
+   * has taken the digests along, and only the snapshot's reader gets that error: the guest's arrival must not fail.
+   */
   landedDigests(): LandedDigests {
-    const digests = digestsIn(this.#receiver.digests(0, this.#ram.region.sizeBytes / PAGE_BYTES));
+    const landed = attempt(() =>
+      this.#receiver.digests(0, this.#ram.region.sizeBytes / PAGE_BYTES),
+    );
     return (firstPage, pageCount) => {
-      const block = digests.slice(firstPage, firstPage + pageCount);
+      if (!landed.ok) throw landed.error;
+      const block = digestsIn(landed.value).slice(firstPage, firstPage + pageCount);
       const before = this.#before?.subarray(firstPage);
       const orBefore = (digest: bigint, at: number): bigint =>
         digest === NEVER ? (before?.[at] ?? NEVER) : digest;
