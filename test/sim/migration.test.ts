@@ -4,10 +4,12 @@ import { test } from 'node:test';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { checkDeterminism, simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
+import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import { DwcpError, failed } from '../../src/util/errors.ts';
 import { planted } from './planted.ts';
 
 const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
+const everyGuest = { hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true } as const;
 
 test('clean seeds with every fault of the depth find nothing; VMs moved, and links changed modes meanwhile', () => {
   const seeds = [1, 2, 3, 4];
@@ -44,6 +46,22 @@ test('seeds of campaigns that failed once find nothing any more', () => {
   for (const seed of [703, 1672, 3954, 4052]) {
     assert.equal(simulate(migrationScenario(), { seed }).violation, null, `seed ${seed}`);
   }
+});
+
+test('a destination that restarts gives no move up that its log still holds', () => {
+  const nodes = new Map<string, SpawnedNode>();
+  const givenUp: boolean[] = [];
+  const scenario = migrationScenario({
+    ...everyGuest,
+    onStarted: (host, node) => nodes.set(host.name, node),
+    onLog: (host, { what, migrationId }, message) => {
+      if (what !== 'discarding' || !message.includes('has the abort of this migration')) return;
+      const vms = nodes.get(host.name)?.ownership.list() ?? [];
+      givenUp.push(vms.some(({ migration }) => migration?.migrationId === migrationId));
+    },
+  });
+  for (const seed of [3, 5]) simulate(scenario, { seed });
+  assert.deepEqual(new Set(givenUp), new Set([false]));
 });
 
 test('guests that do not answer when their agent starts are found later', () => {

@@ -20,6 +20,7 @@ import {
 } from '../../protocols/migration/destination.ts';
 import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-log.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
@@ -112,13 +113,24 @@ export class DestinationSession {
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
-        return this.#step(message, context);
+        return this.#applied(message.vm, context);
       case 'claimed':
         // A claim wakes a frozen source. An incoming guest is settled by its own commit.
         return;
       case 'input':
         return this.#step(message.input, context);
     }
+  }
+
+  /**
+   * News waits in the node's mailbox, and may be older than the state that this session began with. An older state
+   * would look like an abort, so news counts only as proof of the prepare.
+   */
+  #applied(news: VmOwnership | null, context: Context): void {
+    const { migrationId, ownership } = this.#options;
+    const isPrepare = news?.migration?.migrationId === migrationId;
+    if (isPrepare) this.#step({ type: 'applied', vm: news }, context);
+    this.#step({ type: 'applied', vm: ownership.get(this.#guestName) }, context);
   }
 
   #cancel(done: Completion<void>, context: Context): void {

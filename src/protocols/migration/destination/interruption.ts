@@ -71,7 +71,7 @@ export function applied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
   if (isPrepared) state.isPrepared = true;
   if (isPrepared || !state.isPrepared || !state.isUndecided) return;
-  // The source is told as well, in case this state is stale and the source has not given up.
+  // The source is told as well, because its replica may lag behind.
   fail(
     state,
     new DwcpError('ERR_DWCP_CANCELLED', 'the log of the group has the abort of this migration'),
