@@ -30,16 +30,17 @@ export class QemuIncoming implements IncomingGuest {
     this.guest = guest;
     this.#options = options;
     this.reference = guest.reference;
-    guest.onEvent((event) => this.#happened(event));
-    this.#stopWatching = guest.process.whenExited(() => {
-      guest.guests.later([50, 30_000], () => this.#died());
-    });
     const { transferId, epoch, link } = options;
     const connectPath = guest.process.incomingPath;
     this.#receiver = link.receiveBytes(
       { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
       (event) => this.#carried(event),
     );
+    // A closed link throws above, and nobody may hear of that twin's end.
+    guest.onEvent((event) => this.#happened(event));
+    this.#stopWatching = guest.process.whenExited(() => {
+      guest.guests.later([50, 30_000], () => this.#died());
+    });
   }
 
   /** A part of the stream has come, or is awaited. No other twin can get that part again. */
