@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { diskWishes } from '../../src/cli/disk-options.ts';
+import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import {
   type CopiedDisk,
   readDiskTerms,
@@ -33,6 +34,7 @@ import {
 } from '../../src/hypervisors/qemu/disks/images/targets.ts';
 import { withImages } from '../../src/hypervisors/qemu/disks/twin-images.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/launch.ts';
+import { droppingCache } from '../../src/hypervisors/qemu/twin/page-cache.ts';
 import { copiedDisk, MIB } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
@@ -205,14 +207,17 @@ describe('the arguments of a twin', () => {
     backingFiles: [],
   };
   const cases = [
-    ['-hda /a -hdb /a.old', '-drive index=0,media=disk,file=/v,,1,format=raw -hdb /a.old'],
+    [
+      '-hda /a -hdb /a.old',
+      '-drive index=0,media=disk,file=/v,,1,file.drop-cache=off,format=raw -hdb /a.old',
+    ],
     [
       '-blockdev {"node-name":"n","read-only":false,"file":{"driver":"file","filename":"/a"}} -device d,drive=n',
-      '-blockdev node-name=n,read-only=off,file.filename=/v,,1,file.driver=host_device -device d,drive=n',
+      '-blockdev node-name=n,read-only=off,file.filename=/v,,1,file.driver=host_device,file.drop-cache=off -device d,drive=n',
     ],
     [
       '-blockdev node-name=b,filename=/b -blockdev file,node-name=f,filename=/a -blockdev node-name=n,file=f,backing=b -device d,drive=n',
-      '-blockdev node-name=f,filename=/v,,1,driver=host_device -blockdev node-name=n,file=f -device d,drive=n',
+      '-blockdev node-name=f,filename=/v,,1,driver=host_device,drop-cache=off -blockdev node-name=n,file=f -device d,drive=n',
     ],
   ] as const;
   for (const [before, after] of cases) {
@@ -224,11 +229,20 @@ describe('the arguments of a twin', () => {
     });
   }
 
+  it('keep the page cache of a copied disk, which the next twin does not inherit', () => {
+    for (const [before] of cases) {
+      const args = withImages({ vm, args: before.split(' ') }, [placed])['args'] as string[];
+      const next = writeCommandLine(readCommandLine(args).map(droppingCache));
+      assert.equal(next.join(' '), args.join(' ').replace(/,(file\.)?drop-cache=off/, ''));
+      assert.notDeepEqual(next, args);
+    }
+  });
+
   it('limit a larger device at the format node alone', () => {
     const before =
       '-blockdev file,node-name=f,filename=/a -blockdev raw,node-name=n,file=f -device d,drive=n';
     const after =
-      '-blockdev node-name=f,filename=/v,,1,driver=host_device -blockdev driver=raw,node-name=n,file=f,size=512 -device d,drive=n';
+      '-blockdev node-name=f,filename=/v,,1,driver=host_device,drop-cache=off -blockdev driver=raw,node-name=n,file=f,size=512 -device d,drive=n';
     const { args } = withImages({ vm, args: before.split(' ') }, [{ ...placed, limitBytes: 512 }]);
     assert.deepEqual(args, after.split(' '));
   });

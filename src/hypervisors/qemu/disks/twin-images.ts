@@ -11,6 +11,7 @@ import { asDefinition, type DriveDefinition } from '../definition.ts';
 import { checkWords } from '../launch-arguments.ts';
 import { nodeSettings, withoutUnusedNodes } from '../twin/block-nodes.ts';
 import { driveSettings } from '../twin/drive-names.ts';
+import { DROP_CACHE } from '../twin/page-cache.ts';
 
 export interface PlacedImage {
   readonly sourceFile: string;
@@ -78,9 +79,12 @@ function fileKeyOf(settings: Settings): string {
 
 function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings {
   const key = fileKeyOf(settings);
-  const driverKey = key === 'filename' ? 'driver' : 'file.driver';
+  const node = key === 'filename' ? '' : 'file.';
+  const driverKey = `${node}driver`;
   // Under `file` alone QEMU finds the driver by itself.
   const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
   const driver = isDevice ? 'host_device' : 'file';
-  return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null });
+  // This host wrote the image, so its page cache is current. Dropping that cache takes `cont` 0.2 s per GiB.
+  const cache = { [`${node}${DROP_CACHE}`]: 'off' };
+  return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null, ...cache });
 }

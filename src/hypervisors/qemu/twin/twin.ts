@@ -16,6 +16,7 @@ import { devicePaths } from './device-paths.ts';
 import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
 import { type Network, networkOption } from './networks.ts';
+import { droppingCache } from './page-cache.ts';
 import {
   deviceOption,
   inOrder,
@@ -41,7 +42,7 @@ export async function twinArguments(parts: TwinParts): Promise<string[]> {
   const { qmp, vm, words, folder } = parts;
   const plugged: DeviceDefinition[] = [];
   for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
-  const typed = readCommandLine(words);
+  const typed = readCommandLine(words).map(droppingCache);
   const left = withoutUnplugged(typed, vm, plugged);
   const began = left.length < typed.length ? await withPlaces(qmp, left, vm) : left;
   const added: PluggedDevice[] = [];
