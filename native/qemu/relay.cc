@@ -1,7 +1,9 @@
 #include "qemu/relay.h"
 
 #include <errno.h>
+#include <linux/sockios.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -14,6 +16,11 @@ void Peer::Close() {
   fd_ = -1;
   queue_.clear();
   written_ = 0;
+}
+
+bool Peer::IsAllRead() const {
+  int unread = 0;
+  return queued_bytes() == 0 && (ioctl(fd_, SIOCOUTQ, &unread) < 0 || unread == 0);
 }
 
 void Peer::Write(const uint8_t* bytes, size_t count) {

@@ -31,6 +31,8 @@ class Peer {
   void Close();
   size_t queued_bytes() const { return queue_.size() - written_; }
   bool full() const { return queued_bytes() >= kQueuedBytesMax; }
+  // The other side has read every byte, also those in the kernel's buffer.
+  bool IsAllRead() const;
   void Write(const uint8_t* bytes, size_t count);
   std::vector<uint8_t>& queue() { return queue_; }
   // Ends our direction once all was written.

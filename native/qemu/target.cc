@@ -80,7 +80,7 @@ TargetCounters Target::counters() {
   std::lock_guard<std::mutex> lock(mutex_);
   TargetCounters counters = counters_;
   counters.queued_pages = due_.page_count();
-  counters.queued_zero_pages = due_.zero_count();
+  counters.queued_zero_pages = due_.zero_count() + unread_zeros_;
   return counters;
 }
 
@@ -99,6 +99,7 @@ bool Target::MayReadControl() {
 void Target::Prepare(std::vector<pollfd>* wanted) {
   TakeFresh();
   AwaitPages();
+  AwaitZeros();
   Generate();
   if (qemu_.open() && !qemu_.Flush()) {
     const bool may_be_replaced = MayBeReplaced();
@@ -122,6 +123,10 @@ void Target::Prepare(std::vector<pollfd>* wanted) {
     if (qemu_.queued_bytes() > 0 || HasMore()) events |= POLLOUT;
     if (events != 0) wanted->push_back({qemu_.fd(), events, 0});
   }
+}
+
+int Target::WaitMs() const {
+  return awaits_pages_ || awaits_feeding_ || unread_zeros_ > 0 ? 1 : -1;
 }
 
 void Target::Turn(const std::vector<pollfd>& ready) {
@@ -212,6 +217,13 @@ void Target::AwaitPages() {
   Emit("ramEnded");
 }
 
+void Target::AwaitZeros() {
+  if (unread_zeros_ == 0 || !qemu_.IsAllRead()) return;
+  std::lock_guard<std::mutex> lock(mutex_);
+  unread_zeros_ = 0;
+  if (!is_last_ && due_.empty()) Emit("fed");
+}
+
 // Generates QEMU's next piece of input once QEMU has taken the previous piece.
 void Target::Generate() {
   awaits_feeding_ = false;
@@ -228,10 +240,11 @@ void Target::Generate() {
       is_last = is_last_;
       if (is_last && due_.empty()) are_fed = awaited_.AreFed(*staging_, ram_.written(), &due_);
       part = due_.Take();
+      unread_zeros_ = part.zeros.size();
     }
     if (!part.empty()) {
       WriteRam(part);
-      if (!is_last && !HasMore()) Emit("fed");
+      if (!is_last && unread_zeros_ == 0 && !HasMore()) Emit("fed");
       continue;
     }
     awaits_feeding_ = !are_fed;
@@ -246,7 +259,7 @@ void Target::Generate() {
 
 // Only bytes that will be written count, because polling an idle socket for writing would spin.
 bool Target::HasMore() {
-  if (mode_ == Mode::kFailed || mode_ == Mode::kPassThrough) return false;
+  if (mode_ == Mode::kFailed || mode_ == Mode::kPassThrough || unread_zeros_ > 0) return false;
   if (!later_.empty()) return true;
   std::lock_guard<std::mutex> lock(mutex_);
   if (mode_ == Mode::kAwaitFinish) return is_last_ && !awaits_feeding_;
@@ -254,7 +267,7 @@ bool Target::HasMore() {
 }
 
 void Target::WriteRam(const RamPart& part) {
-  if (busy_since_us_ == 0) busy_since_us_ = NowUs();
+  if (busy_since_us_ == 0 && !part.pages.empty()) busy_since_us_ = NowUs();
   const Written written = ram_.Write(part, &qemu_.queue());
   std::lock_guard<std::mutex> lock(mutex_);
   counters_.fed_pages += written.pages;
@@ -283,6 +296,7 @@ void Target::Forget() {
     std::lock_guard<std::mutex> lock(mutex_);
     lost_ = true;
     due_.Clear();
+    unread_zeros_ = 0;
     ram_.BeginAnew();
   }
   later_.clear();

@@ -48,13 +48,14 @@ class Target final : public Relay {
   enum class Mode { kUndecided, kPassThrough, kControl, kAwaitFinish, kDevices, kFailed };
 
   void Prepare(std::vector<pollfd>* wanted) override;
-  int WaitMs() const override { return awaits_pages_ || awaits_feeding_ ? 1 : -1; }
+  int WaitMs() const override;
   void Turn(const std::vector<pollfd>& ready) override;
   void ReadControl();
   bool ReadFrame();
   void TakeLayout(const uint8_t* bytes, size_t count);
   void AwaitPages();
   bool MayReadControl();
+  void AwaitZeros();
   void Generate();
   bool HasMore();
   void WriteRam(const RamPart& part);
@@ -87,6 +88,9 @@ class Target final : public Relay {
   std::mutex mutex_;  // guards the fields below
   DuePages due_;
   TargetCounters counters_;
+  // Zeros that were written and not read yet. A socket's buffer holds 20,000 zeros, which may be
+  // 0.2 s of QEMU's work, so nothing follows until they are read.
+  uint64_t unread_zeros_ = 0;
   bool is_last_ = false;  // no RAM follows the due pages
   bool lost_ = false;     // nobody takes pages now
   int fresh_fd_ = -1;

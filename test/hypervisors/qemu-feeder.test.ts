@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -6,6 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
+import { ReturnFrames } from '../../src/protocols/qemu/return-frames.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 test('a link that is gone when the twin is ready leaves no thread and no socket behind', async (t) => {
@@ -87,4 +89,44 @@ test('what QEMU says before its stream is known waits, and then goes in the form
   source.write('QEVM, as a migration begins that passes as it is');
   await hasSaid;
   assert.deepEqual(said, Uint8Array.of(0, 2, 0, 4, 0, 0, 0, 1));
+});
+
+test('zeros count as work until QEMU has read them, though its socket has room for all', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-feeder-'));
+  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  const qemuPath = join(folder, 'in');
+  const qemu = createServer({ pauseOnConnect: true }).listen(qemuPath);
+  t.after(() => qemu.close());
+  const connected = once(qemu, 'connection');
+  const [frames, reports] = [new ReturnFrames(), new EventEmitter()];
+  const incoming = {
+    link: {
+      receivePages: () => ({ takeLanded: () => {}, close: () => {} }),
+      receiveBytes: () => ({ close: () => {} }),
+    },
+    transferId: 7,
+    description: { memoryBytes: 4096 * 4096 },
+    onReturn: (bytes: Uint8Array) => {
+      for (const frame of frames.push(bytes)) {
+        if (frame.type === 'report') reports.emit('unfed', frame.report.unfedPages);
+      }
+    },
+  } as unknown as IncomingOptions;
+  const feeder = new QemuFeeder({ incoming, qemuPath, onEvent: () => {}, onLost: () => {} });
+  t.after(() => feeder.close());
+  const [near] = await connected;
+  t.after(() => near.destroy());
+
+  // Frames of `native/qemu/control_stream.h`: a RAM block of 4,096 pages, and the end of a round.
+  const layout = [1, 0, 0, 0, 18, ...[0, 0, 0, 2], ...[0, 0, 0, 1], 1, 65, 0, 0, 0, 0, 1, 0, 0, 0];
+  const round = Uint8Array.of(3, 0, 0, 0, 0);
+  const source = connect(`${qemuPath}.c`);
+  t.after(() => source.destroy());
+  source.write(Uint8Array.of(...layout));
+  for (let turn = 0; turn < 3; turn += 1) {
+    source.write(round);
+    assert.deepEqual(await once(reports, 'unfed'), [4096]);
+  }
+  near.resume();
+  assert.deepEqual(await once(reports, 'unfed'), [0]);
 });

@@ -30,8 +30,11 @@ void DuePages::Add(uint32_t page) {
 RamPart DuePages::Take() {
   RamPart part;
   // To find that there is none takes a look at the whole set.
-  if (zero_count_ > 0) Move(&zeros_, &next_zero_, kSectionZeroPages, &part.zeros);
-  if (page_count_ > 0) Move(&pages_, &next_page_, kSectionPages, &part.pages);
+  if (zero_count_ > 0) {
+    Move(&zeros_, &next_zero_, kSectionZeroPages, &part.zeros);
+  } else if (page_count_ > 0) {
+    Move(&pages_, &next_page_, kSectionPages, &part.pages);
+  }
   page_count_ -= part.pages.size();
   zero_count_ -= part.zeros.size();
   return part;

@@ -26,6 +26,7 @@ class DuePages {
   bool empty() const { return page_count_ + zero_count_ == 0; }
   uint64_t page_count() const { return page_count_; }
   uint64_t zero_count() const { return zero_count_; }
+  // Zeros go first and alone, so that their time does not spoil the measured rate of pages.
   RamPart Take();
   void Clear();
 

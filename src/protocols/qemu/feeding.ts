@@ -15,9 +15,6 @@ export interface PagesToFeed {
   readonly zeros: PageSet;
 }
 
-/** Zero pages that cost QEMU as much as one full page: each is 9 bytes and a check for zeros. */
-const ZEROS_PER_PAGE = 64;
-
 export class Feeding {
   /** Pages that never landed. Once a round has ended they are known to be zeros. */
   readonly #absent: PageSet;
@@ -84,10 +81,10 @@ export class Feeding {
     this.#isLost = false;
   }
 
-  /** The work left for QEMU, in full pages. Zero pages count by their weight. */
+  /** The work left for QEMU. A zero page counts in full: QEMU reads the page, and shared RAM allocates it then. */
   unfedPages(): number {
     const pages = this.#still.size() + this.#recent.size() + this.#fresh.size();
-    return pages + (this.#zeros === 'given' ? 0 : weightOfZeros(this.#absent.size()));
+    return pages + (this.#zeros === 'given' ? 0 : this.#absent.size());
   }
 
   #zerosAreKnown(): void {
@@ -101,8 +98,4 @@ export class Feeding {
     this.#still.clear();
     return { pages: this.#given, zeros };
   }
-}
-
-export function weightOfZeros(pages: number): number {
-  return Math.ceil(pages / ZEROS_PER_PAGE);
 }

@@ -84,7 +84,7 @@ test('while QEMU takes what it was given, it is given nothing more, and nothing 
   const { feeding } = model;
   model.land(2, 5);
   for (let round = 0; round < 3; round += 1) assert.equal(feeding.roundEnded(true), null);
-  assert.equal(feeding.unfedPages(), 2, 'a page, and all the zeros as one');
+  assert.equal(feeding.unfedPages(), PAGES, 'a zero page is as much work as another');
   assert.deepEqual(model.take(feeding.roundEnded(false)), { pages: [2], zeros: [0, 1, 3, 4, 5] });
   model.assertWhole();
 });
@@ -117,7 +117,7 @@ test('while there is no QEMU nothing is given, and the next one gets everything'
   feeding.roundEnded(false);
   assert.deepEqual(model.take(feeding.roundEnded(false)).pages, [2]);
   model.lost(true);
-  assert.equal(feeding.unfedPages(), 2, 'a page, and all the zeros as one');
+  assert.equal(feeding.unfedPages(), PAGES, 'a zero page is as much work as another');
   assert.equal(feeding.roundEnded(false), null);
   assert.deepEqual(model.take(feeding.ramEnded()), { pages: [2], zeros: [0, 1, 3, 4, 5] });
 });

@@ -15,7 +15,7 @@ import {
 } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
-import { Feeding, type PagesToFeed, weightOfZeros } from '../../../protocols/qemu/feeding.ts';
+import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -231,7 +231,7 @@ export class QemuFeeder {
     this.#options.incoming.onReturn(
       encodeReport({
         round: this.#rounds,
-        unfedPages: feeding.unfedPages() + queuedPages + weightOfZeros(queuedZeroPages),
+        unfedPages: feeding.unfedPages() + queuedPages + queuedZeroPages,
         loadBytesPerSec: busyUs > 0 ? (fedPages * PAGE_BYTES * 1e6) / busyUs : 0,
       }),
     );

@@ -58,7 +58,8 @@ const LOAD_SHARE = 0.5;
 const FEED_PAUSE_MS = 50;
 /** The round ends anyway after this many passes that do not shrink the twin's backlog. */
 const FEED_PASSES_MAX = 10;
-const PROGRESS_SHARE = 0.95;
+/** The least gain of a pass that counts. No share serves, because a large backlog shrinks by a tiny share per pass. */
+const FEED_GAIN_MS = 5;
 
 export function openQemuOutgoing(
   guest: QemuGuest,
@@ -396,7 +397,7 @@ class QemuOutgoing implements OutgoingMigration {
   /** Extends the round by a delayed pass, so that the twin can catch up. False once extra passes stop helping. */
   #goesOn(round: Round): boolean {
     const loadMs = this.#carrier.loadMs();
-    const vainPasses = loadMs < round.leastLoadMs * PROGRESS_SHARE ? 0 : round.vainPasses + 1;
+    const vainPasses = loadMs < round.leastLoadMs - FEED_GAIN_MS ? 0 : round.vainPasses + 1;
     if (vainPasses > FEED_PASSES_MAX) return false;
     const leastLoadMs = Math.min(loadMs, round.leastLoadMs);
     this.#round = { ...round, endsAtPass: this.#pass + 1, vainPasses, leastLoadMs };
