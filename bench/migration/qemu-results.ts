@@ -100,7 +100,7 @@ export function courseResults(course: Course): BenchResult[] {
       floor:
         devices < 0
           ? null
-          : { name: "QEMU's devices alone", value: Math.min(...samples(devices, 'downtimeMs')) },
+          : { name: "QEMU's devices alone", value: median(samples(devices, 'downtimeMs')) },
       targets: [
         ...(aims === null ? [] : [atMost(`ms over ${bestName}`, DOWNTIME_OVER_MS_MAX, over)]),
         ...(downtimeMsMax === undefined ? [] : [atMost('median ms', downtimeMsMax, downtimeMs)]),
