@@ -71,8 +71,7 @@ export async function qemuResults(
         aims: options.quick ? null : loopbackAims(hasHugePages),
         enterA: [],
         addressA: '127.0.0.1',
-        // A strict comparison reads all of the twin's RAM, and so allocates it.
-        contenders: [...contenders, ...(isSparse ? [] : [OURS_STRICT]), DEVICES],
+        contenders: [...contenders, OURS_STRICT, DEVICES],
         hosts: { addressB: '127.0.0.1', enterB: [] },
       });
     const courses: Course[] = [];

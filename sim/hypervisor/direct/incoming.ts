@@ -41,7 +41,7 @@ export class DirectIncoming implements IncomingGuest {
     this.#twin = this.#startTwin();
     const host = simPageHost(guests, this.#twin.guest.process);
     this.#arriving = new ArrivingMemory(
-      { host, holes: ram.holes(), region: new SimRegion(ram) },
+      { host, holes: () => ram.holes(), region: new SimRegion(ram) },
       options,
     );
     const isEmpty = this.#arriving.wasEmpty;

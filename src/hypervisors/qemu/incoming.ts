@@ -62,6 +62,7 @@ export class QemuIncoming implements IncomingGuest {
   readonly keepsPages: boolean;
   #guest: QemuGuest;
   #qmp: Qmp;
+  #files: readonly RamFile[];
   readonly #waitAgain: () => Promise<WaitingQemu>;
   readonly #options: IncomingOptions;
   readonly #feeder: QemuFeeder | null;
@@ -92,14 +93,15 @@ export class QemuIncoming implements IncomingGuest {
     const { guest, qmp, qemuPath } = waiting;
     this.#guest = guest;
     this.#qmp = qmp;
+    this.#files = waiting.ram ?? [];
     this.#waitAgain = waitAgain;
     this.#options = options;
     this.#ram = ram;
     this.#listen(guest);
     const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
     const onLost = (): void => this.#died();
-    const { ram: files } = waiting;
-    this.#arriving = files === null ? null : new ArrivingMemory(twinRam(files), options);
+    const files = (): readonly RamFile[] => this.#files;
+    this.#arriving = waiting.ram === null ? null : new ArrivingMemory(twinRam(files), options);
     this.keepsPages = this.#arriving !== null && ram.isKept;
     this.#keptDisks = KeptDisks.offer(options);
     this.endpoint = {
@@ -357,9 +359,10 @@ export class QemuIncoming implements IncomingGuest {
       if (this.#replacements === most) return this.#failed(error);
       this.#replacements += 1;
       try {
-        const { guest, qmp, qemuPath } = await this.#waitAgain();
+        const { guest, qmp, qemuPath, ram } = await this.#waitAgain();
         this.#guest = guest;
         this.#qmp = qmp;
+        this.#files = ram ?? [];
         if (this.#isOver) return;
         // Devices that left the source during the start went to the dead twin.
         if (this.#arriving !== null && !this.#isRepeatable) return this.#failed(death);

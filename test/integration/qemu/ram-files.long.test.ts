@@ -67,6 +67,13 @@ test('two NUMA nodes move directly, and each is allocated ahead at the destinati
     assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
   }));
 
+test('a strict comparison leaves the holes of a sparse guest alone', () =>
+  withHosts(async (hosts) => {
+    await start(hosts, LOUD);
+    const filled = filledBytes(await arrives(hosts));
+    assert.ok(filled >= 16 * MIB && filled < 32 * MIB, `${filled} bytes of 64 MiB are allocated`);
+  }));
+
 test(
   'a guest on huge pages moves directly, onto huge pages',
   { skip: !hasPool && 'this host has no 64 free huge pages of 2 MiB' },

@@ -1,5 +1,6 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { PageSet } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -20,15 +21,19 @@ export class ArrivingMemory {
   readonly #receiver: PageReceiver;
   /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
   #before: BigUint64Array | null = null;
+  /** The holes before anything landed, and after the twin has loaded. A read of a hole would allocate its page. */
+  readonly #firstHoles: PageSet;
+  #lastHoles: PageSet | null = null;
   #isClosed = false;
 
   /** Closes the region in the end, also after a throw. */
   constructor(ram: TwinRam, options: IncomingOptions) {
     const { link, transferId, epoch, onFailure } = options;
-    const { holes, region } = ram;
+    const { region } = ram;
     this.#ram = ram;
-    this.wasEmpty = holes.size() === holes.pageCount;
     try {
+      this.#firstHoles = ram.holes();
+      this.wasEmpty = this.#firstHoles.size() === this.#firstHoles.pageCount;
       this.#receiver = link.receivePages(
         { transferId: pagesTransferId(transferId), epoch, region, isDirect: true },
         (event) => {
@@ -43,7 +48,8 @@ export class ArrivingMemory {
 
   /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
   held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
-    const { host, region, holes } = this.#ram;
+    const { host, region } = this.#ram;
+    const holes = this.#firstHoles;
     this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
     this.#before.set(digestsIn(host.digestPages(region, firstPage, pageCount, holes)), firstPage);
     return host.hashPages({ region, firstPage, key, holes }, pageCount);
@@ -61,9 +67,10 @@ export class ArrivingMemory {
     });
   }
 
-  /** Digests of the RAM itself, valid only until the guest runs. */
+  /** Digests of the RAM itself, valid once the twin has loaded and until the guest runs. */
   digests(firstPage: number, pageCount: number): Uint8Array {
-    return this.#ram.host.digestPages(this.#ram.region, firstPage, pageCount, null);
+    this.#lastHoles ??= this.#ram.holes();
+    return this.#ram.host.digestPages(this.#ram.region, firstPage, pageCount, this.#lastHoles);
   }
 
   /**

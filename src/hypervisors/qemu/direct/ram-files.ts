@@ -127,8 +127,9 @@ export function holesOf(files: readonly RamFile[]): PageSet {
   });
 }
 
-export function twinRam(files: readonly RamFile[]): TwinRam {
-  return { host: nativePageHost, holes: holesOf(files), region: mapRam(files) };
+/** `files` is asked each time, because a file's path ends with the twin that had the file. */
+export function twinRam(files: () => readonly RamFile[]): TwinRam {
+  return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
 }
 
 interface OpenFile {

@@ -12,8 +12,8 @@ export interface RamRegion extends Region {
 /** The RAM of a twin, mapped into the agent. */
 export interface TwinRam {
   readonly host: PageHost;
-  /** The pages that were untouched before anything landed. */
-  readonly holes: PageSet;
+  /** Lists the pages that nobody has touched so far. */
+  readonly holes: () => PageSet;
   readonly region: RamRegion;
 }
 
