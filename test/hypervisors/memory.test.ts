@@ -4,11 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory-guest.ts';
 import { allThreadsStopped, freeze, isAlive } from '../../src/hypervisors/process-fence.ts';
 import type { Guest, OutgoingMigration, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
-import type { Completion } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
 const MEMORY_BYTES = 32 * 2 ** 20;
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-memory-'));
@@ -124,4 +125,23 @@ test('orphans are found and removed, except those that are still wanted', async 
   assert.ok(isAlive(kept.reference));
   assert.ok(!isAlive(orphan.reference));
   await ask<void>((done) => kept.kill(done));
+});
+
+test('a starved guest is awaited, and is told to resume only once', async () => {
+  const late = failed(new DwcpError('ERR_DWCP_TIMEOUT', 'no answer'));
+  const answers = [late, late, succeeded(true)];
+  const asked: string[] = [];
+  const answer = (what: string, done: (outcome: unknown) => void): void => {
+    asked.push(what);
+    done(answers.shift());
+  };
+  const guest = new MemoryGuest({
+    reference: {},
+    onGone: () => {},
+    thaw: () => {},
+    command: answer,
+    isRunning: (done: () => void) => answer('describe', done),
+  } as never);
+  await ask<void>((done) => guest.unfence(done));
+  assert.deepEqual(asked, ['resume', 'describe', 'describe']);
 });

@@ -323,12 +323,16 @@ export class DestinationSession {
       const incoming = prepared(this.#incoming);
       return context.effect(() => incoming.resume(done));
     }
-    context.effect(() =>
-      left.state((state) => {
-        if (state.ok && state.value === 'running') return done(succeeded(left));
-        left.unfence((outcome) => done(outcome.ok ? succeeded(left) : failed(outcome.error)));
-      }),
-    );
+    const unlessRunning = (otherwise: () => void): void =>
+      left.state((state) =>
+        state.ok && state.value === 'running' ? done(succeeded(left)) : otherwise(),
+      );
+    // A failure may come after the guest's start, such as a full disk for its records.
+    const wake = (): void =>
+      left.unfence((woken) =>
+        woken.ok ? done(succeeded(left)) : unlessRunning(() => done(woken)),
+      );
+    context.effect(() => unlessRunning(wake));
   }
 
   /** Precondition: the commit is applied. A kind of guest without `arriveHeld` is resumed. */

@@ -72,9 +72,16 @@ export class MemoryGuest implements Guest {
     this.#answer(done, undefined);
   }
 
+  /** A time-out is no refusal: a starved guest reads the command later, and runs. */
   unfence(done: Completion<void>): void {
+    const answered: Completion<unknown> = (outcome) => {
+      if (outcome.ok) return done(succeeded(undefined));
+      // Answers come in order, so the answer to any later question proves the resume.
+      if (outcome.error.code === 'ERR_DWCP_TIMEOUT') return this.#process.isRunning(answered);
+      done(outcome);
+    };
     this.#process.thaw();
-    this.#process.command('resume', done);
+    this.#process.command('resume', answered);
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {

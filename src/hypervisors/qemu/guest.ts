@@ -15,6 +15,7 @@ import type {
 } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { complete, promised } from '../../util/promised.ts';
+import { attempt } from '../page-rounds.ts';
 import * as fence from '../process-fence.ts';
 import { asDefinition, differenceBetween } from './definition.ts';
 import { findRam, sizeOfAll } from './direct/ram-files.ts';
@@ -42,7 +43,7 @@ import {
   releaseRunDirectory,
   removeRunDirectory,
 } from './run-directory.ts';
-import { giveBack, noteStanding } from './standing.ts';
+import { giveBack, noteStanding, readStanding } from './standing.ts';
 import { readNetworks, tapLinks } from './twin/networks.ts';
 import { twinArguments } from './twin/twin.ts';
 
@@ -80,6 +81,8 @@ export class QemuGuest implements Guest {
   #isKilled = false;
   #isDetached = false;
   #hasExited = false;
+  /** A full disk or an agent's death may keep a guest that runs from being settled. A later look makes up for that. */
+  #isUnsettled: boolean;
 
   constructor(parts: QemuGuestParts) {
     const { reference, record, runDirectory, qmp, directUnderKvm = false } = parts;
@@ -88,6 +91,7 @@ export class QemuGuest implements Guest {
     this.runDirectory = runDirectory;
     this.#record = record;
     this.#directUnderKvm = directUnderKvm;
+    this.#isUnsettled = readStanding(runDirectory) === 'stopped';
     qmp?.subscribe(this.#listener);
     this.#qmp = qmp === null ? null : Promise.resolve(qmp);
     this.description = {
@@ -177,7 +181,9 @@ export class QemuGuest implements Guest {
       if (!fence.isAlive(this.reference)) throw this.#exited();
       if (fence.allThreadsStopped(this.reference)) return 'fenced';
       if (this.memory === null) await this.#lookAtMemory();
-      return (await isRunning(await this.qmp())) ? 'running' : 'paused';
+      if (!(await isRunning(await this.qmp()))) return 'paused';
+      if (this.#isUnsettled) attempt(() => this.settle());
+      return 'running';
     }, done);
   }
 
@@ -247,10 +253,12 @@ export class QemuGuest implements Guest {
 
   /** Records that the guest lives here. dwcp will not undo a later pause or shutdown. */
   settle(): void {
+    this.#isUnsettled = true;
     noteStanding(this.runDirectory, 'own');
     const { name, pid } = this.reference;
     new ImageRecords(dataDirectoryOf(this.runDirectory)).settle(name, filesOpenIn(pid) ?? []);
     placeMonitors(this.#record.monitors ?? [], this.runDirectory);
+    this.#isUnsettled = false;
   }
 
   /** Discs are changed and snapshots taken at any time. QEMU forbids plugging only while its own stream runs. */
@@ -273,6 +281,8 @@ export class QemuGuest implements Guest {
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
+    // The move notes the standing from here on.
+    this.#isUnsettled = false;
     complete(() => openOutgoing(this, options), done);
   }
 

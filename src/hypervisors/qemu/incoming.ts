@@ -222,7 +222,7 @@ export class QemuIncoming implements IncomingGuest {
     // A rejection before the `await` below must not count as unhandled.
     isRunning.catch(() => {});
     this.#isEarly = true;
-    await this.#qmp.ask('cont');
+    await this.#guest.insist((qmp) => qmp.ask('cont'));
     const withheld = this.#returnPath.letGo();
     if (withheld.byteLength > 0) this.#options.onReturn(withheld);
     await isRunning;

@@ -30,7 +30,7 @@ export function noteStanding(runDirectory: string, standing: Standing): void {
 }
 
 /** Earlier releases noted nothing, and woke every guest. */
-function readStanding(runDirectory: string): Standing {
+export function readStanding(runDirectory: string): Standing {
   try {
     const text = readFileSync(join(runDirectory, NOTE), 'utf8');
     return text === 'own' || text === 'moving' ? text : 'stopped';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
@@ -141,3 +141,15 @@ for (const { road, mode } of WAYS) {
   test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh twin`, () =>
     withHosts((hosts) => sourceDies(hosts, road), mode, AGENT_BACK_WITHIN_MS));
 }
+
+test("a guest whose agent died right after its start is its operator's to pause", () =>
+  withHosts(async (hosts) => {
+    const { cluster } = hosts;
+    await start(hosts, NOISY);
+    await cluster.crash('a');
+    const [folder = ''] = qemuFolders(cluster, 0);
+    const standing = join(cluster.dataDirs[0] ?? '', 'qemu-guests', folder, 'standing');
+    writeFileSync(standing, 'stopped');
+    await cluster.restart('a');
+    await comesTo(() => readFileSync(standing, 'utf8') === 'own', 'the agent settles the guest');
+  }));
