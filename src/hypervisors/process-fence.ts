@@ -54,14 +54,31 @@ export function allThreadsStopped(identity: ProcessIdentity): boolean {
   }
 }
 
-/** SIGSTOP; done when every thread is seen stopped. */
+/** SIGSTOP; done when every thread is seen stopped. A traced process is refused, because its tracer may wake it. */
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
+  const tracer = tracerOf(identity.pid);
+  if (tracer !== null) {
+    const what = `process ${identity.pid} cannot be stopped for good: process ${tracer} traces it`;
+    const hint = 'End that debugger or strace, and move the VM again.';
+    setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }))));
+    return;
+  }
   signal(identity, 'SIGSTOP');
   pollUntil(
     { holds: () => allThreadsStopped(identity), isPossible: () => isAlive(identity) },
     { timeoutMs: STOP_TIMEOUT_MS, complaint: `process ${identity.pid} did not stop` },
     done,
   );
+}
+
+function tracerOf(pid: number): string | null {
+  try {
+    return (
+      /^TracerPid:\s+([1-9]\d*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? null
+    );
+  } catch {
+    return null;
+  }
 }
 
 /** SIGCONT. False when the process is gone. */

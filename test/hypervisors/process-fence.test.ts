@@ -45,3 +45,23 @@ test('a process is there, can be stopped and killed while any of its threads liv
     child.kill('SIGKILL');
   }
 });
+
+/** The parent seizes its child, and prints the child's pid; 0 where the kernel refuses. */
+const TRACING = `
+import ctypes, subprocess, sys
+child = subprocess.Popen(["cat"])
+print(child.pid if ctypes.CDLL(None).ptrace(0x4206, child.pid, 0, 0) == 0 else 0, flush=True)
+child.wait()
+`;
+
+test('a traced process is refused by the name of its tracer', async (t) => {
+  const tracer = spawn('python3', ['-c', TRACING], { stdio: ['pipe', 'pipe', 'inherit'] });
+  t.after(() => tracer.stdin.end());
+  const pid = Number(String((await once(tracer.stdout, 'data'))[0]));
+  if (pid === 0) return t.skip('this user may not trace');
+  const identity = { pid, startTicks: readStartTicks(pid) ?? 0 };
+  await assert.rejects(
+    promised<void>((done) => freeze(identity, done)),
+    { code: 'ERR_DWCP_GUEST_STATE', message: new RegExp(`process ${tracer.pid} traces it`) },
+  );
+});

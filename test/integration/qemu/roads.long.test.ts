@@ -34,7 +34,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
     const moving = dwcp(hosts, 'a', ...move, 'b');
     await Promise.race([moving, comesTo(isListed('stream'), 'the move has chosen its road')]);
-    // The fence does not count a traced thread as stopped.
+    // The fence refuses a traced process.
     tracer.kill('SIGKILL');
     await once(tracer, 'exit');
     const [listed] = JSON.parse(await dwcp(hosts, 'a', 'vm', 'list', '--json')) as GuestStatus[];
