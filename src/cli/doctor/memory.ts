@@ -1,5 +1,6 @@
 /** Dirty tracking, tried on a few pages since a version number promises nothing; memory and its pages. */
 
+import { SHARED_RAM } from '../../hypervisors/qemu/ram-words.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes } from '../../util/units.ts';
@@ -8,8 +9,6 @@ import type { DoctorHost } from './host.ts';
 
 /** The default demo holds 128 MiB at the source and at the destination, beside three agents. */
 const MEMORY_WANTED_BYTES = 2 ** 30;
-const SHARED_RAM =
-  '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm/NAME -machine memory-backend=ram0';
 const SHMEM_PAGES = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
 
 export function probeMemory(host: DoctorHost): readonly Finding[] {
@@ -45,7 +44,9 @@ function probeDirectRoad(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const refusal = refusalOf(host, 'outside');
   if (refusal === null) {
-    return fine(name, `moves directly where it is a shared file: ${SHARED_RAM}`);
+    const hasKvm = host.access('/dev/kvm') === 'usable';
+    const underKvm = hasKvm ? ' (under KVM only with migrations.directUnderKvm)' : '';
+    return fine(name, `moves directly where it is a shared file${underKvm}: ${SHARED_RAM}`);
   }
   const isForbidden = refusal instanceof DwcpError && refusal.errno === 'EPERM';
   return warning(

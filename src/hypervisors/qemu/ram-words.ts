@@ -9,6 +9,10 @@ export interface RamPart {
   readonly hugePageBytes: number;
 }
 
+/** The arguments for RAM that can take the direct road. The path is a folder, so that the file ends with its QEMU. */
+export const SHARED_RAM =
+  '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm -machine memory-backend=ram0';
+
 /** The path prefix of inherited files. Such a path is valid only inside the inheriting process. */
 export const DESCRIPTORS = '/proc/self/fd/';
 /** The type that `statfs` gives for files of huge pages. */

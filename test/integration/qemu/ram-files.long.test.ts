@@ -101,6 +101,17 @@ test('a RAM file that is replaced, before its move and during it, leaves the gue
     await arrives(hosts, moving);
   }));
 
+test('RAM in a folder moves directly, and gives its room back', { skip: needsRoot }, (t) =>
+  withHosts(async (hosts) => {
+    const folder = smallTmpfs(t, 96 * MIB);
+    await start(hosts, backedBy(`memory-backend-file,mem-path=${folder}`));
+    const isEmpty = (): boolean => statfsSync(folder).bfree === statfsSync(folder).blocks;
+    assert.ok(!isEmpty());
+    await arrives(hosts);
+    await comesTo(isEmpty, 'the file is gone');
+  }),
+);
+
 test('a guest leaves a tmpfs that is full', { skip: needsRoot }, (t) =>
   withHosts(async (hosts) => {
     const folder = smallTmpfs(t, 32 * MIB);

@@ -7,6 +7,7 @@ import type { MemoryRoad } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
 import type { Qmp } from '../qmp.ts';
+import { SHARED_RAM } from '../ram-words.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
 /** Devices that write guest memory past QEMU's page tables, so a dirty scan would miss their writes. */
@@ -15,10 +16,6 @@ const WRITERS: ReadonlyMap<string, string> = new Map([
   ['/dev/vhost-vdpa', 'a vhost-vdpa device'],
   ['/dev/vhost-scsi', 'a vhost-scsi device'],
 ]);
-
-/** How QEMU is given RAM that can take the direct road. */
-const SHARED_RAM =
-  '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm/NAME -machine memory-backend=ram0';
 
 const UNDER_KVM =
   'it runs under KVM, where the direct road is not proven yet; migrations.directUnderKvm allows it';
