@@ -3,12 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';
 import { SimRegion } from '../../sim/hypervisor/memory.ts';
+import { resumeLeft } from '../../src/actors/migration/left-guest.ts';
 import { ArrivingMemory } from '../../src/hypervisors/qemu/direct/arriving.ts';
 import { QemuIncoming } from '../../src/hypervisors/qemu/incoming.ts';
 import type { QmpEvent } from '../../src/hypervisors/qemu/qmp.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { ByteReceiveEvent } from '../../src/ports/transport.ts';
-import { DwcpError } from '../../src/util/errors.ts';
+import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 
 /** QEMU's "loaded" on the return path. */
@@ -72,6 +73,19 @@ test('a QEMU that refuses to run fails the resume', async () => {
   const { resumed, answer } = loadedTwin();
   answer(new DwcpError('ERR_DWCP_QMP', 'Failed to get "write" lock'));
   await assert.rejects(resumed, { code: 'ERR_DWCP_QMP' });
+});
+
+test('a restarted agent believes a failed resume only of a guest that stands still', async () => {
+  const resumed = (...states: string[]): Promise<Guest> => {
+    const guest = {
+      state: (done: (state: unknown) => void) => done(succeeded(states.shift())),
+      unfence: (done: (woken: unknown) => void) =>
+        done(failed(new DwcpError('ERR_DWCP_STORAGE', 'no space'))),
+    };
+    return promised((done) => resumeLeft(guest as never, done));
+  };
+  await assert.doesNotReject(resumed('paused', 'running'));
+  await assert.rejects(resumed('paused', 'paused'), { code: 'ERR_DWCP_STORAGE' });
 });
 
 test('digests that were lost with their link cost only the comparison', () => {

@@ -24,6 +24,7 @@ import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import { resumeLeft } from './left-guest.ts';
 import { OpenEnd } from './open-end.ts';
 import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
 import {
@@ -311,7 +312,7 @@ export class DestinationSession {
     };
   }
 
-  /** Precondition: the commit is applied. A guest left by an earlier process may already run. */
+  /** Precondition: the commit is applied. */
   #resume(context: Context): void {
     const done = context.completion<Guest>((outcome) => ({
       type: 'running',
@@ -319,20 +320,7 @@ export class DestinationSession {
       state: 'running',
     }));
     const left = this.#left;
-    if (left === null) {
-      const incoming = prepared(this.#incoming);
-      return context.effect(() => incoming.resume(done));
-    }
-    const unlessRunning = (otherwise: () => void): void =>
-      left.state((state) =>
-        state.ok && state.value === 'running' ? done(succeeded(left)) : otherwise(),
-      );
-    // A failure may come after the guest's start, such as a full disk for its records.
-    const wake = (): void =>
-      left.unfence((woken) =>
-        woken.ok ? done(succeeded(left)) : unlessRunning(() => done(woken)),
-      );
-    context.effect(() => unlessRunning(wake));
+    context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
   }
 
   /** Precondition: the commit is applied. A kind of guest without `arriveHeld` is resumed. */
