@@ -1,0 +1,93 @@
+/** Stale images that only a running QEMU shows: those of a QEMU started by hand, of a twin, and backing files. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, test } from 'node:test';
+import { type ProcessIdentity, readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { type ImageRecord, ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
+import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
+import type { Guest } from '../../src/ports/hypervisor.ts';
+import { promised } from '../../src/util/promised.ts';
+import { kill } from '../hypervisors/waiting.ts';
+import { guestProcesses } from '../integration/faults/processes.ts';
+import { MIB, makeQcow2, testQemu } from './images.ts';
+
+const MACHINE = ['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
+const code = 'ERR_DWCP_LOCAL_DISK';
+const LEFT = { code, message: /image\.raw is out of date: "vm1" went on elsewhere under epoch 2/ };
+const ARRIVING = { code, message: /image\.raw is out of date: .* did not arrive whole/ };
+let dataDir: string;
+let image: string;
+let guests: Guest[];
+
+beforeEach(() => {
+  dataDir = mkdtempSync(join(tmpdir(), 'dwcp-stale-'));
+  image = join(dataDir, 'image.raw');
+  writeFileSync(image, Buffer.alloc(MIB));
+  guests = [];
+});
+
+afterEach(async () => {
+  for (const guest of guests) guest.detach();
+  await Promise.all(qemus().map(kill));
+  rmSync(dataDir, { recursive: true, force: true });
+});
+
+/** The QEMUs that have a drive in this test's folder. */
+function qemus(): readonly ProcessIdentity[] {
+  return guestProcesses('qemu-system')
+    .filter(({ words }) => words.some((word) => word.includes(`file=${dataDir}/`)))
+    .map(({ pid }) => ({ pid, startTicks: readStartTicks(pid) ?? 0 }));
+}
+
+function record(state: ImageRecord['state']): void {
+  const disk = { disk: 'vda', file: image, format: 'raw', sizeBytes: MIB, writtenMs: 0 };
+  new ImageRecords(dataDir).write({ ...disk, vm: 'vm1', migrationId: 'm', epoch: 2, state });
+}
+
+async function machine(role: 'disk' | 'backing file') {
+  const file = role === 'disk' ? image : await makeQcow2(join(dataDir, 'top.qcow2'), MIB, image);
+  const drive = `if=virtio,id=vda,format=${role === 'disk' ? 'raw' : 'qcow2'},file=${file}`;
+  return { name: 'vm1', args: [...MACHINE, '-drive', drive], sharedDisks: [file] };
+}
+
+async function open(options: Parameters<typeof qemuGuest>[0]): Promise<Guest> {
+  const guest = await qemuGuest(options).open({ dataDir, qemu: testQemu() });
+  guests.push(guest);
+  return guest;
+}
+
+for (const role of ['disk', 'backing file'] as const) {
+  test(`a QEMU started by hand with a stale ${role} is not adopted, and runs on`, async () => {
+    const { args, ...vm } = await machine(role);
+    const { qmpPath, process } = await launchQemu(testQemu(), args, dataDir);
+    record('left');
+    await assert.rejects(open({ ...vm, qmpPath }), LEFT);
+    record('arriving');
+    await assert.rejects(open({ ...vm, qmpPath }), ARRIVING);
+    record('here');
+    assert.equal((await open({ ...vm, qmpPath })).reference.pid, process.pid);
+  });
+
+  test(`a twin is refused a ${role} that the VM left, but not one that is arriving`, async () => {
+    const guest = await open({ ...(await machine(role)), qemu: testQemu() });
+    await promised<void>((done) => guest.kill(done));
+    const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
+    const check = () =>
+      promised<void>((done) => hypervisor.checkIncoming?.(guest.description, done));
+    record('left');
+    await assert.rejects(check(), LEFT);
+    assert.deepEqual(qemus(), []);
+    record('arriving');
+    await check();
+  });
+}
+
+test('a VM that is started over a stale backing file is refused, and its QEMU ended', async () => {
+  const vm = await machine('backing file');
+  record('left');
+  await assert.rejects(open({ ...vm, qemu: testQemu() }), LEFT);
+  assert.deepEqual(qemus(), []);
+});
