@@ -1,0 +1,65 @@
+/** `--disks auto` by the type of a file system. No network file system is mounted: statfs(2) is a fake. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, mock, test } from 'node:test';
+import type { DriveDefinition } from '../../src/hypervisors/qemu/definition.ts';
+import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { DiskWishes } from '../../src/ports/hypervisor.ts';
+
+const NETWORK = {
+  nfs: 0x6969,
+  ceph: 0x00c36400,
+  cifs: 0xff534d42,
+  smb2: 0xfe534d42,
+  gfs2: 0x01161970,
+  ocfs2: 0x7461636f,
+  lustre: 0x0bd00bd0,
+};
+const OTHERS = { ext4: 0xef53, xfs: 0x58465342, tmpfs: 0x01021994, fuse: 0x65735546 };
+const COPIED = { copied: ['vda'], shared: [] };
+const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-shared-'));
+const file = join(folder, 'a.raw');
+fs.writeFileSync(file, Buffer.alloc(4096));
+after(() => fs.rmSync(folder, { recursive: true, force: true }));
+
+async function findOn(type: number, wishes: DiskWishes) {
+  const medium = { file, format: 'raw', sizeBytes: 4096, nodeName: 'disk0', backingFiles: [] };
+  const drives = [{ name: 'vda', medium }] as unknown as DriveDefinition[];
+  const qmp = { ask: async () => [{ 'node-name': 'disk0', image: { filename: file } }] };
+  const statfs = mock.method(fs, 'statfsSync', (path: string) => ({
+    type: path === file ? type : 0,
+  }));
+  syncBuiltinESMExports();
+  try {
+    const { copied, shared } = await findDisks(qmp as unknown as Qmp, drives, new Set(), wishes);
+    return { copied: copied.map(({ name }) => name), shared };
+  } finally {
+    statfs.mock.restore();
+    syncBuiltinESMExports();
+  }
+}
+
+test('a file on a network file system stays, with the inode that the destination must see', async () => {
+  const shared = [{ file, inode: String(fs.statSync(file, { bigint: true }).ino) }];
+  for (const [name, type] of Object.entries(NETWORK)) {
+    assert.deepEqual(await findOn(type, { disks: 'auto' }), { copied: [], shared }, name);
+  }
+});
+
+test('a file on a local file system or on FUSE is copied', async () => {
+  for (const [name, type] of Object.entries(OTHERS)) {
+    assert.deepEqual(await findOn(type, { disks: 'auto' }), COPIED, name);
+  }
+});
+
+test('a file on a network file system is copied where the operator says so', async () => {
+  assert.deepEqual(await findOn(NETWORK.nfs, { disks: 'copy' }), COPIED);
+  assert.deepEqual(
+    await findOn(NETWORK.nfs, { disks: 'auto', diskChoices: { vda: 'copy' } }),
+    COPIED,
+  );
+});
