@@ -1,0 +1,29 @@
+/** Two seeds of `npm run kills:disks`, in which agents die after the fence of a move with a raw disk. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+
+const KILLS = fileURLToPath(new URL('./kills.js', import.meta.url));
+
+test('a guest finds every block of its disk after agents died past the fence', async (t) => {
+  const { exitCode, stdout, output } = await new Promise<{
+    exitCode: number | null;
+    stdout: string;
+    output: string;
+  }>((resolve) => {
+    const words = [KILLS, '18', '19', 'raw'];
+    const child = execFile(process.execPath, words, { signal: t.signal }, (_, stdout, stderr) =>
+      resolve({ exitCode: child.exitCode, stdout, output: stdout + stderr }),
+    );
+  });
+  t.diagnostic(stdout);
+  assert.equal(exitCode, 0, output);
+  // A new victim or step in kills.ts changes what a seed draws: choose the seeds again then.
+  assert.match(stdout, /^seed 18: .* both agents lost before release: /m);
+  assert.match(stdout, /^seed 19: .* source lost after fence: /m);
+  assert.match(
+    stdout.trimEnd().split('\n').at(-1) ?? '',
+    /^seeds 18 to 19, raw: (1 moved, 1|2 moved, 0) stayed, no bad block$/,
+  );
+});
