@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ReturnLog, ReturnReader } from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { advanceTo } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
@@ -115,5 +116,18 @@ describe('the return path over a cut', () => {
     const piece = new Uint8Array(65_536);
     for (let count = 0; count < 16; count += 1) assert.ok(log.say(piece) !== null);
     assert.equal(log.say(piece), null);
+  });
+});
+
+describe('a destination that gives up', () => {
+  it('is heard with its cause, also after the reset of its transfers', () => {
+    const world = advanceTo('precopy', new MigrationWorld({ verify: 'off', pageCount: 100 }));
+    const reset = new DwcpError('ERR_DWCP_PROTOCOL', 'the peer knows no such transfer');
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'the incoming QEMU is gone');
+    world.stepSource({ type: 'outgoingFailed', error: reset });
+    world.stepSource({ type: 'message', message: { type: 'migrationFailed', error } });
+    while (world.advance(0));
+    assert.equal(world.settledBy, 'stayed');
+    assert.equal(world.source.failure?.message, error.message);
   });
 });

@@ -11,7 +11,7 @@
 import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import { cancel, fail } from './source/abort.ts';
+import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
 import {
@@ -230,7 +230,7 @@ function peerFailed(state: SourceState, error: DwcpError): void {
     case 'verifying':
       return verificationFailed(state, error);
     default:
-      return fail(state, error);
+      return peerGaveUp(state, error);
   }
 }
 

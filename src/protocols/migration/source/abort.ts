@@ -19,6 +19,12 @@ export function fail(state: SourceState, error: DwcpError): void {
   abort(state, error, true);
 }
 
+/** A destination that gives up closes its transfers, and their reset may outrun the message that names the cause. */
+export function peerGaveUp(state: SourceState, error: DwcpError): void {
+  if (state.wantAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
+  state.failure = staysHere(error, state.options.terms.guestName);
+}
+
 /** Legal only before `fenced` was sent. Waits for an operation that could still stop the guest. */
 export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
