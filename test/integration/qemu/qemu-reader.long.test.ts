@@ -17,7 +17,7 @@ import { readerDisk } from './reader-disk.ts';
 
 const MEMORY_BYTES = 192 * 2 ** 20;
 const PAGES = MEMORY_BYTES / 4096;
-/** Fifty moves do not fit into the time of CI: `DWCP_READER_MOVES=50` runs them by hand. */
+/** Fifty moves take two minutes, so CI asks for them in its last stage. */
 const MOVES = Number(process.env['DWCP_READER_MOVES'] ?? 6);
 const ACCEL = process.env['DWCP_READER_ACCEL'];
 const TRACKINGS = 1_000;
