@@ -186,3 +186,12 @@ test('devices keep their places when a neighbour was unplugged', async () => {
   assert.match(text, /id=c1\S*,scsi-id=1/);
   assert.match(text, /id=scsi\S*,addr=0x/);
 });
+
+test('a twin drops the page cache of a disk, also where its VM was spared that', async () => {
+  const drive = `file=${image('copied.raw')},format=raw,if=virtio`;
+  const words = [...MACHINE, '-drive', `${drive},file.drop-cache=off`];
+  const { difference, text } = await twinOf('dropping', await start('spared', words), words);
+  assert.equal(difference, null);
+  assert.ok(text.includes(drive), text);
+  assert.doesNotMatch(text, /drop-cache/);
+});
