@@ -9,7 +9,12 @@ import type { Scenario } from '../world/scenario.ts';
 // biome-ignore lint/suspicious/noExplicitAny: the clients' input differs per scenario.
 export type AnyScenario = Scenario<any, any>;
 
-const EVERY_GUEST = { hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true } as const;
+/** The options with which campaigns run scenario `migration`. */
+export const EVERY_GUEST = {
+  hasDisk: 'drawn',
+  hasSharedRam: 'drawn',
+  hasBadRecords: true,
+} as const;
 
 /** A thread loads only its own scenario, because the modules of whole agents take most of a second. */
 const scenarios = new Map<string, () => Promise<AnyScenario>>([

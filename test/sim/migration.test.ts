@@ -1,6 +1,7 @@
 /** Depth `migration`: clean seeds find nothing. That its checkers find what is planted, `migration-checkers.long.test.ts` proves. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { EVERY_GUEST } from '../../sim/campaign/registry.ts';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { checkDeterminism, simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
@@ -9,7 +10,6 @@ import { DwcpError, failed } from '../../src/util/errors.ts';
 import { planted } from './planted.ts';
 
 const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
-const everyGuest = { hasDisk: 'drawn', hasSharedRam: 'drawn', hasBadRecords: true } as const;
 
 test('clean seeds with every fault of the depth find nothing; VMs moved, and links changed modes meanwhile', () => {
   const seeds = [1, 2, 3, 4];
@@ -52,7 +52,7 @@ test('a destination that restarts gives no move up that its log still holds', ()
   const nodes = new Map<string, SpawnedNode>();
   const givenUp: boolean[] = [];
   const scenario = migrationScenario({
-    ...everyGuest,
+    ...EVERY_GUEST,
     onStarted: (host, node) => nodes.set(host.name, node),
     onLog: (host, { what, migrationId }, message) => {
       if (what !== 'discarding' || !message.includes('has the abort of this migration')) return;
