@@ -198,7 +198,7 @@ export class QemuIncoming implements IncomingGuest {
         await this.#runEarly();
         this.#maybeLoaded();
       }
-      // The guest runs. A failed resume would invite an operator to wake the source's copy beside this one.
+      // The guest runs. A failed resume would invite an operator to wake the source's copy as well.
       const settled = attempt(() => this.#guest.settle());
       if (!settled.ok) this.#options.onFailure(settled.error);
       // Switches learn where the guest is now; a guest without a network has nobody to tell.
