@@ -138,8 +138,9 @@ migrations:
   # QEMU guests that do not converge may run at their destination before their memory came. LOSING EITHER
   # HOST THEN LOSES THE GUEST. "dwcp migrate --allow-postcopy" says so for one move.
   allowPostcopy: false
-  # The memory of guests under KVM may move past QEMU's stream. Unproven there: run "npm run test:kvm" on such a host first.
-  directUnderKvm: false
+  # VMs under KVM take the direct path (shared RAM). With false they use QEMU's migration stream, and VMs that dwcp
+  # starts keep private memory.
+  directUnderKvm: true
   # Of one core, for what this agent sends: 0 is unlimited, 50 is half a core, 200 are two.
   maxCpuPercent: 0
   # Bytes per second of a migration that names no limit; 0 is unlimited. "dwcp limit" changes it live.

@@ -5,7 +5,7 @@ import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
-import type { QemuBinary } from '../ports/hypervisor.ts';
+import { DIRECT_UNDER_KVM, type QemuBinary } from '../ports/hypervisor.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import { type Fencing, NO_FENCING } from '../ports/vms.ts';
@@ -219,7 +219,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       ),
       resumeGraceMs: of(NODE_FORMS.resumeGraceMs).default(NODE_DEFAULTS.resumeGraceMs),
       allowPostcopy: of(flag).default(false),
-      directUnderKvm: of(flag).default(false),
+      directUnderKvm: of(flag).default(DIRECT_UNDER_KVM),
       maxCpuPercent: of(NODE_FORMS.maxCpuPercent).default(0),
       maxBandwidth: of(rate).default(0),
     })

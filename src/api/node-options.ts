@@ -90,10 +90,7 @@ export interface StartNodeOptions {
   readonly migrationBandwidth?: number;
   /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
-  /**
-   * The memory of guests under KVM may move past QEMU's stream, which is unproven there; default false. `npm run test:kvm`
-   * tries it on a host.
-   */
+  /** VMs under KVM take the direct path (shared RAM); default true. With false they use QEMU's migration stream. */
   readonly directUnderKvm?: boolean;
   /** Runs incoming QEMU guests; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;

@@ -11,6 +11,7 @@ import type {
   IncomingOptions,
   QemuBinary,
 } from '../ports/hypervisor.ts';
+import { DIRECT_UNDER_KVM } from '../ports/hypervisor.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
@@ -75,7 +76,7 @@ export type QemuGuestOptions = {
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
   const open = async (host: GuestHost): Promise<Guest> => {
-    const { dataDir, directUnderKvm = false } = host;
+    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM } = host;
     const runDirectory = makeRunDirectory(dataDir);
     const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
@@ -142,7 +143,7 @@ class QemuHypervisor implements Hypervisor {
   readonly #qemu: QemuBinary;
   readonly #directUnderKvm: boolean;
 
-  constructor({ dataDir, directUnderKvm = false }: GuestHost, qemu: QemuBinary) {
+  constructor({ dataDir, directUnderKvm = DIRECT_UNDER_KVM }: GuestHost, qemu: QemuBinary) {
     this.#directUnderKvm = directUnderKvm;
     this.#dataDir = dataDir;
     this.#qemu = qemu;

@@ -130,12 +130,15 @@ export interface Guest {
   release?(done: Completion<void>): void;
 }
 
+/** The default of `migrations.directUnderKvm`. */
+export const DIRECT_UNDER_KVM: boolean = true;
+
 /** The host's settings for opening a guest. */
 export interface GuestHost {
   readonly qemu?: QemuBinary | undefined;
   readonly dataDir: string;
-  /** Guests under KVM may take the direct road; default false. */
-  readonly directUnderKvm?: boolean;
+  /** Guests under KVM may take the direct path; default {@link DIRECT_UNDER_KVM}. */
+  readonly directUnderKvm?: boolean | undefined;
 }
 
 /** Made by `memoryGuest(...)` or `qemuGuest(...)`. */

@@ -46,7 +46,7 @@ test('a minimal file gets documented defaults', () => {
     concurrent: 4,
     resumeGraceMs: 300_000,
     allowPostcopy: false,
-    directUnderKvm: false,
+    directUnderKvm: true,
     maxCpuPercent: 0,
     maxBandwidth: 0,
   });

@@ -42,8 +42,6 @@ test('memory that somebody chose otherwise stays as chosen', () => {
     [...MACHINE, '-object', 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x'],
     ['-machine', 'q35', '-m', '64M', '-object', 'memory-backend-memfd,id=nv,size=64M,share=on'],
     ['-machine', 'q35', '-m', '64M', '-mem-path', '/dev/hugepages'],
-    ['-machine', 'q35,accel=kvm', '-m', '64M'],
-    ['-machine', 'q35', '-enable-kvm', '-m', '64M'],
     ['-machine', 'virt', '-m', '64M'],
     ['-machine', 'q35'],
   ];
@@ -73,8 +71,9 @@ test('each NUMA node and each memory module gets a file, and one that cannot lea
   assert.equal(backendOf('-m', '64M', ...node('n0', 'share=on'), ...node('n1', 'share=off')), null);
 });
 
-test("KVM's guests get a shared file only where the host allows them the direct road", () => {
+test("KVM's guests get a shared file unless the host turns their direct path off", () => {
   for (const kvm of [['-enable-kvm'], ['-accel', 'kvm'], ['-machine', 'q35,accel=kvm']]) {
+    assert.notEqual(backendOf('-m', '64M', ...kvm), null, kvm.join(' '));
     for (const directUnderKvm of [false, true]) {
       const ram = new OwnRam(['-m', '64M', ...kvm], { directUnderKvm });
       ram.close();

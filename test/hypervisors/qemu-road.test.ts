@@ -55,7 +55,7 @@ test('under KVM the direct road is taken only where the host allows it', async (
   const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   const { road, reason } = await memoryRoad(underKvm(true), pid, ram, false);
   assert.equal(road, 'stream');
-  assert.match(reason ?? '', /migrations\.directUnderKvm/);
+  assert.match(reason ?? '', /migrations\.directUnderKvm is set to false/);
   assert.deepEqual(await memoryRoad(underKvm(true), pid, ram, true), DIRECT);
 });
 

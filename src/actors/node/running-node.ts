@@ -120,7 +120,7 @@ export class RunningNode implements DwcpNode {
   }
 
   adopt(handle: GuestHandle, options: CallOptions = {}): Promise<string> {
-    const { dataDir, qemu, directUnderKvm = false } = this.#options;
+    const { dataDir, qemu, directUnderKvm } = this.#options;
     const managed = this.#node.view.guests.get(handle.name);
     if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
       return Promise.resolve(handle.name);

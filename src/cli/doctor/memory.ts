@@ -44,9 +44,7 @@ function probeDirectRoad(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const refusal = refusalOf(host, 'outside');
   if (refusal === null) {
-    const hasKvm = host.access('/dev/kvm') === 'usable';
-    const underKvm = hasKvm ? ' (under KVM only with migrations.directUnderKvm)' : '';
-    return fine(name, `moves directly where it is a shared file${underKvm}: ${SHARED_RAM}`);
+    return fine(name, `moves directly where it is a shared file: ${SHARED_RAM}`);
   }
   const isForbidden = refusal instanceof DwcpError && refusal.errno === 'EPERM';
   return warning(

@@ -13,6 +13,7 @@ import type {
   QemuBinary,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
+import { DIRECT_UNDER_KVM } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { complete, promised } from '../../util/promised.ts';
 import { attempt } from '../page-rounds.ts';
@@ -57,7 +58,7 @@ export interface QemuGuestParts {
   readonly runDirectory: string;
   /** Null when nobody is connected yet. */
   readonly qmp: Qmp | null;
-  /** The host's `migrations.directUnderKvm`. Default false. */
+  /** The host's `migrations.directUnderKvm`. */
   readonly directUnderKvm?: boolean;
   /** This host's QEMU binary, needed to read the qcow2 images that the guest leaves behind. */
   readonly qemu?: QemuBinary;
@@ -85,7 +86,7 @@ export class QemuGuest implements Guest {
   #isUnsettled: boolean;
 
   constructor(parts: QemuGuestParts) {
-    const { reference, record, runDirectory, qmp, directUnderKvm = false } = parts;
+    const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
     this.qemu = parts.qemu ?? DEFAULT_QEMU;
     this.reference = reference;
     this.runDirectory = runDirectory;

@@ -37,7 +37,7 @@ test(`a guest that reads its disk past the page cache all the time is moved ${MO
   const { qemu, args } = await reader();
   const disk = readerDisk(join(folder, 'moved.raw'));
   const cluster = await startDemoCluster({
-    settings: { qemu, link: { mode: 'datacenter' }, migrations: { directUnderKvm: true } },
+    settings: { qemu, link: { mode: 'datacenter' } },
   });
   const watch = new TickWatch(cluster.dataDirs);
   try {

@@ -4,6 +4,7 @@
  */
 import { closeSync, openSync } from 'node:fs';
 import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
+import { DIRECT_UNDER_KVM } from '../../../ports/hypervisor.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import {
   type CommandOption,
@@ -34,7 +35,7 @@ export class OwnRam {
   readonly #regions: readonly NativeRegion[];
 
   constructor(args: readonly string[], use: OwnRamUse = {}) {
-    const { isTwin = false, directUnderKvm = false, former } = use;
+    const { isTwin = false, directUnderKvm = DIRECT_UNDER_KVM, former } = use;
     const options = readCommandLine(args);
     const wanted = ofBackends(options, isTwin) ?? ofNothingSaid(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
@@ -125,7 +126,7 @@ function inherited(index: number): Readonly<Record<string, string | null>> {
 
 /**
  * Adds an inherited backend to a command line that gives only `-m`. The backend keeps QEMU's default name, because
- * migration matches RAM blocks by name. KVM guests keep private memory unless `directUnderKvm` is set: private memory
+ * migration matches RAM blocks by name. KVM guests keep private memory when `directUnderKvm` is off: private memory
  * gets huge pages on more hosts.
  */
 function ofNothingSaid(

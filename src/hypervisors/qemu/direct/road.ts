@@ -17,8 +17,7 @@ const WRITERS: ReadonlyMap<string, string> = new Map([
   ['/dev/vhost-scsi', 'a vhost-scsi device'],
 ]);
 
-const UNDER_KVM =
-  'it runs under KVM, where the direct road is not proven yet; migrations.directUnderKvm allows it';
+const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
 
 /** A `stream` result names the obstacle to the direct road, and the remedy if there is any. */
 export async function memoryRoad(

@@ -491,7 +491,7 @@ function streamRoad(
   const reason =
     mayPostcopy || mayThrottle
       ? `${mayPostcopy ? 'post-copy' : 'throttling'} was allowed, which needs QEMU's own stream`
-      : 'the destination offers no direct road: its release is older, or lacks migrations.directUnderKvm';
+      : 'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
   return { road: 'stream', reason };
 }
 
