@@ -111,7 +111,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
     if (found !== null) writeRecord(found.runDirectory, { ...found.record, sharedDisks });
     return found !== null;
   };
-  return { ...handle, declareAgain };
+  return { ...handle, declareAgain, adoptsProcess: true };
 }
 
 function findRecordOf(dataDir: string, pid: number): ReturnType<typeof findRecord> {

@@ -148,6 +148,8 @@ export interface GuestHandle {
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
   readonly open: (host: GuestHost) => Promise<Guest>;
+  /** `open` takes over a process that is running already. Default false: `open` starts one. */
+  readonly adoptsProcess?: boolean;
   /**
    * Applies this handle's declarations to a managed guest of the same name. False when `pid` is a different process.
    */
