@@ -136,7 +136,12 @@ export function createTracker(options: CreateTrackerOptions): DirtyTracker {
 export interface OutsideOptions {
   readonly pid: number;
   /** In that process, what a region of ours has one behind the other. */
-  readonly ranges: readonly { readonly address: bigint; readonly sizeBytes: number }[];
+  readonly ranges: readonly {
+    readonly address: bigint;
+    readonly sizeBytes: number;
+    /** The mapped file, which the tracker duplicates. Without it, punched holes are not tracked. */
+    readonly fd?: number;
+  }[];
   /** The process is a hypervisor, whose guest's own page tables (KVM's) must be spared. */
   readonly hasOwnTables: boolean;
 }
@@ -144,7 +149,7 @@ export interface OutsideOptions {
 /** The kernel's tracking of a process that prepared nothing for it, and is held for less than a millisecond. */
 export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): DirtyTracker {
   const where = BigUint64Array.from(
-    ranges.flatMap(({ address, sizeBytes }) => [address, BigInt(sizeBytes)]),
+    ranges.flatMap(({ address, sizeBytes, fd = -1 }) => [address, BigInt(sizeBytes), BigInt(fd)]),
   );
   const backend = hasOwnTables ? 'outside-kvm' : 'outside';
   return withCodes(coded(() => new addon.DirtyTracker(backend, pid, where)));

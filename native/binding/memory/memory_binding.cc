@@ -206,7 +206,6 @@ void TryWriteTracking(const Napi::CallbackInfo& info) {
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     if (backend == "outside") {
       ProbeOutside();
-      ProbeHoles();
     } else {
       backend == "soft-dirty" ? ProbeSoftDirty() : ProbePagemapScan();
     }

@@ -32,14 +32,15 @@ std::unique_ptr<DirtyTracker> MakeTracker(const std::string& backend, pid_t pid,
   return MakeRehashTracker(region);
 }
 
-// Pairs of an address and a size.
-std::vector<WatchedRange> RangesIn(const Napi::Value& value) {
+// An address, a size and a descriptor for each mapping.
+std::vector<SharedMapping> MappingsIn(const Napi::Value& value) {
   const auto numbers = value.As<Napi::BigUint64Array>();
-  std::vector<WatchedRange> ranges;
-  for (size_t index = 0; index + 1 < numbers.ElementLength(); index += 2) {
-    ranges.push_back({numbers[index], numbers[index + 1]});
+  std::vector<SharedMapping> mappings;
+  for (size_t index = 0; index + 2 < numbers.ElementLength(); index += 3) {
+    mappings.push_back(
+        {{numbers[index], numbers[index + 1]}, static_cast<int>(numbers[index + 2])});
   }
-  return ranges;
+  return mappings;
 }
 
 }  // namespace
@@ -56,9 +57,9 @@ TrackerWrap::TrackerWrap(const Napi::CallbackInfo& info) : Napi::ObjectWrap<Trac
   const std::string backend = info[0].As<Napi::String>();
   const pid_t pid = info[1].As<Napi::Number>();
   if (backend == "outside" || backend == "outside-kvm") {
-    const std::vector<WatchedRange> ranges = RangesIn(info[2]);
+    const std::vector<SharedMapping> mappings = MappingsIn(info[2]);
     WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-      tracker_ = MakeOutsideTracker(pid, ranges, backend == "outside-kvm");
+      tracker_ = MakeOutsideTracker(pid, mappings, backend == "outside-kvm");
       return info.Env().Undefined();
     });
     return;

@@ -12,7 +12,7 @@ class TrackerWrap : public Napi::ObjectWrap<TrackerWrap> {
  public:
   static void Register(Napi::Env env, Napi::Object exports);
   // backend: 'auto', 'pagemap-scan', 'soft-dirty' or 'rehash'; pid, address: BigInt, region.
-  // 'outside' or 'outside-kvm'; pid, ranges: BigUint64Array of addresses and sizes in turns.
+  // 'outside' or 'outside-kvm'; pid, BigUint64Array of each mapping's address, size and fd.
   explicit TrackerWrap(const Napi::CallbackInfo& info);
 
  private:

@@ -41,13 +41,20 @@ std::unique_ptr<DirtyTracker> MakeSoftDirtyTracker(pid_t pid, uint64_t address,
 // Skips the probe. The probe itself uses this function.
 std::unique_ptr<DirtyTracker> MakeUntriedSoftDirtyTracker(pid_t pid, uint64_t address,
                                                           std::shared_ptr<Region> region);
-// Tracks a process that does not cooperate, such as QEMU. `ranges` are that process's mappings, in
-// the order of the region. `has_own_tables`: the guest has its own page tables (KVM), which a
+// A process's mapping of a whole file.
+struct SharedMapping {
+  WatchedRange range;
+  // The file, which the tracker duplicates. With -1 only writes are tracked, and no punched holes.
+  int fd;
+};
+// Tracks a process that does not cooperate, such as QEMU. `mappings` are that process's mappings,
+// in the order of the region. `has_own_tables`: the guest has its own page tables (KVM), which a
 // protecting scan would drop for the whole range.
 //
 // A device may write to a pinned page after the scan. The caller must let such writes end before it
 // reads the pages.
-std::unique_ptr<DirtyTracker> MakeOutsideTracker(pid_t pid, std::vector<WatchedRange> ranges,
+std::unique_ptr<DirtyTracker> MakeOutsideTracker(pid_t pid,
+                                                 const std::vector<SharedMapping>& mappings,
                                                  bool has_own_tables);
 std::unique_ptr<DirtyTracker> MakeRehashTracker(std::shared_ptr<Region> region);
 

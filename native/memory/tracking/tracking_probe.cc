@@ -13,6 +13,7 @@
 
 #include "memory/page_set.h"
 #include "memory/region.h"
+#include "memory/tracking/descriptor.h"
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/write_tracking.h"
 
@@ -21,11 +22,6 @@ namespace {
 
 constexpr uint64_t kProbePages = 64;
 constexpr uint64_t kProbeStride = 7;
-
-struct Descriptor {
-  int fd;
-  ~Descriptor() { close(fd); }
-};
 
 std::shared_ptr<Region> ProbeRegion() {
   const auto region = Region::Create("dwcp-probe", kProbePages * kPageBytes);
@@ -47,8 +43,14 @@ class OtherProcess {
       throw std::system_error(errno, std::generic_category(), "socketpair");
     }
     pid_ = fork();
-    if (pid_ < 0) throw std::system_error(errno, std::generic_category(), "fork");
+    const int error = errno;
+    // With only one end on each side, either process sees the other's death.
+    close(ends_[pid_ == 0 ? 0 : 1]);
     if (pid_ > 0) return;
+    if (pid_ < 0) {
+      close(ends_[0]);
+      throw std::system_error(error, std::generic_category(), "fork");
+    }
     char word = 0;
     while (read(ends_[1], &word, 1) == 1) {
       WriteSome(region);
@@ -60,7 +62,7 @@ class OtherProcess {
   ~OtherProcess() {
     kill(pid_, SIGKILL);
     waitpid(pid_, nullptr, 0);
-    for (const int end : ends_) close(end);
+    close(ends_[0]);
   }
 
   OtherProcess(const OtherProcess&) = delete;
@@ -69,7 +71,7 @@ class OtherProcess {
 
   void Write() const {
     char word = 0;
-    if (write(ends_[0], &word, 1) == 1 && read(ends_[0], &word, 1) == 1) return;
+    if (send(ends_[0], &word, 1, MSG_NOSIGNAL) == 1 && read(ends_[0], &word, 1) == 1) return;
     throw std::system_error(EIO, std::generic_category(), "the process that is tried on");
   }
 
@@ -78,7 +80,19 @@ class OtherProcess {
   pid_t pid_ = -1;
 };
 
-void Try(DirtyTracker* tracker, const std::function<void()>& write_some) {
+// Reading a punched page fills its hole again, which is the hardest case for a tracker.
+void PunchSome(Region* region) {
+  for (uint64_t page = 0; page < kProbePages; page += kProbeStride) {
+    if (fallocate(region->fd(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                  static_cast<off_t>(page * kPageBytes), kPageBytes) != 0) {
+      throw std::system_error(errno, std::generic_category(), "fallocate");
+    }
+    (void)*static_cast<volatile uint8_t*>(region->page(page));
+  }
+}
+
+void Try(DirtyTracker* tracker, const std::function<void()>& write_some,
+         const char* change = "write") {
   PageSet first(kProbePages);
   tracker->Scan(&first);
   PageSet expected(kProbePages);
@@ -87,7 +101,7 @@ void Try(DirtyTracker* tracker, const std::function<void()>& write_some) {
   PageSet found(kProbePages);
   if (tracker->Scan(&found) == 0) {
     throw std::system_error(ENOTSUP, std::generic_category(),
-                            std::string(tracker->backend()) + " finds no write");
+                            std::string(tracker->backend()) + " finds no " + change);
   }
   for (uint64_t page = 0; page < kProbePages; page++) {
     if (found.Has(page) == expected.Has(page)) continue;
@@ -101,7 +115,7 @@ void Try(DirtyTracker* tracker, const std::function<void()>& write_some) {
 
 void ProbePagemapScan() {
   const auto region = ProbeRegion();
-  const Descriptor registration{TrackWrites(region->data(), region->size_bytes())};
+  const Descriptor registration(TrackWrites(region->data(), region->size_bytes()), "userfaultfd");
   Try(MakePagemapTracker(getpid(), AddressOf(*region), region).get(),
       [&region] { WriteSome(region.get()); });
 }
@@ -115,21 +129,11 @@ void ProbeSoftDirty() {
 void ProbeOutside() {
   const auto region = ProbeRegion();
   const OtherProcess other(region.get());
-  Try(MakeOutsideTracker(other.pid(), {{AddressOf(*region), region->size_bytes()}}, false).get(),
-      [&other] { other.Write(); });
-}
-
-void ProbeHoles() {
-  const auto region = ProbeRegion();
-  const OtherProcess other(region.get());
-  const auto tracker =
-      MakeOutsideTracker(other.pid(), {{AddressOf(*region), region->size_bytes()}}, false);
-  Try(tracker.get(), [&region] {
-    for (uint64_t page = 0; page < kProbePages; page += kProbeStride) {
-      fallocate(region->fd(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                static_cast<off_t>(page * kPageBytes), kPageBytes);
-    }
-  });
+  const SharedMapping mapping{{AddressOf(*region), region->size_bytes()}, region->fd()};
+  const auto tracker = MakeOutsideTracker(other.pid(), {mapping}, false);
+  Try(tracker.get(), [&other] { other.Write(); });
+  Try(
+      tracker.get(), [&region] { PunchSome(region.get()); }, "punched hole");
 }
 
 }  // namespace dwcp

@@ -7,9 +7,7 @@ namespace dwcp {
 // step that the kernel refused, ENOTSUP if the scan finds nothing, or EIO for wrong pages.
 void ProbePagemapScan();
 void ProbeSoftDirty();
-// Probes the tracking of another process that does not cooperate.
+// Probes the tracking of another process that does not cooperate, punched holes included.
 void ProbeOutside();
-// Probes whether that tracking reports holes punched into the file.
-void ProbeHoles();
 
 }  // namespace dwcp

@@ -24,11 +24,14 @@ constexpr int kUserModeOnly = 1;
 
 }  // namespace
 
+int OpenUserfaultfd() {
+  const auto fd = static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK));
+  if (fd >= 0) return fd;
+  return static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK | kUserModeOnly));
+}
+
 int TrackWrites(uint8_t* memory, uint64_t size_bytes) {
-  auto fd = static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK));
-  if (fd < 0) {
-    fd = static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK | kUserModeOnly));
-  }
+  const int fd = OpenUserfaultfd();
   if (fd < 0) Refused("userfaultfd");
   try {
     WatchWrites(fd, {{reinterpret_cast<uint64_t>(memory), size_bytes}});
@@ -39,15 +42,17 @@ int TrackWrites(uint8_t* memory, uint64_t size_bytes) {
   return fd;
 }
 
-void WatchWrites(int userfaultfd, const std::vector<WatchedRange>& ranges) {
+void WatchWrites(int userfaultfd, const std::vector<WatchedRange>& ranges, Holes holes) {
   uffdio_api api{};
   api.api = UFFD_API;
   api.features = kFeatureWpAsync | kFeatureWpUnpopulated | kFeatureWpHugetlbfsShmem;
+  if (holes == Holes::kFail) api.features |= UFFD_FEATURE_SIGBUS;
   if (ioctl(userfaultfd, UFFDIO_API, &api) < 0) Refused("UFFD_FEATURE_WP_ASYNC");
   for (const WatchedRange& each : ranges) {
     uffdio_register range{};
     range.range = {each.address, each.size_bytes};
     range.mode = UFFDIO_REGISTER_MODE_WP;
+    if (holes == Holes::kFail) range.mode |= UFFDIO_REGISTER_MODE_MISSING;
     if (ioctl(userfaultfd, UFFDIO_REGISTER, &range) < 0) Refused("UFFDIO_REGISTER");
   }
 }

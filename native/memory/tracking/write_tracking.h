@@ -11,12 +11,19 @@ namespace dwcp {
 // that this kernel or user may not do.
 int TrackWrites(uint8_t* memory, uint64_t size_bytes);
 
+// A new userfaultfd for this process, or -1 with errno set.
+int OpenUserfaultfd();
+
+// What an access to a hole of the mapped file does: allocate a page as usual, or get SIGBUS.
+enum class Holes { kFill, kFail };
+
 // WatchWrites registers ranges of the process that created `userfaultfd`, which may be another
 // process. Call WatchWrites only once per descriptor.
 struct WatchedRange {
   uint64_t address;
   uint64_t size_bytes;
 };
-void WatchWrites(int userfaultfd, const std::vector<WatchedRange>& ranges);
+void WatchWrites(int userfaultfd, const std::vector<WatchedRange>& ranges,
+                 Holes holes = Holes::kFill);
 
 }  // namespace dwcp

@@ -78,7 +78,7 @@ uint64_t WrittenPages::Scan(Then then, const Found& found) {
   return ScanFor({kCheckWriteProtectAsync | protects, 0, kPageIsWritten}, found);
 }
 
-uint64_t WrittenPages::ScanHoles(const Found& found) {
+uint64_t WrittenPages::ScanUnmapped(const Found& found) {
   return ScanFor({0, kHasEntry, kHasEntry}, found);
 }
 

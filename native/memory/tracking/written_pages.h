@@ -23,9 +23,9 @@ class WrittenPages {
 
   // Returns the number of written pages. Page numbers count from the start of the mapping.
   uint64_t Scan(Then then, const Found& found);
-  // Reports pages that became holes, for example through a balloon. Such pages turn to zeros
-  // without a write. A hole is reported until it is protected.
-  uint64_t ScanHoles(const Found& found);
+  // Reports the pages that are neither mapped nor protected. Some kernels do not count a written
+  // page as written once it has left the mapping together with its page table.
+  uint64_t ScanUnmapped(const Found& found);
 
  private:
   // Linux 6.7's uapi, which Debian 12's headers do not have yet.

@@ -132,16 +132,15 @@ export function twinRam(files: () => readonly RamFile[]): TwinRam {
   return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
 }
 
-interface OpenFile {
+interface OpenFile extends RamFile {
   readonly fd: number;
-  readonly sizeBytes: number;
 }
 
 function withOpen<T>(files: readonly RamFile[], use: (parts: readonly OpenFile[]) => T): T {
   const parts: OpenFile[] = [];
   try {
-    for (const { path, sizeBytes } of files) {
-      parts.push({ fd: openSync(path, constants.O_RDWR), sizeBytes });
+    for (const file of files) {
+      parts.push({ ...file, fd: openSync(file.path, constants.O_RDWR) });
     }
     return use(parts);
   } finally {
@@ -158,7 +157,8 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
   const hasOwnTables = descriptorLinks(pid).includes('/dev/kvm');
   const region = mapRam(files);
   try {
-    return { region, tracker: trackOutside({ pid, ranges: files, hasOwnTables }) };
+    const tracker = withOpen(files, (ranges) => trackOutside({ pid, ranges, hasOwnTables }));
+    return { region, tracker };
   } catch (error) {
     region.close();
     throw error;

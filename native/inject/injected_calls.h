@@ -11,6 +11,7 @@ namespace dwcp {
 // Holds the first thread of a process by ptrace for this object's lifetime, some tenths of a
 // millisecond. The other threads keep running, so no code is patched: a call reuses the `syscall`
 // instruction after which the thread stopped. One thread must create, use and destroy the object.
+// If that thread dies meanwhile, so does the process: only dwcp-inject may use this class.
 class InjectedCalls {
  public:
   // Throws std::system_error: EPERM if this user may not trace the process, EBUSY if the process is

@@ -1,4 +1,4 @@
-#include "memory/tracking/injected_calls.h"
+#include "inject/injected_calls.h"
 
 #include <sys/ptrace.h>
 #include <sys/wait.h>
@@ -28,16 +28,27 @@ constexpr int kEventStop = 128;
   throw std::system_error(error, std::generic_category(), step);
 }
 
-int AwaitStop(pid_t pid) {
+// Gives up after a while. That is safe only as long as the thread is unchanged.
+int AwaitFirstStop(pid_t pid) {
   const auto deadline = std::chrono::steady_clock::now() + kStopsWithin;
   for (;;) {
     int status = 0;
     const pid_t told = waitpid(pid, &status, __WALL | WNOHANG);
     if (told == pid && WIFSTOPPED(status)) return status;
-    if (told != 0 && errno != EINTR) Refused(ESRCH, "hold of the process");
+    if (told != 0) Refused(ESRCH, "hold of the process");
     if (std::chrono::steady_clock::now() > deadline) Refused(ETIMEDOUT, "hold of the process");
     nanosleep(&kBetweenLooks, nullptr);
   }
+}
+
+// Waits however long it takes, because registers can be restored only in a stopped thread.
+int AwaitStop(pid_t pid) {
+  int status = 0;
+  while (waitpid(pid, &status, __WALL) < 0) {
+    if (errno != EINTR) Refused(errno, "hold of the process");
+  }
+  if (!WIFSTOPPED(status)) Refused(ESRCH, "hold of the process");
+  return status;
 }
 
 }  // namespace
@@ -59,13 +70,13 @@ InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
     if (is_held) return;
     nanosleep(&kBetweenTries, nullptr);
   }
-  Refused(EAGAIN, "its first thread never stood in a system call");
+  Refused(EAGAIN, "its first thread was never found in a system call");
 }
 
 // Detaches and returns false unless the thread stopped right after a `syscall` instruction.
 bool InjectedCalls::Hold() {
   ptrace(PTRACE_INTERRUPT, pid_, nullptr, nullptr);
-  const int status = AwaitStop(pid_);
+  const int status = AwaitFirstStop(pid_);
   // A thread that stopped for a signal is released with that signal.
   const bool is_signal = status >> 16 != kEventStop;
   if (is_signal || WSTOPSIG(status) != SIGTRAP ||

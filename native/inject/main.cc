@@ -1,0 +1,88 @@
+// dwcp-inject PID: creates a userfaultfd inside process PID and hands it to the agent.
+//
+// While a call is injected, the process has foreign registers and is being single-stepped. If its
+// tracer died then, the process would die too. So the tracer is this program and not the agent: it
+// runs in a session of its own with all signals blocked, and it finishes even if the agent is gone.
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <system_error>
+
+#include "inject/injected_calls.h"
+#include "inject/reply.h"
+
+namespace dwcp {
+namespace {
+
+// UFFD_USER_MODE_ONLY, which needs no privileges. Writes by the kernel are still tracked.
+constexpr int kUserModeOnly = 1;
+// Since Linux 5.3 and 5.6; older headers do not name them.
+constexpr long kPidfdOpen = 434;
+constexpr long kPidfdGetfd = 438;
+
+[[noreturn]] void Refused(int error, const char* step) {
+  throw std::system_error(error, std::generic_category(), step);
+}
+
+int TakeUserfaultfd(pid_t pid) {
+  const long process = syscall(kPidfdOpen, pid, 0);
+  if (process < 0) Refused(errno, "pidfd_open");
+  InjectedCalls calls(pid);
+  const long theirs =
+      calls.Call(SYS_userfaultfd, static_cast<uint64_t>(O_CLOEXEC | O_NONBLOCK | kUserModeOnly));
+  if (theirs < 0) Refused(static_cast<int>(-theirs), "userfaultfd");
+  const auto ours = static_cast<int>(syscall(kPidfdGetfd, process, theirs, 0));
+  const int error = errno;
+  // A copy left in the process would keep the memory registered and block every later tracker.
+  calls.Call(SYS_close, static_cast<uint64_t>(theirs));
+  if (ours < 0) Refused(error, "pidfd_getfd");
+  return ours;
+}
+
+// `fd` is -1 after a failure.
+bool Send(InjectReply reply, int fd) {
+  iovec bytes{&reply, sizeof reply};
+  msghdr message{};
+  message.msg_iov = &bytes;
+  message.msg_iovlen = 1;
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof fd)]{};
+  if (fd >= 0) {
+    message.msg_control = control;
+    message.msg_controllen = sizeof control;
+    cmsghdr* rights = CMSG_FIRSTHDR(&message);
+    rights->cmsg_level = SOL_SOCKET;
+    rights->cmsg_type = SCM_RIGHTS;
+    rights->cmsg_len = CMSG_LEN(sizeof fd);
+    std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
+  }
+  return sendmsg(kInjectReplyFd, &message, MSG_NOSIGNAL) >= 0;
+}
+
+}  // namespace
+}  // namespace dwcp
+
+int main(int count, char** arguments) {
+  const pid_t pid = count == 2 ? std::atoi(arguments[1]) : 0;
+  if (pid <= 0) {
+    std::fprintf(stderr, "usage: dwcp-inject PID (the agent runs this program by itself)\n");
+    return 2;
+  }
+  dwcp::InjectReply reply{};
+  int fd = -1;
+  try {
+    fd = dwcp::TakeUserfaultfd(pid);
+  } catch (const std::system_error& error) {
+    reply.error = error.code().value();
+    // what() ends with the errno's text, which the agent adds again.
+    const char* colon = std::strrchr(error.what(), ':');
+    const auto length = colon == nullptr ? std::strlen(error.what()) : colon - error.what();
+    std::snprintf(reply.step, sizeof reply.step, "%.*s", static_cast<int>(length), error.what());
+  }
+  return dwcp::Send(reply, fd) ? 0 : 1;
+}

@@ -1,0 +1,103 @@
+#include "memory/tracking/outside/foreign_userfaultfd.h"
+
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <spawn.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+
+#include <cstring>
+#include <string>
+#include <thread>
+
+#include "inject/reply.h"
+#include "memory/tracking/descriptor.h"
+
+namespace dwcp {
+namespace {
+
+// Longer than the program waits for the process to stop, so that its own reason arrives first.
+constexpr timeval kReplyWithin{3, 0};
+
+[[noreturn]] void Refused(int error, const std::string& step) {
+  throw std::system_error(error, std::generic_category(), step);
+}
+
+// The program lies next to the addon.
+std::string ProgramPath() {
+  Dl_info addon{};
+  if (dladdr(&kReplyWithin, &addon) == 0) Refused(ENOENT, "the directory of dwcp-inject");
+  const std::string path = addon.dli_fname;
+  return path.substr(0, path.rfind('/') + 1) + "dwcp-inject";
+}
+
+// The session and the signal mask are set before the program starts, so a signal to the agent's
+// process group either ends the program before it has touched the process or does not reach it.
+pid_t Spawn(pid_t target, int reply_socket) {
+  std::string path = ProgramPath();
+  std::string pid = std::to_string(target);
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  sigset_t all;
+  sigfillset(&all);
+  posix_spawnattr_setsigmask(&attributes, &all);
+  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGMASK);
+  posix_spawn_file_actions_t files;
+  posix_spawn_file_actions_init(&files);
+  posix_spawn_file_actions_adddup2(&files, reply_socket, kInjectReplyFd);
+  char* const arguments[] = {path.data(), pid.data(), nullptr};
+  char* const environment[] = {nullptr};
+  pid_t child = -1;
+  const int error = posix_spawn(&child, path.c_str(), &files, &attributes, arguments, environment);
+  posix_spawn_file_actions_destroy(&files);
+  posix_spawnattr_destroy(&attributes);
+  if (error != 0) Refused(error, "start of " + path);
+  return child;
+}
+
+void Reap(pid_t child) {
+  while (waitpid(child, nullptr, 0) < 0 && errno == EINTR) {
+  }
+}
+
+}  // namespace
+
+int FetchUserfaultfd(pid_t pid) {
+  int ends[2];
+  if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+    Refused(errno, "socketpair");
+  }
+  const Descriptor ours(ends[0], "socketpair");
+  const pid_t child = Spawn(pid, Descriptor(ends[1], "socketpair").fd());
+  setsockopt(ours.fd(), SOL_SOCKET, SO_RCVTIMEO, &kReplyWithin, sizeof kReplyWithin);
+
+  InjectReply reply{};
+  iovec bytes{&reply, sizeof reply};
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))]{};
+  msghdr message{};
+  message.msg_iov = &bytes;
+  message.msg_iovlen = 1;
+  message.msg_control = control;
+  message.msg_controllen = sizeof control;
+  ssize_t received = 0;
+  do {
+    received = recvmsg(ours.fd(), &message, MSG_CMSG_CLOEXEC);
+  } while (received < 0 && errno == EINTR);
+  if (received < 0) {
+    // The program must never be killed, because it may still have registers to restore.
+    std::thread(Reap, child).detach();
+    Refused(ETIMEDOUT, "reply of dwcp-inject");
+  }
+  // Only after the program's exit is our descriptor the last one, whose close ends the tracking.
+  Reap(child);
+  if (received != sizeof reply) Refused(EPIPE, "dwcp-inject ended without a reply");
+  if (reply.error != 0) Refused(reply.error, {reply.step, strnlen(reply.step, sizeof reply.step)});
+  const cmsghdr* rights = CMSG_FIRSTHDR(&message);
+  if (rights == nullptr) Refused(EMFILE, "receipt of the userfaultfd");
+  int fd = -1;
+  std::memcpy(&fd, CMSG_DATA(rights), sizeof fd);
+  return fd;
+}
+
+}  // namespace dwcp

@@ -1,0 +1,149 @@
+#include "memory/tracking/outside/punched_pages.h"
+
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+#include <array>
+
+#include "memory/region.h"
+#include "memory/tracking/write_tracking.h"
+
+namespace dwcp {
+namespace {
+
+// MADV_POPULATE_READ, since Linux 5.14.
+constexpr int kPopulateRead = 22;
+constexpr uint64_t kPagesPerLook = 512;
+
+[[noreturn]] void Refused(const char* step) {
+  throw std::system_error(errno, std::generic_category(), step);
+}
+
+uint64_t PagesPerHugePage(int fd) {
+  struct statfs system {};
+  if (fstatfs(fd, &system) != 0) Refused("fstatfs of a RAM file");
+  const bool is_huge = static_cast<uint32_t>(system.f_type) == HUGETLBFS_MAGIC;
+  return is_huge ? static_cast<uint64_t>(system.f_bsize) / kPageBytes : 0;
+}
+
+uint8_t* MapFile(int fd, uint64_t size_bytes) {
+  void* data = mmap(nullptr, size_bytes, PROT_READ, MAP_SHARED | MAP_NORESERVE, fd, 0);
+  if (data == MAP_FAILED) Refused("mmap of a RAM file");
+  // Spares each fork of the agent a copy of the page tables.
+  (void)madvise(data, size_bytes, MADV_DONTFORK);
+  return static_cast<uint8_t*>(data);
+}
+
+}  // namespace
+
+void PunchedPages::Unmap::operator()(uint8_t* data) const { munmap(data, size_bytes); }
+
+PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
+    : file_(fcntl(fd, F_DUPFD_CLOEXEC, 0), "dup of a RAM file"),
+      pages_per_huge_page_(PagesPerHugePage(fd)),
+      mapping_(MapFile(fd, size_bytes), Unmap{size_bytes}),
+      watched_(size_bytes / kPageBytes) {
+  if (pages_per_huge_page_ > 0) Isolate();
+}
+
+void PunchedPages::WatchAll() {
+  // Until the mapping is isolated a fault also maps the page's neighbours. That is much faster, and
+  // harmless now, because every page is yet to be read.
+  Watch(0, watched_.page_count());
+  if (!userfaultfd_) Isolate();
+}
+
+// Under a userfaultfd the kernel maps only the page that was asked for, and shares no page table
+// with other mappings of huge pages. Either could put a punched page back before Scan has seen it.
+void PunchedPages::Isolate() {
+  const WatchedRange range{reinterpret_cast<uint64_t>(mapping_.get()),
+                           watched_.page_count() * kPageBytes};
+  userfaultfd_.emplace(OpenUserfaultfd(), "userfaultfd");
+  WatchWrites(userfaultfd_->fd(), {range}, pages_per_huge_page_ > 0 ? Holes::kFail : Holes::kFill);
+  entries_.emplace(getpid(), range.address, range.size_bytes);
+}
+
+void PunchedPages::Watch(uint64_t first_page, uint64_t page_count) {
+  const uint64_t end = first_page + page_count;
+  for (uint64_t page = first_page; page < end;) {
+    while (page < end && watched_.Has(page)) page++;
+    const uint64_t from = page;
+    while (page < end && !watched_.Has(page)) page++;
+    if (pages_per_huge_page_ > 0) {
+      WatchHugePages(from, page);
+    } else {
+      WatchSmallPages(from, page);
+    }
+  }
+}
+
+// Maps only what is in memory: mapping a hole would allocate it, and mapping a page in swap would
+// make the caller wait for the disk. Such a page is watched without being mapped, so the next scan
+// reports it. By then it has been read, and can be mapped.
+void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
+  std::array<unsigned char, kPagesPerLook> residency;
+  while (page < end && (page = NextData(page)) < end) {
+    const uint64_t first = page;
+    const uint64_t stop = std::min(end, first + kPagesPerLook);
+    if (mincore(mapping_.get() + first * kPageBytes, (stop - first) * kPageBytes,
+                residency.data()) != 0) {
+      Refused("mincore of a RAM file");
+    }
+    while (page < stop) {
+      const uint64_t from = page;
+      while (page < stop && (residency[page - first] & 1) != 0) page++;
+      if (page > from) {
+        Map(from, page - from);
+        watched_.AddRange(from, page - from);
+      } else if ((page = NextData(from)) == from) {
+        watched_.Add(page++);
+      }
+    }
+  }
+}
+
+// hugetlbfs does not tell its holes, so the userfaultfd makes the mapping of a hole fail.
+void PunchedPages::WatchHugePages(uint64_t page, uint64_t end) {
+  while (page < end) {
+    const uint64_t stop = std::min(end, (page / pages_per_huge_page_ + 1) * pages_per_huge_page_);
+    if (Map(page, 1)) watched_.AddRange(page, stop - page);
+    page = stop;
+  }
+}
+
+uint64_t PunchedPages::NextData(uint64_t page) const {
+  const off_t found = lseek(file_.fd(), static_cast<off_t>(page * kPageBytes), SEEK_DATA);
+  if (found >= 0) return static_cast<uint64_t>(found) / kPageBytes;
+  if (errno != ENXIO) Refused("lseek in a RAM file");
+  return watched_.page_count();
+}
+
+// False where a read would get SIGBUS: in a hole of hugetlbfs, or past the end of a truncated file.
+bool PunchedPages::Map(uint64_t first_page, uint64_t page_count) {
+  uint8_t* start = mapping_.get() + first_page * kPageBytes;
+  while (madvise(start, page_count * kPageBytes, kPopulateRead) != 0) {
+    if (errno == EFAULT) return false;
+    if (errno != EINTR) Refused("MADV_POPULATE_READ");
+  }
+  return true;
+}
+
+void PunchedPages::Scan(const WrittenPages::Found& found) {
+  // The next watched page. It only moves forward, so that the set is searched once.
+  uint64_t page = watched_.Next(0);
+  entries_->ScanUnmapped([&](uint64_t first, uint64_t count) {
+    if (page < first) page = watched_.Next(first);
+    const uint64_t end = first + count;
+    while (page < end) {
+      const uint64_t from = page;
+      while (page < end && watched_.Has(page)) watched_.Remove(page++);
+      found(from, page - from);
+      page = watched_.Next(page);
+    }
+  });
+}
+
+}  // namespace dwcp

@@ -1,0 +1,58 @@
+// PunchedPages: the pages of a shared file that turned to zeros because a hole was punched.
+//
+// The page tables of the process that uses the file do not show a punch: the write protection
+// outlives the page. SEEK_HOLE does not show it reliably either, because any read through a mapping
+// fills the hole with a page of zeros, and because hugetlbfs reports no holes.
+//
+// But a punch removes the page from every mapping of the file. So this class keeps a mapping of its
+// own that nobody reads. It maps each page before the page is sent, and a page that has left this
+// mapping since was punched. A page that the kernel swapped out looks the same, and is merely sent
+// once more.
+#pragma once
+#include <cstdint>
+#include <memory>
+#include <optional>
+
+#include "memory/page_set.h"
+#include "memory/tracking/descriptor.h"
+#include "memory/tracking/written_pages.h"
+
+namespace dwcp {
+
+// Writes must be tracked before a page is watched: a hole is not watched, and stays zero only until
+// it is written. All methods throw std::system_error.
+class PunchedPages {
+ public:
+  // Duplicates `fd`, which must be open for reading and writing.
+  PunchedPages(int fd, uint64_t size_bytes);
+
+  // Watches every page that has data. Call it once, before anything else.
+  void WatchAll();
+  // Watches those of the pages that have data and are not watched yet. The caller must read these
+  // pages afterwards.
+  void Watch(uint64_t first_page, uint64_t page_count);
+  // Reports the watched pages that were punched. They are no longer watched then.
+  void Scan(const WrittenPages::Found& found);
+
+ private:
+  struct Unmap {
+    uint64_t size_bytes;
+    void operator()(uint8_t* data) const;
+  };
+
+  void Isolate();
+  void WatchSmallPages(uint64_t page, uint64_t end);
+  void WatchHugePages(uint64_t page, uint64_t end);
+  uint64_t NextData(uint64_t page) const;
+  bool Map(uint64_t first_page, uint64_t page_count);
+
+  Descriptor file_;
+  // The small pages in a page of hugetlbfs; 0 on other file systems.
+  uint64_t pages_per_huge_page_;
+  std::unique_ptr<uint8_t, Unmap> mapping_;
+  PageSet watched_;
+  std::optional<Descriptor> userfaultfd_;
+  std::optional<WrittenPages> entries_;
+};
+
+}  // namespace dwcp

@@ -1,0 +1,150 @@
+/** The direct path's tracker reports every page that a punched hole turned to zeros. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
+import { startRamHolder } from './ram-holder.ts';
+
+const PAGE_BYTES = 4096;
+/** Two page tables, or two huge pages. */
+const PAGES = 1024;
+const FILES = 2;
+
+async function start(t: TestContext, hasOwnTables: boolean, isHuge: boolean = false) {
+  const holder = await startRamHolder(t, FILES, PAGES, isHuge);
+  const ranges = holder.files.map((file) => ({ ...file, fd: openSync(file.path, 'r+') }));
+  const region = joinRegions(ranges);
+  const tracker = trackOutside({ pid: holder.pid, ranges, hasOwnTables });
+  for (const { fd } of ranges) closeSync(fd);
+  t.after(() => {
+    tracker.close();
+    region.close();
+  });
+  const pathOf = (page: number): string => holder.files[Math.floor(page / PAGES)]?.path ?? '';
+  return {
+    holder,
+    scan(): number[] {
+      const found = createPageSet(FILES * PAGES);
+      const { dirtyPages } = tracker.scan(found);
+      assert.equal(dirtyPages, found.size());
+      return span(0, FILES * PAGES).filter((page) => found.has(page));
+    },
+    /** Punches from a third process. */
+    punch(first: number, count: number): void {
+      const place = ['-o', (first % PAGES) * PAGE_BYTES, '-l', count * PAGE_BYTES].map(String);
+      execFileSync('fallocate', ['--punch-hole', ...place, pathOf(first)]);
+    },
+    /** Reads through the mapping from which a migration sends. */
+    send: (first: number, count: number) => digestPages(region, first, count),
+    allocatedPages: () =>
+      holder.files.reduce((sum, { path }) => sum + (statSync(path).blocks * 512) / PAGE_BYTES, 0),
+    content: () => Buffer.concat(holder.files.map(({ path }) => readFileSync(path))),
+  };
+}
+
+function span(first: number, count: number): number[] {
+  return Array.from({ length: count }, (_, index) => first + index);
+}
+
+for (const hasOwnTables of [false, true]) {
+  const under = hasOwnTables ? 'as under KVM' : 'as under emulation';
+
+  test(`a punched page is reported once, whoever reads it before the scan, ${under}`, async (t) => {
+    const { holder, scan, punch, send } = await start(t, hasOwnTables);
+    for (const first of [0, PAGES]) await holder.do('write', first, PAGES);
+    assert.equal(scan().length, FILES * PAGES);
+    punch(10, 2);
+    await holder.do('remove', 20, 1);
+    punch(30, 1);
+    await holder.do('read', 30, 1);
+    punch(PAGES + 40, 1);
+    send(PAGES + 40, 1);
+    punch(PAGES + 50, 1);
+    await holder.do('write', PAGES + 50, 1);
+    assert.deepEqual(scan(), [10, 11, 20, 30, PAGES + 40, PAGES + 50]);
+    assert.deepEqual(scan(), []);
+  });
+
+  test(`a page first written during the migration is watched from then on, ${under}`, async (t) => {
+    const { holder, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
+    scan();
+    await holder.do('write', 700, 2);
+    assert.deepEqual(scan(), [700, 701]);
+    assert.equal(allocatedPages(), 2, 'the tracker fills no hole');
+    punch(0, PAGES);
+    send(700, 1);
+    assert.deepEqual(scan(), [700, 701]);
+    assert.equal(allocatedPages(), 1);
+  });
+
+  test(`a hole that is written, sent and punched between two scans is reported, ${under}`, async (t) => {
+    const { holder, scan, send } = await start(t, hasOwnTables);
+    scan();
+    await holder.do('write', 0, PAGES);
+    send(0, PAGES);
+    await holder.do('remove', 0, PAGES);
+    await holder.do('drop', 0, PAGES);
+    assert.deepEqual(scan(), span(0, PAGES));
+  });
+
+  test(`a copy of the reported pages ends equal after random steps, ${under}`, async (t) => {
+    const { holder, scan, send, content } = await start(t, hasOwnTables);
+    let state = 12345;
+    const below = (limit: number): number => {
+      state = (state * 48271) % 2147483647;
+      return state % limit;
+    };
+    const steps = async (): Promise<void> => {
+      for (let step = 0; step < 20; step++) {
+        const verb = (['write', 'write', 'read', 'remove', 'drop'] as const)[below(5)] ?? 'read';
+        await holder.do(verb, below(FILES) * PAGES + 480 + below(64), 1 + below(16));
+      }
+    };
+    const copy = Buffer.alloc(FILES * PAGES * PAGE_BYTES);
+    const transfer = (pages: readonly number[]): void => {
+      for (const page of pages) send(page, 1);
+      const now = content();
+      for (const at of pages.map((page) => page * PAGE_BYTES)) {
+        now.copy(copy, at, at, at + PAGE_BYTES);
+      }
+    };
+    for (let round = 0; round < 8; round++) {
+      const pages = scan();
+      await steps();
+      transfer(pages);
+      await steps();
+    }
+    transfer(scan());
+    assert.ok(copy.equals(content()));
+  });
+}
+
+/** Lets the kernel make a few huge pages on demand while the test runs. False where this user may not. */
+function allowHugePages(t: TestContext, count: number): boolean {
+  const path = '/proc/sys/vm/nr_overcommit_hugepages';
+  try {
+    const before = readFileSync(path, 'utf8');
+    writeFileSync(path, String(Number(before) + count));
+    t.after(() => writeFileSync(path, before));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+test('a punched huge page is reported, and no huge page is allocated', async (t) => {
+  if (!allowHugePages(t, 4)) return t.skip('this user may not allow huge pages');
+  const { holder, scan, punch, send, allocatedPages } = await start(t, true, true);
+  await holder.do('write', 0, PAGES);
+  scan();
+  assert.equal(allocatedPages(), PAGES);
+  await holder.do('write', PAGES, 1);
+  assert.deepEqual(scan(), span(PAGES, 512));
+  punch(512, 512);
+  punch(PAGES, 512);
+  send(PAGES, 1);
+  assert.deepEqual(scan(), span(512, 1024));
+  assert.deepEqual(scan(), []);
+  assert.equal(allocatedPages(), 1024);
+});

@@ -1,0 +1,53 @@
+/** An agent that is killed while it starts to track a process leaves that process as it was. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
+import { descriptorLinks } from '../../../src/hypervisors/qemu/find-process.ts';
+import { startRamHolder } from './ram-holder.ts';
+
+const KILLS = 4;
+const WITHIN_MS = 30_000;
+const NATIVE = new URL('../../../src/native.js', import.meta.url).href;
+const AGENT = `
+import { trackOutside } from '${NATIVE}';
+const ranges = [{ address: BigInt(process.argv[2]), sizeBytes: 4096 }];
+for (;;) trackOutside({ pid: Number(process.argv[1]), ranges, hasOwnTables: false }).close();`;
+
+/** Spins, because the states that it waits for last only microseconds. */
+function spinUntil(what: string, holds: () => boolean): void {
+  const deadline = Date.now() + WITHIN_MS;
+  while (!holds()) assert.ok(Date.now() < deadline, `never happened: ${what}`);
+}
+
+function statusOf(pid: number, field: string): string {
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+  return new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(status)?.[1] ?? '';
+}
+
+for (const victim of ['process', 'process group']) {
+  test(`SIGKILL of the agent's ${victim} during an injected call harms nobody`, async (t) => {
+    const holder = await startRamHolder(t, 1, 1);
+    const { pid, files } = holder;
+    const mask = statusOf(pid, 'SigBlk');
+    for (let kills = 0; kills < KILLS; kills++) {
+      const args = ['--input-type=module', '-e', AGENT, String(pid), String(files[0]?.address)];
+      const agent = spawn(process.execPath, args, { detached: true, stdio: 'inherit' });
+      t.after(() => agent.kill('SIGKILL'));
+      assert.ok(agent.pid !== undefined);
+      // The signal mask differs for exactly as long as calls are injected.
+      spinUntil('an injected call', () => statusOf(pid, 'SigBlk') !== mask);
+      process.kill(victim === 'process' ? agent.pid : -agent.pid, 'SIGKILL');
+      await once(agent, 'exit');
+      spinUntil('the end of the tracing', () => statusOf(pid, 'TracerPid') === '0');
+      await holder.do('write', 0, 1);
+      assert.equal(statusOf(pid, 'SigBlk'), mask);
+      assert.ok(!descriptorLinks(pid).some((link) => link.includes('userfaultfd')));
+    }
+    const { region, tracker } = trackRam(pid, files);
+    tracker.close();
+    region.close();
+  });
+}
