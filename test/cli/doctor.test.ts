@@ -1,3 +1,4 @@
+/** The doctor on machines of every kind. This file is long because its table has a row for each of them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Finding } from '../../src/cli/doctor/finding.ts';
@@ -145,7 +146,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'PAGEMAP_SCAN refused and soft-dirty bits',
-    refusing('ENOTTY', ['pagemap-scan']),
+    { ...refusing('ENOTTY', ['pagemap-scan']), kernelRelease: '6.1.0-56' },
     'dirty tracking',
     'warn',
     /soft-dirty.*step/,
@@ -160,7 +161,22 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /ptrace_scope/,
   ],
   ['no userfaultfd', refusing('ENOSYS'), 'dirty tracking', 'warn', /rehash/, /CONFIG_USERFAULTFD/],
-  ['no PAGEMAP_SCAN', refusing('ENOTTY'), 'dirty tracking', 'warn', /rehash/, /Linux 6\.7/],
+  [
+    'no PAGEMAP_SCAN',
+    { ...refusing('ENOTTY'), kernelRelease: '6.6.9' },
+    'dirty tracking',
+    'warn',
+    /rehash/,
+    /Linux 6\.7/,
+  ],
+  [
+    'a kernel too old for the direct path',
+    { ...refusing('EINVAL', ['outside']), kernelRelease: '6.1.0-56' },
+    "QEMU guests' memory",
+    'warn',
+    /runs Linux 6\.1\.0-56, and the direct path needs 6\.7/,
+    /Boot Linux 6\.7/,
+  ],
   ['a scan that loses writes', refusing('EIO'), 'dirty tracking', 'warn', /rehash/, /Report/],
   [
     'little memory',
@@ -374,6 +390,17 @@ test('on this machine the doctor and the kernel agree about dirty tracking', () 
   const { findings } = examine(host, { dataDir: '/var/lib/dwcp' });
   const finding = findings.find(({ name }) => name === 'dirty tracking');
   assert.equal(finding?.status, tracks ? 'ok' : 'warn');
+});
+
+test('on a new kernel no failure of the tracking is blamed on its version', () => {
+  for (const kernelRelease of ['6.7-rc1', '6.12.1', '7.3.0']) {
+    for (const errno of ['ENOTSUP', 'EINVAL', 'ENOTTY', 'ENOSYS', 'EPERM', 'EIO']) {
+      const refused = refusing(errno, ['pagemap-scan', 'soft-dirty', 'outside']);
+      const findings = diagnose({ ...refused, kernelRelease });
+      assert.equal(findings.get("QEMU guests' memory")?.status, 'warn');
+      assert.doesNotMatch(JSON.stringify([...findings]), /or newer/, `${kernelRelease} ${errno}`);
+    }
+  }
 });
 
 function refusing(

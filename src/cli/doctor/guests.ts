@@ -8,6 +8,8 @@ const SCRIPT = fileURLToPath(new URL('../../../../scripts/qemu.mjs', import.meta
 const FETCH = `node ${SCRIPT}`;
 /** Older QEMU releases lose guests that they migrate under emulation. */
 const TCG_MAJOR_MIN = 8;
+/** `query-accelerators` replaces `query-kvm`, and a QEMU may lack either. */
+const TRIAL_COMMANDS = ['qmp_capabilities', 'query-accelerators', 'query-kvm', 'quit'];
 
 interface Qemu extends QemuBinary {
   readonly version: string;
@@ -47,10 +49,10 @@ function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
   const { succeeded, output, errors } = host.run({
     command: qemu.binary,
     args: [...qemu.args, ...trial, '-display', 'none', '-qmp', 'stdio'],
-    input: '{"execute":"qmp_capabilities"}\n{"execute":"query-kvm"}\n{"execute":"quit"}\n',
+    input: TRIAL_COMMANDS.map((execute) => `${JSON.stringify({ execute })}\n`).join(''),
     environment: qemu.env,
   });
-  if (succeeded && output.includes('"enabled": true'))
+  if (succeeded && /"enabled": (?:true|"kvm")/.test(output))
     return fine('kvm', 'QEMU made a virtual CPU');
   const why = errors.split('\n')[0] || 'QEMU did not say why';
   return warning(

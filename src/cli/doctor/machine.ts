@@ -1,4 +1,5 @@
 /** Kernel, processor, clock, process limits and the cgroup freezer. */
+import { isKernelTooOld } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
@@ -34,14 +35,9 @@ function probeNode(host: DoctorHost): Finding {
 }
 
 function probeKernel(host: DoctorHost): Finding {
-  const [major = 0, minor = 0] = host.kernelRelease.split('.').map(Number);
-  return major > 6 || (major === 6 && minor >= 7)
-    ? fine('kernel', host.kernelRelease)
-    : warning(
-        'kernel',
-        host.kernelRelease,
-        'Linux 6.7 or newer brings PAGEMAP_SCAN, the cheapest dirty tracking.',
-      );
+  if (!isKernelTooOld(host.kernelRelease)) return fine('kernel', host.kernelRelease);
+  const fix = 'Linux 6.7 or newer brings PAGEMAP_SCAN, the cheapest dirty tracking.';
+  return warning('kernel', host.kernelRelease, fix);
 }
 
 function probeCores(host: DoctorHost): Finding {

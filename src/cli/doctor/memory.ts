@@ -1,8 +1,8 @@
 /** Dirty tracking, tried on a few pages since a version number promises nothing; memory and its pages. */
 
+import { trackingFix, trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { SHARED_RAM } from '../../hypervisors/qemu/ram-words.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
-import { DwcpError } from '../../util/errors.ts';
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
@@ -30,47 +30,34 @@ function probeDirtyTracking(host: DoctorHost): Finding {
     ? warning(
         name,
         `soft-dirty, holds a guest for an instant every round: ${best.message}`,
-        trackingFix(best),
+        trackingFix(best, host.kernelRelease),
       )
     : warning(
         name,
         `rehash, all memory every round: ${best.message}; ${second.message}`,
-        trackingFix(best),
+        trackingFix(best, host.kernelRelease),
       );
 }
 
-/** The probe tracks a helper process in the same way as a move tracks QEMU. */
 function probeDirectRoad(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
-  const refusal = refusalOf(host, 'outside');
-  if (refusal === null) {
-    return fine(name, `moves directly where it is a shared file: ${SHARED_RAM}`);
-  }
-  const isForbidden = refusal instanceof DwcpError && refusal.errno === 'EPERM';
-  return warning(
-    name,
-    `moves within QEMU's own stream, which is slower: ${refusal.message}`,
-    isForbidden
-      ? 'Run the agent as root, and keep kernel.yama.ptrace_scope below 3.'
-      : trackingFix(refusal),
-  );
+  const problem = trackingProblem(host);
+  return problem === null
+    ? fine(name, `moves directly where it is a shared file: ${SHARED_RAM}`)
+    : warning(
+        name,
+        `moves within QEMU's own stream, which is slower: ${problem.reason}`,
+        problem.fix,
+      );
 }
 
-function refusalOf(host: DoctorHost, backend: KernelTracking | 'outside'): Error | null {
+function refusalOf(host: DoctorHost, backend: KernelTracking): Error | null {
   try {
     host.tryWriteTracking(backend);
     return null;
   } catch (error) {
     return error instanceof Error ? error : new Error(String(error));
   }
-}
-
-function trackingFix(error: unknown): string {
-  const errno = error instanceof DwcpError ? error.errno : null;
-  if (errno === 'EPERM' || errno === 'EACCES') return 'sysctl -w vm.unprivileged_userfaultfd=1';
-  if (errno === 'ENOSYS') return 'Boot a kernel with CONFIG_USERFAULTFD=y.';
-  if (errno === 'EIO') return 'Report this kernel: its tracking loses writes, so it is not used.';
-  return 'Boot Linux 6.7 or newer.';
 }
 
 function probeRoom(host: DoctorHost): Finding {

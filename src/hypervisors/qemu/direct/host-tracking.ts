@@ -1,0 +1,72 @@
+/** Whether this host can track a QEMU's writes. `dwcp doctor` and every migration ask here, so they agree. */
+import { release } from 'node:os';
+import { probeWriteTracking } from '../../../native.ts';
+import { DwcpError } from '../../../util/errors.ts';
+
+/** The first release of Linux with PAGEMAP_SCAN and asynchronous write protection. */
+const NEEDED = { major: 6, minor: 7 };
+const NEEDED_TEXT = `${NEEDED.major}.${NEEDED.minor}`;
+
+export interface TrackingHost {
+  readonly kernelRelease: string;
+  /** Throws the kernel's error when the tracking does not work. */
+  tryWriteTracking(backend: 'outside'): void;
+}
+
+export interface TrackingProblem {
+  readonly reason: string;
+  readonly fix: string;
+}
+
+let hasPassed = false;
+
+/** The agent's own host. A probe forks the agent, so it is not repeated once it has passed. */
+export const thisTrackingHost: TrackingHost = {
+  kernelRelease: release(),
+  tryWriteTracking(backend) {
+    if (!hasPassed) probeWriteTracking(backend);
+    hasPassed = true;
+  },
+};
+
+/** Tracks writes and punched holes of a small process. The version only explains a failure: kernels have backports. */
+export function trackingProblem(host: TrackingHost): TrackingProblem | null {
+  try {
+    host.tryWriteTracking('outside');
+    return null;
+  } catch (error) {
+    if (!(error instanceof DwcpError)) throw error;
+    const { kernelRelease } = host;
+    if (isKernelTooOld(kernelRelease)) {
+      const reason = `this host runs Linux ${kernelRelease}, and the direct path needs ${NEEDED_TEXT} or newer (${error.message})`;
+      return { reason, fix: trackingFix(error, kernelRelease) };
+    }
+    const reason = `this host cannot track what QEMU writes: ${error.message}`;
+    return { reason, fix: OUTSIDE_FIXES.get(error.errno) ?? trackingFix(error, kernelRelease) };
+  }
+}
+
+const REBUILD = 'Build dwcp again: "npm run build" in a checkout, "npm rebuild dwcp" elsewhere.';
+const OUTSIDE_FIXES: ReadonlyMap<string | null, string> = new Map([
+  [
+    'EPERM',
+    'Run the agent as root or with CAP_SYS_PTRACE, and keep kernel.yama.ptrace_scope below 3. A container must allow ptrace and userfaultfd.',
+  ],
+  ['ENOENT', REBUILD],
+]);
+
+export function isKernelTooOld(kernelRelease: string): boolean {
+  const [major = 0, minor = 0] = kernelRelease.split('.').map((part) => Number.parseInt(part, 10));
+  return major < NEEDED.major || (major === NEEDED.major && minor < NEEDED.minor);
+}
+
+/** What to do about a failed probe of any of the kernel's dirty trackers. */
+export function trackingFix(error: unknown, kernelRelease: string): string {
+  if (isKernelTooOld(kernelRelease)) return `Boot Linux ${NEEDED_TEXT} or newer.`;
+  const errno = error instanceof DwcpError ? error.errno : null;
+  if (errno === 'EPERM' || errno === 'EACCES') return 'sysctl -w vm.unprivileged_userfaultfd=1';
+  if (errno === 'ENOSYS' || errno === 'EINVAL') {
+    return 'Boot a kernel with CONFIG_USERFAULTFD=y and CONFIG_PTE_MARKER_UFFD_WP=y.';
+  }
+  return `Report this message and the kernel's version (${kernelRelease}). Its tracking is not used.`;
+}

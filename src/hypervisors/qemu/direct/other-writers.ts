@@ -1,0 +1,114 @@
+/** Finds whatever writes to a VM's RAM without using QEMU's page tables. A dirty scan would miss those writes. */
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { DwcpError } from '../../../util/errors.ts';
+import { allPids, descriptorLinks } from '../find-process.ts';
+import type { Qmp } from '../qmp.ts';
+import type { RamFile } from './ram-files.ts';
+
+const KERNEL_DEVICES: ReadonlyMap<string, string> = new Map([
+  ['/dev/vfio/', 'a passed-through device (VFIO)'],
+  ['/dev/vhost-vdpa', 'a vhost-vdpa device'],
+  ['/dev/vhost-scsi', 'a vhost-scsi device'],
+]);
+
+/** The types of devices and objects for which QEMU hands the RAM's descriptors to another process. */
+const EXTERNAL_TYPE = /^child<(.*(?:vhost-user|vfio-user|x-pci-proxy).*)>$/;
+const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/objects'];
+/** A process may be unreadable for a moment while it starts. */
+const LOOK_AGAIN_MS = 100;
+const INIT_PID = 1;
+
+/** Says why QEMU may not be the only writer of its RAM. Null when it is the only one. */
+export async function otherWriter(
+  qmp: Pick<Qmp, 'ask'>,
+  pid: number,
+  files: readonly RamFile[],
+): Promise<string | null> {
+  const device = kernelDevice(pid) ?? (await externalDevice(qmp));
+  if (device !== null) return `${device} writes to its RAM past QEMU`;
+  const others = allPids().filter((each) => each !== pid && each !== process.pid);
+  const unreadable: number[] = [];
+  for (const other of others) {
+    const found = mapsAny(other, files);
+    if (found === 'yes') return `process ${other} writes to its RAM past QEMU`;
+    if (found === 'unreadable') unreadable.push(other);
+  }
+  return unseenWriter(pid, files, unreadable);
+}
+
+function kernelDevice(pid: number): string | null {
+  for (const link of descriptorLinks(pid)) {
+    for (const [prefix, name] of KERNEL_DEVICES) if (link.startsWith(prefix)) return name;
+  }
+  return null;
+}
+
+/** Asks QEMU, because the other process maps the RAM only once the guest's driver starts, and may be hidden from us. */
+async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
+  for (const path of OBJECT_PARENTS) {
+    const children = await qmp.ask<readonly { readonly type: string }[]>('qom-list', { path });
+    const types = Array.from(children, ({ type }) => EXTERNAL_TYPE.exec(type)?.[1]);
+    const external = types.find((type) => type !== undefined);
+    if (external !== undefined) return `the back-end of its ${external}`;
+  }
+  // Network back-ends are no objects, and only the human monitor lists them.
+  try {
+    const networks = await qmp.ask<string>('human-monitor-command', {
+      'command-line': 'info network',
+    });
+    return /\btype=vhost-user\b/.test(networks) ? 'its vhost-user network back-end' : null;
+  } catch (error) {
+    if (!(error instanceof DwcpError) || error.code !== 'ERR_DWCP_QMP') throw error;
+    return 'this QEMU does not list its network back-ends, and it may be that one of them';
+  }
+}
+
+/** `/proc/PID/maps` identifies a file by device and inode. */
+function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
+  try {
+    const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
+    return files.some(({ device, inode }) => text.includes(` ${device} ${inode} `)) ? 'yes' : 'no';
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    return code === 'ENOENT' || code === 'ESRCH' ? 'no' : 'unreadable';
+  }
+}
+
+/**
+ * Judges the processes whose mappings this user may not read. They can get a file without a name only from QEMU, which
+ * has no device that hands it out. A file with a name they may simply have opened.
+ */
+async function unseenWriter(
+  pid: number,
+  files: readonly RamFile[],
+  unreadable: readonly number[],
+): Promise<string | null> {
+  // A /proc mounted with hidepid does not even list the processes of other users.
+  const isListPartial = !existsSync(`/proc/${INIT_PID}`);
+  if (unreadable.length === 0 && !isListPartial) return null;
+  const named = files.find(({ path }) => statSync(path).nlink > 0);
+  // Some hosts hide their init process even from root, and it runs no devices.
+  let suspects = unreadable.filter((each) => each !== INIT_PID);
+  if (named !== undefined && suspects.length > 0) {
+    await delay(LOOK_AGAIN_MS);
+    suspects = suspects.filter((each) => mapsAny(each, files) !== 'no');
+  }
+  if (named !== undefined && (suspects.length > 0 || isListPartial)) {
+    return (
+      `the agent may not inspect every process, and any of them could map the file of its RAM "${named.id}"; ` +
+      'run the agent as root, or give a directory as mem-path so that the file has no name'
+    );
+  }
+  // During a migration the agent's own mapping makes pages shared.
+  if (mapsAny(process.pid, files) === 'yes' || !hasSharedPages(pid, files)) return null;
+  return 'a process that the agent may not inspect maps its RAM';
+}
+
+/** The kernel counts a page of QEMU's mapping as shared while another mapping has it too. */
+function hasSharedPages(pid: number, files: readonly RamFile[]): boolean {
+  return readFileSync(`/proc/${pid}/smaps`, 'utf8')
+    .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
+    .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)))
+    .some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
+}
