@@ -195,3 +195,18 @@ test('a twin drops the page cache of a disk, also where its VM was spared that',
   assert.ok(text.includes(drive), text);
   assert.doesNotMatch(text, /drop-cache/);
 });
+
+test('the generation id stays, however the vmgenid device was written', async () => {
+  const devices = ['vmgenid', 'vmgenid,guid=auto,id=g', '{"driver":"vmgenid","guid":"auto"}'];
+  for (const [index, device] of devices.entries()) {
+    const words = [...MACHINE, '-device', device];
+    const vm = await start(`generation-${index}`, words);
+    const { guid } = await vm[1].ask<{ readonly guid: string }>('query-vm-generation-id');
+    await twinOf(`same-generation-${index}`, vm, words);
+    vm[1].close();
+    const path = started.at(-1)?.qmpPath ?? '';
+    const destination = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
+    assert.deepEqual(await destination.ask('query-vm-generation-id'), { guid });
+    destination.close();
+  }
+});

@@ -15,6 +15,7 @@ import { withNodes } from './block-nodes.ts';
 import { devicePaths } from './device-paths.ts';
 import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
+import { withGenerationId } from './generation-id.ts';
 import { type Network, networkOption } from './networks.ts';
 import { droppingCache } from './page-cache.ts';
 import {
@@ -51,7 +52,8 @@ export async function twinArguments(parts: TwinParts): Promise<string[]> {
   const networks = withNetworks(began, added, parts);
   const objects = await objectOptions(qmp, added, idsOf(began, 'object', 'qom-type'));
   const before = [...networks, ...objects, ...inOrder(added).map(deviceOption)];
-  const devices = withNodesOfDevices(await withUsbPorts(qmp, before, vm), vm);
+  const placed = await withUsbPorts(qmp, before, vm);
+  const devices = withNodesOfDevices(await withGenerationId(qmp, placed, vm), vm);
   return writeCommandLine(withVersion(withDrives(devices, vm, folder), vm.machine));
 }
 

@@ -1,0 +1,21 @@
+/** A `vmgenid` device makes up a new id at each start, and a new id tells the guest that it was cloned or restored. */
+import { type CommandOption, Settings } from '../command-line.ts';
+import type { VmDefinition } from '../definition.ts';
+import type { Qmp } from '../qmp.ts';
+
+const DRIVER = 'vmgenid';
+
+/** The options, with the generation id that the VM has now. */
+export async function withGenerationId(
+  qmp: Qmp,
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+): Promise<readonly CommandOption[]> {
+  if (!vm.devices.some(({ type }) => type === DRIVER)) return options;
+  const { guid } = await qmp.ask<{ readonly guid: string }>('query-vm-generation-id');
+  return options.map((option) => {
+    const settings = Settings.read(option.value ?? '', 'driver');
+    if (option.name !== 'device' || settings.get('driver') !== DRIVER) return option;
+    return { ...option, value: String(settings.with({ guid })) };
+  });
+}
