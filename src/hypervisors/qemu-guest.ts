@@ -49,7 +49,8 @@ import {
   writeRecord,
 } from './qemu/run-directory.ts';
 import { noteStanding } from './qemu/standing.ts';
-import { connectTaps } from './qemu/twin/tap-links.ts';
+import { awaitStarted } from './qemu/startup/ready.ts';
+import { connectTaps, withEmptyScripts } from './qemu/twin/tap-links.ts';
 import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
 import { longPath } from './short-path.ts';
@@ -82,6 +83,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
     try {
       if ('qmpPath' in options) {
         const found = running(dataDir, options.qmpPath);
+        await awaitStarted(found.process);
         refuseStaleProcess(dataDir, found.process.pid);
         const guest = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
@@ -236,7 +238,7 @@ class QemuHypervisor implements Hypervisor {
     const { name } = description;
     const { args, folder, monitors, sharedDisks, ram, vm } = terms;
     const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];
-    const words = [...ram.args, ...monitorWords(monitors), ...waiting];
+    const words = [...withEmptyScripts(ram.args), ...monitorWords(monitors), ...waiting];
     const started = await launchQemu(this.#qemu, words, runDirectory, folder, ram.descriptors);
     const guest = await manage({
       name,

@@ -5,6 +5,7 @@ import {
   checkWords,
   portableArguments,
 } from '../../src/hypervisors/qemu/launch-arguments.ts';
+import { withEmptyScripts } from '../../src/hypervisors/qemu/twin/tap-links.ts';
 
 test('what belongs to one process on one host does not travel, and its folder becomes a name', () => {
   const words = [
@@ -34,6 +35,7 @@ test('a source that asks the destination to run a program or to drop its guard i
     ['--sandbox', 'off'],
     ['-readconfig', '/etc/shadow'],
     ['-qmp', 'tcp:0.0.0.0:1'],
+    ['-object', 'monitor-qmp,id=m,chardev=c'],
     ['-daemonize'],
   ];
   for (const args of hostile) {
@@ -42,4 +44,26 @@ test('a source that asks the destination to run a program or to drop its guard i
   }
   const honest = ['-machine', 'q35', '-netdev', 'tap,id=n,script=no,downscript=no', '-m', '1G'];
   assert.deepEqual(checkPeerArguments(checkWords(honest)), honest);
+});
+
+test('a monitor takes its chardev along in every spelling, unless a device shares that chardev', () => {
+  const monitors = [
+    ['-mon', 'chardev=c,mode=control'],
+    ['-qmp', 'chardev:c'],
+    ['-monitor', 'chardev:c'],
+    ['-object', 'monitor-hmp,id=m,chardev=c'],
+    ['-object', '{"qom-type":"monitor-qmp","id":"m","chardev":"c"}'],
+  ];
+  const shared = ['-chardev', 'pty,id=c,mux=on', '-serial', 'chardev:c'];
+  for (const monitor of monitors) {
+    assert.deepEqual(portableArguments(['-chardev', 'pty,id=c', ...monitor], null), []);
+    assert.deepEqual(portableArguments([...shared, ...monitor], null), shared);
+  }
+});
+
+test('a tap without scripts is accepted in both spellings, and started in the current one', () => {
+  const current = ['-netdev', 'type=tap,id=n,script=,downscript=', '-append', 'a,script=no'];
+  assert.deepEqual(checkPeerArguments(current), current);
+  const old = ['-netdev', 'tap,id=n,script=no,downscript=no', '-append', 'a,script=no'];
+  assert.deepEqual(withEmptyScripts(old), current);
 });

@@ -38,3 +38,22 @@ test('a missing QEMU is named as missing, whether or not it would allocate ahead
     await assert.rejects(launchQemu(qemu, args, folder), { code: 'ERR_DWCP_QEMU_MISSING' });
   }
 });
+
+test('a QEMU is not handed over while it listens but has not finished starting', async () => {
+  // The stand-in listens at once, and answers on its second monitor only after it has left a mark.
+  const program = `
+    const { connect, createServer } = require('node:net');
+    const [own, ready] = process.argv.filter((word) => word.startsWith('unix:'));
+    const path = own.slice(5).split(',')[0];
+    createServer().listen(path, () => {
+      const socket = connect(ready.slice(5)).on('close', () => setTimeout(process.exit, 1000));
+      socket.write('{"QMP":{}}\\n');
+      socket.on('data', () => setTimeout(() => {
+        require('node:fs').writeFileSync(path + '.started', '');
+        socket.write('{"return":{}}\\n');
+      }, 200));
+    });`;
+  const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
+  const { qmpPath } = await launchQemu(qemu, [], join(folder, 'slow'));
+  accessSync(`${qmpPath}.started`);
+});

@@ -68,16 +68,20 @@ test('monitors on sockets go with a VM, but the one of its agent', () => {
   const words = [
     ...['-qmp', 'unix:/run/agent.qmp,server=on,wait=off', '-monitor', 'unix:vm.mon,server,nowait'],
     ...['-chardev', 'socket,id=c,path=@RUN@/op,server=on', '-mon', 'chardev=c,mode=control'],
+    ...['-chardev', 'socket,id=d,path=/d,server=on', '-object', 'monitor-qmp,id=m,chardev=d'],
+    ...['-qmp', 'unix:/run/agent.qmp.ready'],
     ...['-monitor', 'stdio', '-qmp', 'tcp:127.0.0.1:4444,server=on'],
   ];
   const monitors = readMonitors(readCommandLine(words), '/vm', '/run/agent.qmp');
   assert.deepEqual(monitors, [
     { path: '/vm/vm.mon', isControl: false },
     { path: '@RUN@/op', isControl: true },
+    { path: '/d', isControl: true },
   ]);
   assert.deepEqual(asMonitors(monitors), monitors);
   assert.deepEqual(asMonitors([{ path: 7 }]), []);
   const [, first, , , , second] = monitorWords(monitors);
   assert.match(first ?? '', /path=@RUN@\/monitor-0,server=on,wait=off$/);
   assert.match(second ?? '', /path=@RUN@\/op,/);
+  assert.ok(!monitorWords(monitors).includes('-mon'), 'QEMU 11.1 deprecates -mon');
 });

@@ -26,32 +26,42 @@ const KEPT: ReadonlyMap<string, CommandOption> = new Map([
 
 /** Values that make QEMU start a program. The sandbox of an incoming QEMU forbids it once more. */
 const RUNS_PROGRAMS =
-  /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!no(?:,|$))|(?:^|,)helper=/;
+  /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
 /** The arguments of a running QEMU that its twin on another host needs. */
 export function portableArguments(words: readonly string[], runDirectory: string | null): string[] {
   const options = readCommandLine(words);
-  const monitors = new Set(options.flatMap(monitorOf));
+  const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));
   const kept = options.flatMap((option) => {
     const { name, value } = option;
     if (OWN_OPTIONS.has(name)) return KEPT.get(name) ?? [];
-    const isMonitor = name === 'chardev' && monitors.has(idOf(value ?? ''));
-    return isMonitor ? [] : [option];
+    if (chardevMonitorOf(option) !== null) return [];
+    const chardev = Settings.read(value ?? '', 'backend');
+    // A multiplexed chardev serves devices too.
+    const isMonitor = monitors.has(chardev.get('id') ?? '') && !chardev.isOn('mux');
+    return name === 'chardev' && isMonitor ? [] : [option];
   });
   const written = writeCommandLine(kept);
   if (runDirectory === null) return written;
   return written.map((word) => word.replaceAll(runDirectory, RUN_DIRECTORY));
 }
 
-/** The chardev id of a `-mon` option. The chardev is dropped together with the monitor. */
-function monitorOf({ name, value }: CommandOption): readonly string[] {
-  if (name !== 'mon') return [];
-  const chardev = Settings.read(value ?? '', 'chardev').get('chardev');
-  return chardev === null ? [] : [chardev];
-}
-
-function idOf(chardev: string): string {
-  return Settings.read(chardev, 'backend').get('id') ?? '';
+/** A monitor on a `-chardev`, in any of QEMU's three spellings. Null for every other option. */
+export function chardevMonitorOf({
+  name,
+  value,
+}: CommandOption): { readonly chardev: string; readonly isControl: boolean } | null {
+  if (['qmp', 'qmp-pretty', 'monitor'].includes(name)) {
+    const chardev = /^chardev:(.+)$/.exec(value ?? '')?.[1];
+    return chardev === undefined ? null : { chardev, isControl: name !== 'monitor' };
+  }
+  const settings = Settings.read(value ?? '', name === 'mon' ? 'chardev' : 'qom-type');
+  const chardev = settings.get('chardev') ?? '';
+  if (name === 'mon') return { chardev, isControl: settings.get('mode') === 'control' };
+  // QEMU 11.1 replaces `-mon` with these objects.
+  const type = name === 'object' ? settings.get('qom-type') : null;
+  if (type !== 'monitor-qmp' && type !== 'monitor-hmp') return null;
+  return { chardev, isControl: type === 'monitor-qmp' };
 }
 
 /** Throws `ERR_DWCP_PROTOCOL` unless `words` is a list of strings within the size limits. */
@@ -69,8 +79,10 @@ export function checkWords(words: unknown): readonly string[] {
 
 /** Throws `ERR_DWCP_PROTOCOL` for a per-process option or a value that would start a program. */
 export function checkPeerArguments(words: readonly string[]): readonly string[] {
-  for (const word of words) {
-    if (!OWN_OPTIONS.has(optionName(word)) && !RUNS_PROGRAMS.test(word)) continue;
+  for (const [at, word] of words.entries()) {
+    const option = { name: optionName(words[at - 1] ?? ''), value: word };
+    const isMonitor = chardevMonitorOf(option) !== null;
+    if (!OWN_OPTIONS.has(optionName(word)) && !RUNS_PROGRAMS.test(word) && !isMonitor) continue;
     throw refused(`a source may not ask for "${word.slice(0, 80)}"`);
   }
   return words;

@@ -7,9 +7,9 @@ import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { leaveOurGroup } from '../control-group.ts';
 import { isAlive, type ProcessIdentity, pollUntil, readStartTicks } from '../process-fence.ts';
-import { isListening } from './find-process.ts';
 import { RUN_DIRECTORY } from './launch-arguments.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
+import { listenForReady } from './startup/ready.ts';
 
 export interface RunningQemu {
   readonly process: ProcessIdentity;
@@ -19,7 +19,7 @@ export interface RunningQemu {
 /** The QEMU on the PATH. */
 export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
 
-const START_WITHIN_MS = 10_000;
+const START_WITHIN_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const END_WITHIN_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
@@ -32,7 +32,7 @@ const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 const CANNOT_RUN = [126, 127];
 
 /**
- * Resolves once QEMU listens for QMP. `@RUN@` in `args` stands for `runDirectory`. `folder` becomes the working
+ * Resolves once QEMU may be connected to. `@RUN@` in `args` stands for `runDirectory`. `folder` becomes the working
  * directory if this host has that folder. The `inherited` descriptors are numbered from 3. Rejects with
  * `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the tail of QEMU's log.
  */
@@ -45,48 +45,15 @@ export async function launchQemu(
 ): Promise<RunningQemu> {
   mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
   const qmpPath = join(runDirectory, 'qmp');
-  const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
-  const qmp = ['-qmp', qmpArgument(runDirectory)];
+  const ready = await listenForReady(qmpPath).catch((cause: unknown) => {
+    const what = `QEMU did not start: no socket can be made in ${runDirectory}: ${cause}`;
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, { cause });
+  });
+  const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
   const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
-  const isGated = command.some((word) => word.includes('prealloc'));
-  const [program = '', ...words] = isGated ? [...GATE, ...command] : command;
-  const child = spawn(program, words, {
-    detached: true,
-    ...(existsSync(folder) ? { cwd: folder } : {}),
-    stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
-    env: { ...process.env, ...qemu.env },
-  });
-  closeSync(log);
-  let missing: NodeJS.ErrnoException | null = null;
-  child.on('error', (error) => {
-    missing = error;
-  });
-  let hasExited = false;
-  child.on('exit', (status) => {
-    hasExited = true;
-    if (isGated && CANNOT_RUN.includes(status ?? 0)) missing = new Error(lastWords(runDirectory));
-  });
-  child.unref();
-  const born = child.pid;
-  if (born !== undefined) await new Promise<void>((resolve) => leaveOurGroup(born, resolve));
-  // A gate that died is reported by its exit.
-  child.stdin?.on('error', () => {}).end('\n');
-  await promised<void>((done) =>
-    pollUntil(
-      { holds: () => isListening(qmpPath), isPossible: () => missing === null && !hasExited },
-      { timeoutMs: START_WITHIN_MS, complaint: 'QEMU made no QMP socket' },
-      done,
-    ),
-  ).catch((error: unknown) => {
-    child.kill('SIGKILL');
-    if (missing !== null) throw notFound(qemu.binary, missing);
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${lastWords(runDirectory)}`, {
-      cause: error,
-      hint: `Its arguments are in the message or in ${runDirectory}/log; the machine may lack a device or file they name.`,
-    });
-  });
-  const pid = child.pid ?? 0;
+  const start = { command, env: qemu.env, runDirectory, folder, inherited };
+  const pid = await spawnUntil(ready.answered, start).finally(ready.close);
   const startTicks = readStartTicks(pid);
   if (startTicks === null) {
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${lastWords(runDirectory)}`);
@@ -94,7 +61,57 @@ export async function launchQemu(
   return { process: { pid, startTicks }, qmpPath };
 }
 
-/** The error of a QEMU that opened its socket and then failed to create a device. Null while QEMU lives. */
+interface Start {
+  readonly command: readonly string[];
+  readonly env: QemuBinary['env'];
+  readonly runDirectory: string;
+  readonly folder: string;
+  readonly inherited: readonly number[];
+}
+
+/** Resolves with the pid once `isReady` has resolved. Otherwise the process is killed. */
+async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number> {
+  const { command, env, runDirectory, folder, inherited } = start;
+  const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
+  const isGated = command.some((word) => word.includes('prealloc'));
+  const [program = '', ...words] = isGated ? [...GATE, ...command] : command;
+  const child = spawn(program, words, {
+    detached: true,
+    ...(existsSync(folder) ? { cwd: folder } : {}),
+    stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
+    env: { ...process.env, ...env },
+  });
+  closeSync(log);
+  child.unref();
+  let timer: NodeJS.Timeout | undefined;
+  const failure = new Promise<DwcpError>((resolve) => {
+    const missing = (cause: Error): void => resolve(notFound(command[0] ?? '', cause));
+    timer = setTimeout(() => resolve(notStarted(runDirectory)), START_WITHIN_MS);
+    child.on('error', missing);
+    child.on('exit', (status) => {
+      if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(lastWords(runDirectory)));
+      else resolve(notStarted(runDirectory));
+    });
+  });
+  const { pid } = child;
+  if (pid !== undefined) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
+  // A gate that died is reported by its exit.
+  child.stdin?.on('error', () => {}).end('\n');
+  const error = await Promise.race([isReady, failure]);
+  clearTimeout(timer);
+  if (error === undefined) return pid ?? 0;
+  child.kill('SIGKILL');
+  throw error;
+}
+
+function notStarted(runDirectory: string): DwcpError {
+  const why = lastWords(runDirectory) || 'it never answered, and its log is empty';
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
+    hint: 'This host may lack a device, a file or a right that the VM needs.',
+  });
+}
+
+/** The error of a QEMU that ended before it was connected to. Null while QEMU lives. */
 export async function endedBy(
   process: ProcessIdentity,
   runDirectory: string,

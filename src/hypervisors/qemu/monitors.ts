@@ -7,7 +7,8 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { type CommandOption, Settings } from './command-line.ts';
 import { placed } from './inventory.ts';
-import { RUN_DIRECTORY } from './launch-arguments.ts';
+import { chardevMonitorOf, RUN_DIRECTORY } from './launch-arguments.ts';
+import { readyPath } from './startup/ready.ts';
 
 export interface Monitor {
   /** The socket path. A path under `@RUN@` differs on each host. */
@@ -40,27 +41,20 @@ export function readMonitors(
     const isOurs = path.startsWith(RUN_DIRECTORY);
     return [{ path: isOurs ? path : placed(path, folder), isControl: isControl(option) }];
   });
-  return found.filter(({ path }) => path !== own).slice(0, MONITORS_MAX);
+  return found.filter(({ path }) => path !== own && path !== readyPath(own)).slice(0, MONITORS_MAX);
 }
 
-function socketOf(
-  { name, value }: CommandOption,
-  sockets: ReadonlyMap<string, string>,
-): string | null {
-  if (value === null) return null;
-  if (name === 'mon') {
-    return sockets.get(Settings.read(value, 'chardev').get('chardev') ?? '') ?? null;
-  }
-  const isMonitor = name === 'qmp' || name === 'qmp-pretty' || name === 'monitor';
-  // `chardev:ID` refers to a `-chardev` option.
-  if (isMonitor && value.startsWith('chardev:')) return sockets.get(value.slice(8)) ?? null;
-  const path = /^unix:(.+)$/.exec(Settings.read(value, 'path').get('path') ?? '')?.[1];
-  return isMonitor && path !== undefined ? path : null;
+function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): string | null {
+  const chardev = chardevMonitorOf(option)?.chardev;
+  if (chardev !== undefined) return sockets.get(chardev) ?? null;
+  if (!['qmp', 'qmp-pretty', 'monitor'].includes(option.name)) return null;
+  return (
+    /^unix:(.+)$/.exec(Settings.read(option.value ?? '', 'path').get('path') ?? '')?.[1] ?? null
+  );
 }
 
-function isControl({ name, value }: CommandOption): boolean {
-  if (name !== 'mon') return name !== 'monitor';
-  return Settings.read(value ?? '', 'chardev').get('mode') === 'control';
+function isControl(option: CommandOption): boolean {
+  return chardevMonitorOf(option)?.isControl ?? option.name !== 'monitor';
 }
 
 /** Validates a peer's list of monitors. A malformed list yields no monitors. */
@@ -78,8 +72,9 @@ export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
       path: twinPath(monitor, index),
     };
     const chardev = Settings.of({ ...socket, server: 'on', wait: 'off' }, false);
-    const mode = monitor.isControl ? 'control' : 'readline';
-    return ['-chardev', String(chardev), '-mon', `chardev=${socket.id},mode=${mode}`];
+    // Every QEMU takes this spelling. `-mon` is deprecated since 11.1, and older QEMUs lack its successor.
+    const option = monitor.isControl ? '-qmp' : '-monitor';
+    return ['-chardev', String(chardev), option, `chardev:${socket.id}`];
   });
 }
 

@@ -37,6 +37,32 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
   });
 }
 
+/**
+ * Spells "no script" as an empty name. Every QEMU takes that, and QEMU 11.2 deprecates `script=no`. Use it for the local
+ * process only, because agents of the first release refuse the empty name from a peer.
+ */
+export function withEmptyScripts(args: readonly string[]): readonly string[] {
+  return args.map((word, at) => {
+    if (!/^--?(?:netdev|nic|net)$/.test(args[at - 1] ?? '')) return word;
+    const settings = Settings.read(word, 'type');
+    const keys = ['script', 'downscript'].filter((key) => settings.get(key) === 'no');
+    if (keys.length === 0) return word;
+    return String(settings.with(Object.fromEntries(keys.map((key) => [key, '']))));
+  });
+}
+
+/** Throws `ERR_DWCP_INCOMPATIBLE` where `connectTaps` would, and touches no interface. */
+export async function checkTaps(links: readonly TapLink[]): Promise<void> {
+  for (const { id, bridge } of links) {
+    if (bridge !== null && !isBridge(bridge)) throw noBridge(id, bridge);
+  }
+  const link = links.find(({ isUp, bridge }) => isUp || bridge !== null);
+  if (link === undefined) return;
+  await run('ip', ['-V']).catch((cause: unknown) => {
+    throw notConnected(`network ${link.id}`, cause);
+  });
+}
+
 export async function connectTaps(qmp: Qmp, pid: number, links: readonly TapLink[]): Promise<void> {
   if (links.length === 0) return;
   const networks = await readNetworks(qmp);
@@ -48,14 +74,17 @@ export async function connectTaps(qmp: Qmp, pid: number, links: readonly TapLink
     const master = bridge === null ? [] : ['master', bridge];
     await run('ip', ['link', 'set', 'dev', name, ...master, ...(isUp ? ['up'] : [])]).catch(
       (cause: unknown) => {
-        const what = `interface ${name} of network ${id} cannot be connected: ${cause}`;
-        throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
-          hint: 'The agent needs the program ip (iproute2) and the right to configure interfaces.',
-          cause,
-        });
+        throw notConnected(`interface ${name} of network ${id}`, cause);
       },
     );
   }
+}
+
+function notConnected(what: string, cause: unknown): DwcpError {
+  return new DwcpError('ERR_DWCP_INCOMPATIBLE', `${what} cannot be connected: ${cause}`, {
+    hint: 'The agent needs the program ip (iproute2) and the right to configure interfaces.',
+    cause,
+  });
 }
 
 function isBridge(name: string): boolean {

@@ -1,0 +1,83 @@
+/**
+ * Tells when a new QEMU may be connected to. While QEMU starts, it hands each QMP socket from its main thread to a
+ * monitor thread. A client that is accepted meanwhile is read by both threads, and gets no greeting or has its commands
+ * garbled.
+ */
+import { once } from 'node:events';
+import { readdirSync, rmSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
+import { uptime } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ProcessIdentity } from '../../process-fence.ts';
+import { textOf } from '../find-process.ts';
+
+export interface ReadyMonitor {
+  /** Arguments that make QEMU connect to the agent. They must follow all other monitors. */
+  readonly args: readonly string[];
+  /** Resolves once QEMU's main loop has answered a command. Never settles if QEMU does not get that far. */
+  readonly answered: Promise<void>;
+  close(): void;
+}
+
+/** The socket of the temporary monitor that belongs to the QMP socket `qmpPath`. */
+export function readyPath(qmpPath: string): string {
+  return `${qmpPath}.ready`;
+}
+
+/** A temporary monitor for a QEMU that dwcp starts. QEMU is the client here, so it accepts nothing too early. */
+export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
+  const path = readyPath(qmpPath);
+  rmSync(path, { force: true });
+  const server = createServer();
+  let connection: Socket | null = null;
+  const answered = new Promise<void>((resolve) => {
+    server.once('connection', (socket) => {
+      connection = socket;
+      let lines = 0;
+      socket.on('error', () => {});
+      socket.on('data', (bytes) => {
+        const isBeforeGreeting = lines === 0;
+        lines += bytes.filter((byte) => byte === 0x0a).length;
+        if (isBeforeGreeting && lines > 0) socket.write('{"execute":"qmp_capabilities"}\n');
+        if (lines > 1) resolve();
+      });
+    });
+  });
+  await once(server.listen(path), 'listening');
+  const close = (): void => {
+    connection?.destroy();
+    server.close();
+  };
+  return { args: ['-qmp', `unix:${path}`], answered, close };
+}
+
+const TICKS_PER_SECOND = 100;
+/** A process of this age is taken to have started, whatever its threads do. */
+const STARTED_AFTER_S = 5;
+const LOOK_MS = 10;
+
+/**
+ * For a QEMU that somebody else has just started. Resolves when its main thread waits for events and each other thread
+ * has had its first turn.
+ */
+export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promise<void> {
+  const ageS = uptime() - startTicks / TICKS_PER_SECOND;
+  const untilMs = performance.now() + 1000 * Math.min(STARTED_AFTER_S, STARTED_AFTER_S - ageS);
+  while (performance.now() < untilMs && isStarting(pid)) await delay(LOOK_MS);
+}
+
+function isStarting(pid: number): boolean {
+  let threads: readonly string[];
+  try {
+    threads = readdirSync(`/proc/${pid}/task`);
+  } catch {
+    return false; // The connection attempt reports a process that is gone.
+  }
+  return threads.some((thread) => {
+    const stat = textOf(`/proc/${pid}/task/${thread}/stat`);
+    const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    if (state !== 'R' && state !== 'D') return false;
+    // A busy vCPU never sleeps, but it has used processor time: fields 14 and 15 of `stat`.
+    return thread === String(pid) || Number(fields[10]) + Number(fields[11]) === 0;
+  });
+}
