@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -54,6 +55,8 @@ class OtherProcess {
     char word = 0;
     while (read(ends_[1], &word, 1) == 1) {
       WriteSome(region);
+      // A written page must count as written even after it has left the mapping, as in swapping.
+      madvise(region->page(kProbeStride), kPageBytes, MADV_DONTNEED);
       if (write(ends_[1], &word, 1) != 1) break;
     }
     _exit(0);

@@ -4,6 +4,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <string>
 #include <system_error>
@@ -37,6 +38,8 @@ constexpr uint64_t kPageIsSwapped = 1 << 4;
 // A protected page has a page table entry even if no memory backs it.
 constexpr uint64_t kHasEntry = kPageIsPresent | kPageIsSwapped;
 constexpr size_t kRangesPerCall = 1024;
+// What one page table maps, and the size of the smallest huge page.
+constexpr uint64_t kTableBytes = 512 * kPageBytes;
 
 }  // namespace
 
@@ -75,17 +78,35 @@ int WrittenPages::Ask(uint64_t* start, uint64_t end, const Look& look) {
 
 uint64_t WrittenPages::Scan(Then then, const Found& found) {
   const uint64_t protects = then == Then::kProtect ? kWriteProtectMatching : 0;
-  return ScanFor({kCheckWriteProtectAsync | protects, 0, kPageIsWritten}, found);
+  return ScanFor({kCheckWriteProtectAsync | protects, 0, kPageIsWritten}, address_,
+                 address_ + size_bytes_, found);
 }
 
 uint64_t WrittenPages::ScanUnmapped(const Found& found) {
-  return ScanFor({0, kHasEntry, kHasEntry}, found);
+  return ScanFor({0, kHasEntry, kHasEntry}, address_, address_ + size_bytes_, found);
 }
 
-uint64_t WrittenPages::ScanFor(const Look& look, const Found& found) {
+uint64_t WrittenPages::ScanMissingTables(const Found& found) {
+  const Look unmapped{0, kHasEntry, kHasEntry};
+  const Found ignore = [](uint64_t, uint64_t) {};
   const uint64_t end = address_ + size_bytes_;
   uint64_t pages = 0;
-  for (uint64_t start = address_; start < end;) {
+  // Neighbouring tables are scanned as one range, because a huge page may span many of them.
+  uint64_t missing_from = address_;
+  for (uint64_t table = address_; table < end;) {
+    const uint64_t next = std::min(end, (table / kTableBytes + 1) * kTableBytes);
+    if (ScanFor(unmapped, table, table + kPageBytes, ignore) == 0) {
+      pages += ScanFor(unmapped, missing_from, table, found);
+      missing_from = next;
+    }
+    table = next;
+  }
+  return pages + ScanFor(unmapped, missing_from, end, found);
+}
+
+uint64_t WrittenPages::ScanFor(const Look& look, uint64_t start, uint64_t end, const Found& found) {
+  uint64_t pages = 0;
+  while (start < end) {
     const int count = Ask(&start, end, look);
     if (count < 0) {
       if (errno == EINTR) continue;

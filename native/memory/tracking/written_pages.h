@@ -23,9 +23,11 @@ class WrittenPages {
 
   // Returns the number of written pages. Page numbers count from the start of the mapping.
   uint64_t Scan(Then then, const Found& found);
-  // Reports the pages that are neither mapped nor protected. Some kernels do not count a written
-  // page as written once it has left the mapping together with its page table.
+  // Reports the pages that are neither mapped nor protected.
   uint64_t ScanUnmapped(const Found& found);
+  // Reports the unmapped pages that Scan misses on some kernels: those whose whole page table or
+  // huge page is gone. It looks at one page per table, and so is much faster than ScanUnmapped.
+  uint64_t ScanMissingTables(const Found& found);
 
  private:
   // Linux 6.7's uapi, which Debian 12's headers do not have yet.
@@ -42,7 +44,7 @@ class WrittenPages {
   };
 
   int Ask(uint64_t* start, uint64_t end, const Look& look);
-  uint64_t ScanFor(const Look& look, const Found& found);
+  uint64_t ScanFor(const Look& look, uint64_t start, uint64_t end, const Found& found);
 
   uint64_t address_;
   uint64_t size_bytes_;

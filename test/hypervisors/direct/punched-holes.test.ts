@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { holesOf, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
 import { startRamHolder } from './ram-holder.ts';
 
@@ -147,4 +148,29 @@ test('a punched huge page is reported, and no huge page is allocated', async (t)
   assert.deepEqual(scan(), span(512, 1024));
   assert.deepEqual(scan(), []);
   assert.equal(allocatedPages(), 1024);
+  await holder.do('write', PAGES + 512, 1);
+  punch(PAGES + 512, 512);
+  assert.deepEqual(scan(), span(PAGES + 512, 512), 'a hole that was written and punched again');
+});
+
+test('a large sparse file is watched to its end, and stays sparse', async (t) => {
+  const pageCount = 2 ** 19;
+  const holder = await startRamHolder(t, 1, pageCount);
+  // The tracker's threads take 16,384 pages at a time.
+  const places = [0, 16_383, 300_000, pageCount - 2];
+  for (const page of places) await holder.do('write', page, 2);
+  const { region, tracker } = trackRam(holder.pid, holder.files);
+  t.after(() => {
+    tracker.close();
+    region.close();
+  });
+  tracker.scan(createPageSet(pageCount));
+  assert.equal(holesOf(holder.files).size(), pageCount - 2 * places.length);
+  for (const page of places) {
+    await holder.do('remove', page, 2);
+    await holder.do('read', page, 2);
+  }
+  const found = createPageSet(pageCount);
+  assert.equal(tracker.scan(found).dirtyPages, 2 * places.length);
+  assert.ok(places.every((page) => found.has(page) && found.has(page + 1)));
 });

@@ -8,6 +8,7 @@
 #include <sys/ioctl.h>
 
 #include <cerrno>
+#include <future>
 #include <optional>
 #include <system_error>
 #include <utility>
@@ -21,6 +22,9 @@
 
 namespace dwcp {
 namespace {
+
+// From 1 GiB on, a walk of the page tables takes much longer than the start of a thread.
+constexpr uint64_t kParallelPagesMin = 1 << 18;
 
 // One mapping of the process. Its pages are numbered from 0.
 class TrackedFile {
@@ -47,13 +51,17 @@ class TrackedFile {
       Protect(first, count);
       add(first, count);
     };
+    // The last scan is downtime, so the two walks run side by side.
+    const bool is_large = page_count() >= kParallelPagesMin;
+    auto punched = std::async(is_large ? std::launch::async : std::launch::deferred,
+                              [this] { return ScanPunched(); });
     if (then == WrittenPages::Then::kProtect) {
       written_.Scan(then, add);
     } else {
       written_.Scan(then, protect_and_add);
     }
-    written_.ScanUnmapped(protect_and_add);
-    if (punched_) punched_->Scan(add);
+    written_.ScanMissingTables(protect_and_add);
+    changed_.Union(punched.get());
     for (uint64_t page = changed_.Next(0); page < page_count(); page = changed_.Next(page)) {
       const uint64_t first = page;
       while (page < page_count() && changed_.Has(page)) changed_.Remove(page++);
@@ -63,6 +71,13 @@ class TrackedFile {
   }
 
  private:
+  PageSet ScanPunched() {
+    PageSet pages(page_count());
+    if (punched_)
+      punched_->Scan([&](uint64_t first, uint64_t count) { pages.AddRange(first, count); });
+    return pages;
+  }
+
   void Protect(uint64_t first, uint64_t count) {
     uffdio_writeprotect request{};
     request.range = {range_.address + first * kPageBytes, count * kPageBytes};

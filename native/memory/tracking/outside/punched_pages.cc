@@ -7,6 +7,10 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
+#include <future>
+#include <thread>
+#include <vector>
 
 #include "memory/region.h"
 #include "memory/tracking/write_tracking.h"
@@ -17,6 +21,9 @@ namespace {
 // MADV_POPULATE_READ, since Linux 5.14.
 constexpr int kPopulateRead = 22;
 constexpr uint64_t kPagesPerLook = 512;
+// 64 MiB. A multiple of 64 pages, so that no two threads share a word of a PageSet.
+constexpr uint64_t kPagesPerSlice = 16384;
+constexpr uint64_t kThreadsMax = 8;
 
 [[noreturn]] void Refused(const char* step) {
   throw std::system_error(errno, std::generic_category(), step);
@@ -34,12 +41,23 @@ uint8_t* MapFile(int fd, uint64_t size_bytes) {
   if (data == MAP_FAILED) Refused("mmap of a RAM file");
   // Spares each fork of the agent a copy of the page tables.
   (void)madvise(data, size_bytes, MADV_DONTFORK);
+  // Keeps the kernel from marking each page as used when it is unmapped, which triples that cost.
+  (void)madvise(data, size_bytes, MADV_RANDOM);
   return static_cast<uint8_t*>(data);
 }
 
 }  // namespace
 
-void PunchedPages::Unmap::operator()(uint8_t* data) const { munmap(data, size_bytes); }
+// Unmapping costs about 20 ms for each mapped GiB, which the agent's event loop must not wait for.
+void PunchedPages::Unmap::operator()(uint8_t* data) const {
+  const auto unmap = [data, size_bytes = size_bytes] { munmap(data, size_bytes); };
+  if (size_bytes <= kPagesPerSlice * kPageBytes) return unmap();
+  try {
+    std::thread(unmap).detach();
+  } catch (const std::system_error&) {
+    unmap();
+  }
+}
 
 PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
     : file_(fcntl(fd, F_DUPFD_CLOEXEC, 0), "dup of a RAM file"),
@@ -52,7 +70,21 @@ PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
 void PunchedPages::WatchAll() {
   // Until the mapping is isolated a fault also maps the page's neighbours. That is much faster, and
   // harmless now, because every page is yet to be read.
-  Watch(0, watched_.page_count());
+  const uint64_t end = watched_.page_count();
+  std::atomic<uint64_t> next{0};
+  const auto watch_slices = [&] {
+    for (uint64_t first; (first = next.fetch_add(kPagesPerSlice)) < end;) {
+      Watch(first, std::min(kPagesPerSlice, end - first));
+    }
+  };
+  const uint64_t thread_count =
+      std::min({end / kPagesPerSlice, kThreadsMax, uint64_t{std::thread::hardware_concurrency()}});
+  std::vector<std::future<void>> helpers;
+  while (helpers.size() + 1 < thread_count) {
+    helpers.push_back(std::async(std::launch::async, watch_slices));
+  }
+  watch_slices();
+  for (auto& helper : helpers) helper.get();
   if (!userfaultfd_) Isolate();
 }
 
