@@ -12,6 +12,8 @@
 #include <system_error>
 #include <utility>
 
+#include "memory/tracking/process_hold.h"
+
 namespace dwcp::disk {
 namespace {
 
@@ -34,8 +36,11 @@ constexpr uint16_t kChunkError = 1 << 15;
 constexpr uint32_t kOptionBytesMax = 64 * 1024;
 constexpr size_t kRepliesMax = 16;
 constexpr uint32_t kStatusBytesMax = 16 << 20;
-// A QEMU that is frozen answers nobody.
+// A QEMU that is frozen answers nobody, and is given up after this long.
 constexpr time_t kSilentSeconds = 30;
+// A QEMU that runs gets half an hour. Flushing gigabytes to a slow disk takes minutes, and other
+// requests to the image wait behind the flush.
+constexpr int kSilencesMax = 60;
 
 void Append(std::vector<uint8_t>* to, const void* bytes, size_t count) {
   const auto* from = static_cast<const uint8_t*>(bytes);
@@ -269,10 +274,12 @@ NbdClient::Chunk NbdClient::NextChunk() {
 
 void NbdClient::Put(const void* bytes, size_t count) {
   const auto* from = static_cast<const uint8_t*>(bytes);
-  while (count > 0) {
+  for (int silences = 0; count > 0;) {
     const ssize_t put = send(fd_, from, count, MSG_NOSIGNAL);
     if (put < 0 && errno == EINTR) continue;
-    if (put < 0) Throw(cancelled_ ? ECANCELED : errno, "the server does not listen");
+    const int error = errno == EAGAIN ? ETIMEDOUT : errno;
+    if (put < 0 && error == ETIMEDOUT && MayStillAnswer(++silences)) continue;
+    if (put < 0) Throw(cancelled_ ? ECANCELED : error, "the server does not listen");
     from += put;
     count -= static_cast<size_t>(put);
   }
@@ -280,15 +287,26 @@ void NbdClient::Put(const void* bytes, size_t count) {
 
 void NbdClient::Take(void* bytes, size_t count) {
   auto* to = static_cast<uint8_t*>(bytes);
-  while (count > 0) {
+  for (int silences = 0; count > 0;) {
     const ssize_t got = recv(fd_, to, count, 0);
     if (got < 0 && errno == EINTR) continue;
     if (cancelled_) Throw(ECANCELED, "the reading was given up");
-    if (got < 0) Throw(errno == EAGAIN ? ETIMEDOUT : errno, "the server does not answer");
+    const int error = errno == EAGAIN ? ETIMEDOUT : errno;
+    if (got < 0 && error == ETIMEDOUT && MayStillAnswer(++silences)) continue;
+    if (got < 0) Throw(error, "the server does not answer");
     if (got == 0) Throw(ECONNRESET, "the server is gone");
     to += got;
     count -= static_cast<size_t>(got);
   }
+}
+
+bool NbdClient::MayStillAnswer(int silences) const {
+  // The negotiation, before the first request, waits for no disk.
+  if (cookie_ == 0 || silences >= kSilencesMax) return false;
+  ucred server{};
+  socklen_t size = sizeof server;
+  return getsockopt(fd_, SOL_SOCKET, SO_PEERCRED, &server, &size) == 0 && server.pid > 0 &&
+         !IsStopped(server.pid);
 }
 
 void NbdClient::Broken(const char* what) const { Throw(EPROTO, what); }

@@ -56,6 +56,8 @@ class NbdClient {
   void AwaitDone();
   void Put(const void* bytes, size_t count);
   void Take(void* bytes, size_t count);
+  // Whether to go on waiting after this many time-outs of the socket.
+  bool MayStillAnswer(int silences) const;
   [[noreturn]] void Broken(const char* what) const;
 
   int fd_ = -1;
