@@ -50,6 +50,8 @@ import {
 } from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
+/** gRPC's default is 4 MiB, but the log alone holds 8 MiB of definitions, and lists grow with the cluster. */
+const ANSWER_BYTES_MAX = 256 * 2 ** 20;
 
 export interface AdminClientOptions {
   readonly address: HostPort;
@@ -67,6 +69,7 @@ export class AdminClient {
     this.#client = new Client(this.#address, clientCredentials(options), {
       // Certificates name nodes, not hosts; `checkServerIdentity` below reads them.
       'grpc.ssl_target_name_override': 'dwcp',
+      'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
     });
   }
 

@@ -3,6 +3,10 @@ import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
 
 const KEY = 'dwcp-error-bin';
+/** An error travels in HTTP/2 headers, which hold 64 KiB in all. These bounds leave room for the encoding. */
+const DETAILS_BYTES_MAX = 2 * 1024;
+const MESSAGE_BYTES_MAX = 32 * 1024;
+const HINT_BYTES_MAX = 8 * 1024;
 
 export interface GrpcFailure {
   readonly code: status;
@@ -13,11 +17,27 @@ export interface GrpcFailure {
 export function toGrpcFailure(error: unknown): GrpcFailure {
   const metadata = new Metadata();
   if (!(error instanceof DwcpError)) {
-    return { code: status.INTERNAL, details: String(error), metadata };
+    return {
+      code: status.INTERNAL,
+      details: shortened(String(error), DETAILS_BYTES_MAX),
+      metadata,
+    };
   }
-  const { code, message, hint } = error;
-  metadata.set(KEY, Buffer.from(JSON.stringify({ code, message, hint })));
-  return { code: status.FAILED_PRECONDITION, details: message, metadata };
+  const message = shortened(error.message, MESSAGE_BYTES_MAX);
+  const hint = error.hint && shortened(error.hint, HINT_BYTES_MAX);
+  metadata.set(KEY, Buffer.from(JSON.stringify({ code: error.code, message, hint })));
+  const details = shortened(message, DETAILS_BYTES_MAX);
+  return { code: status.FAILED_PRECONDITION, details, metadata };
+}
+
+/** Leaves out the middle of a text until its JSON fits: a message often ends with its reason. */
+function shortened(text: string, bytesMax: number): string {
+  let short = text;
+  for (let kept = bytesMax >> 1; Buffer.byteLength(JSON.stringify(short)) > bytesMax; kept >>= 1) {
+    if (2 * kept < text.length) short = `${text.slice(0, kept)} [...] ${text.slice(-kept)}`;
+  }
+  // The round trip replaces half of a surrogate pair, which gRPC could not encode.
+  return Buffer.from(short).toString();
 }
 
 export function fromGrpcError(error: ServiceError, address: string): DwcpError {
@@ -46,6 +66,11 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
     return new DwcpError('ERR_DWCP_TIMEOUT', `the agent at ${address} did not answer in time`, {
       cause: error,
     });
+  }
+  if (error.code === status.RESOURCE_EXHAUSTED) {
+    const what = `a message to or from the agent at ${address} is too large: ${error.details}`;
+    const hint = "Shorten the command's arguments, such as a VM's definition or rules.";
+    return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint, cause: error });
   }
   return new DwcpError('ERR_DWCP_PROTOCOL', `the agent at ${address} failed: ${error.details}`, {
     hint: "The agent's log says more.",

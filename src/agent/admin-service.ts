@@ -38,8 +38,8 @@ import {
 } from './plan-wire.ts';
 import { answerRollout } from './rollout/wire.ts';
 
-/** A request is names and numbers; only a guest's options may be longer. */
-const REQUEST_BYTES_MAX = 128 * 1024;
+/** Far above any valid request, so that a definition that is too long is refused by the check that names its limit. */
+const REQUEST_BYTES_MAX = 4 * 2 ** 20;
 
 export interface AdminServiceOptions {
   readonly node: DwcpNode;

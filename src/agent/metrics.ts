@@ -65,7 +65,8 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
   perGuest(
     'dwcp_guest_epoch',
     'Epoch under which this host owns the guest.',
-    (guest) => guest.epoch,
+    // The alert DwcpTwoOwners counts these series, and a frozen or incoming copy is no owner.
+    ({ state, epoch }) => (state === 'running' || state === 'paused' ? epoch : null),
   );
   perGuest(
     'dwcp_guest_operations',

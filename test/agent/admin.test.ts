@@ -268,3 +268,35 @@ function serialAt(port: number, maxVersion: SecureVersion = 'TLSv1.3'): Promise<
     });
   });
 }
+
+test("answers and requests beyond gRPC's usual sizes arrive whole", async (t) => {
+  const args = ['-name', 'é'.repeat(15_000)];
+  const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [] } as const;
+  const defined = Array.from({ length: 550 }, (_, index) => ({ vm: `vm${index}`, spec }));
+  t.mock.method(node.vms, 'list', async () => defined);
+  assert.deepEqual(await asked(operator, (client) => client.definedVms()), defined);
+
+  const cancel = t.mock.method(node, 'cancel', async (_id: string) => {});
+  await asked(operator, (client) => client.cancel('x'.repeat(2 ** 21)));
+  assert.equal(cancel.mock.calls[0]?.arguments[0].length, 2 ** 21);
+  await assert.rejects(
+    asked(operator, (client) => client.cancel('x'.repeat(2 ** 23))),
+    /is too large/,
+  );
+});
+
+test('a very long error keeps its code, its beginning and its end', async (t) => {
+  for (const filler of ['x', '😀', '\u0001']) {
+    const text = `begin${filler.repeat(100_000)}end`;
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', text, { hint: text });
+    t.mock.method(node, 'claim', () => Promise.reject(error));
+    await assert.rejects(
+      asked(operator, (client) => client.claim('vm1')),
+      {
+        code: 'ERR_DWCP_GUEST_FAILED',
+        message: /^begin.* \[\.\.\.\] .*end$/,
+        hint: /^begin.*end$/,
+      },
+    );
+  }
+});

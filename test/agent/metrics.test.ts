@@ -202,3 +202,15 @@ test('liars, suspects, a stuck group and a plan under way have their series', as
   };
   for (const [name, value] of Object.entries(expected)) assert.equal(series.get(name), value, name);
 });
+
+test('only a copy that runs or may be resumed counts as an owner', async (t) => {
+  const node = new FakeNode();
+  const states = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
+  const guest = node.guestList[0] ?? assert.fail();
+  node.guestList = states.map((state) => ({ ...guest, name: state, state }));
+  const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
+  t.after(() => server.close());
+  const { series } = await scrape(server.port);
+  const owners = states.filter((state) => series.has(`dwcp_guest_epoch{guest="${state}"}`));
+  assert.deepEqual(owners, ['running', 'paused']);
+});
