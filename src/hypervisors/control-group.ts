@@ -4,9 +4,12 @@
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
 
-/** The parent of the guests' groups, directly under the cgroup v2 root. */
+/** The parent of the guests' groups, directly under the cgroup v2 root, on a host without systemd. */
 const GROUPS = 'dwcp-guests';
+const LOOK_EVERY_MS = 5;
+const LOOKS_MAX = 1_000;
 
 let refusal: string | null = null;
 
@@ -25,6 +28,28 @@ export function leaveOurGroup(pid: number, done: () => void): void {
     refusal = groupOf('self') === '/' ? null : problem;
     done();
   };
+  if (isManagedBySystemd()) enterScope(pid, finish);
+  else enterOwnGroup(pid, finish);
+}
+
+/** Waits until the process is in its scope, because memory stays charged to the group in which it was first touched. */
+function enterScope(pid: number, finish: (problem: string | null) => void): void {
+  // The time keeps the name unique where a scope outlives the process that gave its pid.
+  const unit = `dwcp-guest-${pid}-${Date.now().toString(36)}.scope`;
+  const look = (looks: number): void => {
+    // Each hierarchy has a line, so this works with cgroup v1 too.
+    const groups = groupsOf(pid);
+    if (groups === null || groups.includes(`/${unit}`)) finish(null);
+    else if (looks === LOOKS_MAX) finish(`systemd did not move the guest into ${unit}`);
+    else setTimeout(look, LOOK_EVERY_MS, looks + 1);
+  };
+  requestScope(unit, pid, (problem) => {
+    if (problem === null || groupsOf(pid) === null) look(0);
+    else finish(problem);
+  });
+}
+
+function enterOwnGroup(pid: number, finish: (problem: string | null) => void): void {
   try {
     const group = makeGroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');
@@ -42,8 +67,12 @@ export function leaveOurGroup(pid: number, done: () => void): void {
 
 /** The cgroup v2 path of a process. Null when the process is gone or the host lacks cgroup v2. */
 export function groupOf(pid: number | 'self'): string | null {
+  return /^0::(.*)$/m.exec(groupsOf(pid) ?? '')?.[1] ?? null;
+}
+
+function groupsOf(pid: number | 'self'): string | null {
   try {
-    return /^0::(.*)$/m.exec(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))?.[1] ?? null;
+    return readFileSync(`/proc/${pid}/cgroup`, 'utf8');
   } catch {
     return null;
   }

@@ -137,6 +137,14 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /Delegate=yes/,
   ],
   [
+    'a systemd that makes no scope',
+    { folders: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, errors: 'No bus' }) },
+    'cgroup v2 freezer',
+    'warn',
+    /no scope \(No bus\)/,
+    /KillMode=process/,
+  ],
+  [
     'userfaultfd refused',
     refusing('EPERM'),
     'dirty tracking',

@@ -29,7 +29,10 @@ test('a QEMU that allocates ahead is in its own control group from its first ste
   const launching = launchQemu(qemu, AHEAD, folder);
   // This process moves no child while it is blocked, so a child that did not wait tells this process's group.
   execFileSync(process.execPath, ['--eval', '']);
-  await assert.rejects(launching, /QEMU did not start: 0::\/dwcp-guests\/\d+$/);
+  await assert.rejects(
+    launching,
+    /QEMU did not start: 0::(?:\/dwcp-guests\/\d+|.*\/dwcp-guest-\d+-\w+\.scope)$/,
+  );
 });
 
 test('a missing QEMU is named as missing, whether or not it would allocate ahead', async () => {

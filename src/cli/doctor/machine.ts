@@ -84,6 +84,7 @@ function probeOpenFiles(host: DoctorHost): Finding {
 /** The probe creates and freezes a real group, because nothing less shows that the freezer works. */
 function probeFreezer(host: DoctorHost): Finding {
   const name = 'cgroup v2 freezer';
+  if (host.names('/run/systemd').includes('system')) return probeScope(host, name);
   const fix =
     'Run as root in a writable cgroup v2, or: systemd-run --scope -p Delegate=yes dwcp agent ...';
   const own = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
@@ -96,4 +97,22 @@ function probeFreezer(host: DoctorHost): Finding {
   return refused === null
     ? fine(name, 'a group was made and frozen')
     : warning(name, `refused (${refused}); guests stay in the group of the agent`, fix);
+}
+
+/** Under systemd a guest gets a transient scope over D-Bus, and dwcp creates no cgroup itself. */
+function probeScope(host: DoctorHost, name: string): Finding {
+  const manager = host.isRoot ? '--system' : '--user';
+  const failure = [
+    { command: 'busctl', args: [manager, 'status', 'org.freedesktop.systemd1'] },
+    { command: 'systemd-run', args: [manager, '--scope', '--quiet', 'true'] },
+  ]
+    .map((program) => host.run(program))
+    .find(({ succeeded }) => !succeeded);
+  if (failure === undefined) return fine(name, 'systemd made a transient scope');
+  const why = failure.errors.split('\n')[0] || 'no reason given';
+  return warning(
+    name,
+    `systemd makes no scope (${why}); guests stay in the group of the agent`,
+    'Run the agent as root on a host with D-Bus, or set KillMode=process in its unit.',
+  );
 }

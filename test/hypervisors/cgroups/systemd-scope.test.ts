@@ -1,0 +1,32 @@
+/** The call that asks systemd for a guest's scope, against a busctl that only records or refuses. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { requestScope } from '../../../src/hypervisors/systemd-scope.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-scope-'));
+process.env['PATH'] = folder;
+after(() => rmSync(folder, { recursive: true }));
+
+function request(script: string | null): Promise<string | null> {
+  const path = join(folder, 'busctl');
+  if (script === null) rmSync(path, { force: true });
+  else writeFileSync(path, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  return new Promise((resolve) => requestScope('guest.scope', 4711, resolve));
+}
+
+test('the scope is a transient unit that holds the process, in the slice for VMs', async () => {
+  assert.equal(await request(`echo "$@" > ${folder}/args`), null);
+  assert.match(
+    readFileSync(join(folder, 'args'), 'utf8'),
+    /StartTransientUnit \S+ guest\.scope fail 4 PIDs au 1 4711 Slice s machine\.slice .* 0\n$/,
+  );
+});
+
+test("systemd's refusal and a missing busctl are reasons, not exceptions", async () => {
+  const denied = await request('echo "Call failed: Access denied" >&2; exit 1');
+  assert.equal(denied, 'systemd made no scope: Call failed: Access denied');
+  assert.equal(await request(null), 'systemd made no scope: busctl: ENOENT');
+});
