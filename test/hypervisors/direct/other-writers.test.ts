@@ -1,0 +1,128 @@
+/** Writers of a VM's RAM that no readable /proc/PID/maps shows, and the accelerator's name. */
+import assert from 'node:assert/strict';
+import { execFile, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
+import { acceleratorOf } from '../../../src/hypervisors/qemu/accelerator.ts';
+import { otherWriter } from '../../../src/hypervisors/qemu/direct/other-writers.ts';
+import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
+import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { kill } from '../waiting.ts';
+
+const qemu = JSON.parse(
+  execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
+) as QemuBinary;
+
+function scratch(t: TestContext): string {
+  const folder = mkdtempSync('/dev/shm/dwcp-writers-');
+  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+/** A vhost-user back-end that answers only GET_FEATURES (1) and GET_PROTOCOL_FEATURES (15). It never maps any RAM. */
+async function startBackEnd(t: TestContext): Promise<string> {
+  const path = join(scratch(t), 'socket');
+  // The words are the request, flags, the payload's size and 64 feature bits.
+  const replies = [Uint32Array.of(1, 5, 8, 1 << 30, 1), Uint32Array.of(15, 5, 8, 0, 0)];
+  const server = createServer((socket) => {
+    let unread = Buffer.alloc(0);
+    socket.on('error', () => {});
+    socket.on('data', (bytes) => {
+      unread = Buffer.concat([unread, bytes]);
+      while (unread.length >= 12 && unread.length >= 12 + unread.readUInt32LE(8)) {
+        const reply = replies.find(([request]) => request === unread.readUInt32LE(0));
+        if (reply !== undefined) socket.write(Buffer.from(reply.buffer));
+        unread = unread.subarray(12 + unread.readUInt32LE(8));
+      }
+    });
+  });
+  t.after(() => server.close());
+  await once(server.listen(path), 'listening');
+  return path;
+}
+
+const DEVICES: readonly [string, readonly string[], RegExp][] = [
+  ['a file system', ['-device', 'vhost-user-fs-pci,chardev=c,tag=t'], /vhost-user-fs-pci writes/],
+  ['a device with an id', ['-device', 'vhost-user-rng-pci,chardev=c,id=r'], /vhost-user-rng-pci/],
+  ['a network', ['-netdev', 'vhost-user,id=n,chardev=c'], /vhost-user network back-end writes/],
+  ['nothing', ['-device', 'virtio-rng-pci,id=vhost-user'], /^none$/],
+];
+
+for (const [name, devices, expected] of DEVICES) {
+  test(`vhost-user for ${name} is judged before any back-end maps the RAM`, async (t) => {
+    const args = [
+      ...['-M', 'q35,memory-backend=ram', '-accel', 'tcg,tb-size=8', '-m', '16M', '-S'],
+      ...['-object', `memory-backend-file,id=ram,size=16M,share=on,mem-path=${scratch(t)}`],
+      ...[
+        '-nodefaults',
+        '-display',
+        'none',
+        '-chardev',
+        `socket,id=c,path=${await startBackEnd(t)}`,
+      ],
+    ];
+    const { process, qmpPath } = await launchQemu(qemu, [...args, ...devices], scratch(t));
+    t.after(() => kill(process));
+    const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+    t.after(() => qmp.close());
+    const files = sharedFiles(process.pid).map((file) => ({ ...file, id: 'ram' }));
+    assert.match((await otherWriter(qmp, process.pid, files)) ?? 'none', expected);
+    assert.equal(await acceleratorOf(qmp), 'tcg');
+  });
+}
+
+test('query-kvm is asked only where query-accelerators is missing', async () => {
+  const knowing = (known: string, answer: object) => ({
+    ask: async <T>(command: string): Promise<T> => {
+      if (command === known) return answer as T;
+      throw new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: CommandNotFound`);
+    },
+  });
+  assert.equal(await acceleratorOf(knowing('query-accelerators', { enabled: 'kvm' })), 'kvm');
+  assert.equal(await acceleratorOf(knowing('query-kvm', { enabled: true })), 'kvm');
+});
+
+const NOBODY = 65534;
+const MAPPER = `
+import mmap, os, sys
+file = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
+os.ftruncate(file, 4096)
+ram = mmap.mmap(file, 0)
+ram[0] = 1
+print(flush=True)
+sys.stdin.read()
+`;
+const AGENT = `
+import { otherWriter } from '${new URL('../../../src/hypervisors/qemu/direct/other-writers.js', import.meta.url)}';
+process.setgid(${NOBODY});
+process.setuid(${NOBODY});
+const [pid, file] = JSON.parse(process.argv[1]);
+console.log(await otherWriter({ ask: async () => [] }, pid, [file]));`;
+const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
+
+test("an agent without root does not overlook root's processes", { skip }, async (t) => {
+  const map = async (path: string, uid: number): Promise<number> => {
+    const child = spawn('/usr/bin/python3', ['-c', MAPPER, path], { uid, gid: uid, cwd: '/' });
+    t.after(() => child.kill('SIGKILL'));
+    await once(child.stdout, 'readable');
+    return child.pid ?? 0;
+  };
+  const folder = scratch(t);
+  chmodSync(folder, 0o777);
+  const pid = await map(join(folder, 'ram'), NOBODY);
+  const file = { ...(sharedFiles(pid)[0] ?? assert.fail()), id: 'ram', address: 0 };
+  const args = ['--input-type=module', '-e', AGENT, JSON.stringify([pid, file])];
+  const verdict = async () => (await promisify(execFile)(process.execPath, args)).stdout.trim();
+
+  assert.match(await verdict(), /could map the file of its RAM "ram".*directory as mem-path/);
+  rmSync(join(folder, 'ram'));
+  assert.equal(await verdict(), 'null', 'a file without a name is safe');
+  await map(file.path, 0);
+  assert.match(await verdict(), /a process that the agent may not inspect maps its RAM/);
+});
