@@ -20,8 +20,9 @@ export async function memoryRoad(
   ram: FoundRam,
   directUnderKvm: boolean,
 ): Promise<MemoryRoad> {
-  if ('reason' in ram) return stream(`${ram.reason}; what gives it one: ${SHARED_RAM}`);
+  // This comes first, because the setting is also why dwcp gave such a VM no shared RAM.
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return stream(UNDER_KVM);
+  if ('reason' in ram) return stream(`${ram.reason}; what gives it one: ${SHARED_RAM}`);
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return stream(`${problem.reason}. ${problem.fix}`);
   const writer = await otherWriter(qmp, pid, ram.files);
