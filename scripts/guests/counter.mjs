@@ -1,4 +1,5 @@
-// Assembles a firmware guest: `node scripts/guests/counter.mjs OUTPUT [writer]`. The writer has a disk.
+// Assembles a firmware guest: `node scripts/guests/counter.mjs OUTPUT [writer|rewriter] [SYMBOL=VALUE...]`.
+// The writer has a disk. The rewriter checks its memory, and its first comment names its symbols.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,12 +7,12 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** Writes the 64 KiB firmware image; throws with the assembler's words. */
-export function assembleCounter(output, guest = 'counter') {
+export function assembleCounter(output, guest = 'counter', ...symbols) {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
   const source = join(dirname(fileURLToPath(import.meta.url)), `${guest}.S`);
   const object = join(folder, 'guest.o');
   try {
-    run('as', ['--32', '-o', object, source]);
+    run('as', ['--32', ...symbols.flatMap((symbol) => ['--defsym', symbol]), '-o', object, source]);
     run('ld', ['-m', 'elf_i386', '-Ttext', '0', '--oformat', 'binary', '-o', output, object]);
   } finally {
     rmSync(folder, { recursive: true, force: true });

@@ -20,6 +20,7 @@ test('wrong usage exits 2 and prints a coded error to stderr only', () => {
     ['nope'],
     ['doctor', 'extra'],
     ['demo', '--guest', 'x'],
+    ['demo', '--accel', 'kvm'],
     ['status'],
     ['vm', 'claim', 'v'],
     ['limit', '--max-bandwidth', '1MiB/s'],

@@ -6,6 +6,7 @@ import { postcopyOption, profileOption } from './migrate.ts';
 
 export interface DemoCommandOptions extends JsonOption {
   readonly guest: string;
+  readonly accel?: 'kvm' | 'tcg' | 'auto';
   readonly size?: string;
   readonly dirtyRate?: string;
   readonly mode: string;
@@ -28,6 +29,12 @@ export function addDemoCommand(program: Command): void {
     'dwcp demo --size 512MiB --dirty-rate 200MiB/s',
   )
     .option('--guest <kind>', 'memory (embedded) or qemu (a Linux VM)', 'memory')
+    .addOption(
+      new Option(
+        '--accel <kind>',
+        'qemu: the accelerator; the default, auto, takes KVM where it works',
+      ).choices(['kvm', 'tcg', 'auto']),
+    )
     .option('--size <bytes>', "the guest's memory; default 128MiB, qemu or internet 256MiB")
     .option(
       '--dirty-rate <rate>',
@@ -60,7 +67,17 @@ export function addDemoCommand(program: Command): void {
     .addOption(
       new Option('--page [seconds]', 'move guests for a while, and print a link to the web page')
         .preset('300')
-        .conflicts(['guest', 'size', 'dirtyRate', 'mode', 'profile', 'disk', 'transport', 'trust']),
+        .conflicts([
+          'guest',
+          'accel',
+          'size',
+          'dirtyRate',
+          'mode',
+          'profile',
+          'disk',
+          'transport',
+          'trust',
+        ]),
     )
     .addOption(new Option('--inside <wan>', 'on which hosts to run').hideHelp())
     .action(async (options: DemoCommandOptions) => {

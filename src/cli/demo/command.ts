@@ -1,5 +1,6 @@
 /** The body of `dwcp demo`: option checks, the run, and the printed result. */
 import { freemem } from 'node:os';
+import { join } from 'node:path';
 import { ELECTION_MS, type MovedDisk } from '../../api.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
@@ -10,11 +11,19 @@ import type { DemoCommandOptions } from '../commands/demo.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { showMigration } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
+import {
+  type AcceleratorChoice,
+  type AcceleratorWish,
+  chooseAccelerator,
+  describeAccelerator,
+} from './accelerator.ts';
 import { type Accusation, accusationIn, WITH_LIAR } from './accusation.ts';
 import { type DemoCluster, startDemoCluster } from './cluster.ts';
 import { diskArguments } from './demo-disk.ts';
 import { type DemoPath, demoOnWan, LOOPBACK, pathAt, pathInside } from './demo-path.ts';
-import { linuxGuest } from './linux-guest.ts';
+import { firmwareGuest } from './firmware-guest.ts';
+import { whyNoKvm, whyNoLinux } from './kvm-trial.ts';
+import { demoQemu, linuxGuest } from './linux-guest.ts';
 import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
 import { TickWatch } from './tick-watch.ts';
 
@@ -53,6 +62,7 @@ function wordsOf(
     '--profile',
     profile,
     ...sizes,
+    ...(guest === 'qemu' ? ['--accel', wanted.accel] : []),
     ...(allowPostcopy ? ['--allow-postcopy'] : []),
     ...(disk ? ['--disk'] : []),
     ...['--transport', transport, '--election-ms', `${electionMs}`],
@@ -93,9 +103,16 @@ async function demoOver(
       group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
       link: { mode: wanted.mode, encryption, transport, requireTransport },
     };
+    let choice: AcceleratorChoice | null = null;
     if (guest === 'qemu') {
-      const { qemu, args } = await linuxGuest(wanted);
-      qemuArguments = args;
+      const qemu = await demoQemu();
+      choice = await chooseAccelerator(wanted, {
+        firmware: () => whyNoKvm(qemu, signal),
+        linux: () => whyNoLinux(signal),
+      });
+      signal.throwIfAborted();
+      say(`accelerator: ${describeAccelerator(choice)}`);
+      if (choice.system === 'linux') qemuArguments = (await linuxGuest(wanted, choice.accel)).args;
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
@@ -106,16 +123,23 @@ async function demoOver(
       ...(isTrusting ? {} : WITH_LIAR),
     });
     say(`between the hosts: ${path.describe}`);
+    if (choice?.system === 'firmware') {
+      qemuArguments = await firmwareGuest(join(cluster.directory, 'firmware.bin'), wanted);
+    }
     if (guest === 'qemu') {
       const disks = wanted.disk ? diskArguments(cluster.directory) : [];
       guestOptions = { args: [...qemuArguments, ...disks] };
     }
     if (guest === 'qemu') watch = new TickWatch(cluster.dataDirs);
     const scenario = { ...wanted, guestOptions, watch, say, onProgress: display.update };
-    const moved = { ...(await runDemo(cluster, scenario)), path: path.describe };
+    const moved = {
+      ...(await runDemo(cluster, scenario)),
+      path: path.describe,
+      ...(choice ?? NO_VM),
+    };
     const document = isTrusting ? moved : { ...moved, ...(await accusationIn(cluster)) };
     display.stop();
-    printResult(options, document, describeDemo(document));
+    printResult(options, document, describeDemo(document, choice));
     if (watch?.fault) say(`the guest's serial port: ${watch.fault}`);
     const disks = [...document.disks, ...(document.back?.disks ?? [])];
     const areDisksEqual = disks.every(({ verified }) => verified);
@@ -132,16 +156,20 @@ async function demoOver(
   }
 }
 
-type Wanted = Pick<
-  DemoOptions,
-  'guest' | 'mode' | 'profile' | 'memoryBytes' | 'dirtyBytesPerSec' | 'allowPostcopy' | 'disk'
-> & {
-  readonly transport: string;
-  readonly requireTransport: boolean;
-  readonly electionMs: number;
-  /** False: one of four hosts lies. */
-  readonly isTrusting: boolean;
-};
+/** The embedded memory guest has no accelerator. */
+const NO_VM = { accel: null, system: null, accelReason: null } as const;
+
+type Wanted = AcceleratorWish &
+  Pick<
+    DemoOptions,
+    'guest' | 'mode' | 'profile' | 'memoryBytes' | 'dirtyBytesPerSec' | 'allowPostcopy' | 'disk'
+  > & {
+    readonly transport: string;
+    readonly requireTransport: boolean;
+    readonly electionMs: number;
+    /** False: one of four hosts lies. */
+    readonly isTrusting: boolean;
+  };
 
 /** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
 function nearPath({ transport, requireTransport }: Wanted): DemoPath {
@@ -195,6 +223,9 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile) ?? 'v3';
   const { allowPostcopy = false, disk = false } = options;
   if (disk && guest !== 'qemu') throw wrong('--guest', guest, 'qemu, with --disk');
+  if (options.accel !== undefined && guest !== 'qemu') {
+    throw wrong('--guest', guest, 'qemu, with --accel');
+  }
   if (disk && allowPostcopy) throw wrong('--disk', 'with post-copy', 'one of the two');
   if (allowPostcopy && guest !== 'qemu')
     throw wrong('--guest', guest, 'qemu, with --allow-postcopy');
@@ -210,7 +241,11 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   const dirtyBytesPerSec = parseBytes(dirtyRate);
   const rest = { profile, memoryBytes, dirtyBytesPerSec, allowPostcopy, disk };
   const isTrusting = options.trust !== 'none';
-  return { guest, mode, ...rest, transport, requireTransport, electionMs, isTrusting };
+  const vm = {
+    accel: options.accel ?? 'auto',
+    prefersLinux: allowPostcopy || mode !== 'datacenter',
+  };
+  return { guest, mode, ...rest, ...vm, transport, requireTransport, electionMs, isTrusting };
 }
 
 function wrong(option: string, value: string, allowed: string): DwcpError {
@@ -247,6 +282,7 @@ function describeAccusation({ accused, offence, evidence }: Partial<Accusation>)
 
 function describeDemo(
   document: DemoDocument & { readonly path: string } & Partial<Accusation>,
+  choice: AcceleratorChoice | null,
 ): string {
   const { workload, owner, pages } = document;
   const invariant = { true: 'held', false: 'BROKEN', null: 'unknown' }[
@@ -254,6 +290,7 @@ function describeDemo(
   ];
   return [
     `moved      ${document.guest} guest of ${formatBytes(document.memoryBytes)}, ${owner.before} -> ${owner.after} (epoch ${owner.epoch})`,
+    ...(choice === null ? [] : [`accel      ${describeAccelerator(choice)}`]),
     `over       ${document.path}, by ${describeTransport(document)}; the link is in mode ${document.mode}`,
     `total      ${(document.totalMs / 1000).toFixed(2)} s, ${document.rounds} rounds, ${formatRate(document.goodputBytesPerSec)}`,
     `downtime   ${document.downtimeMs.toFixed(1)} ms, ${document.guest === 'qemu' ? 'seen at its serial port' : 'seen by the guest'}`,

@@ -4,12 +4,17 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { QemuBinary } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
+import type { Accelerator } from './accelerator.ts';
 import { DISK_WORKLOAD } from './demo-disk.ts';
 
 // Seen from dist/src/cli/demo.
 const SCRIPTS = fileURLToPath(new URL('../../../../scripts/', import.meta.url));
 const FETCH_WITHIN_MS = 600_000;
 const MIB = 2 ** 20;
+const PROCESSOR = {
+  kvm: ['-accel', 'kvm', '-cpu', 'host'],
+  tcg: ['-accel', 'tcg,thread=multi', '-cpu', 'max'],
+} as const;
 
 export interface LinuxGuest {
   readonly qemu: QemuBinary;
@@ -27,12 +32,15 @@ export interface LinuxGuestOptions {
 }
 
 /** Downloads missing parts on first use. The resulting `args` are for StartGuest. */
-export async function linuxGuest(options: LinuxGuestOptions): Promise<LinuxGuest> {
+export async function linuxGuest(
+  options: LinuxGuestOptions,
+  accel: Accelerator = 'tcg',
+): Promise<LinuxGuest> {
   // A guest with a disk fills less, because its kernel needs extra memory.
   const { fillPercent = options.disk ? 10 : 80 } = options;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
-  if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload);
-  return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`);
+  if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload, accel);
+  return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`, accel);
 }
 
 /** Any of the guests that scripts/guests/linux.mjs builds, without a network. */
@@ -40,17 +48,18 @@ export async function linuxMachine(
   guest: 'counter' | 'disk' | 'kv' | 'reader',
   memoryBytes: number,
   workload: string,
+  accel: Accelerator = 'tcg',
 ): Promise<LinuxGuest> {
-  const { binary, args, env } = await script<QemuBinary>('qemu.mjs');
+  const qemu = await demoQemu();
   const { kernel, initrd } = await script<{ readonly kernel: string; readonly initrd: string }>(
     'guests/linux.mjs',
     guest,
   );
   const size = `${Math.ceil(memoryBytes / MIB)}M`;
   return {
-    qemu: { binary, args, env },
+    qemu,
     args: [
-      ...['-machine', 'q35,memory-backend=ram0', '-accel', 'tcg,thread=multi', '-cpu', 'max'],
+      ...['-machine', 'q35,memory-backend=ram0', ...PROCESSOR[accel]],
       ...['-object', `memory-backend-memfd,id=ram0,size=${size},share=on`, '-m', size],
       ...['-smp', '1', '-nodefaults', '-display', 'none', '-no-reboot'],
       ...['-serial', 'file:@RUN@/serial', '-kernel', kernel, '-initrd', initrd],
@@ -59,7 +68,18 @@ export async function linuxMachine(
   };
 }
 
+/** Downloads QEMU on first use. */
+export async function demoQemu(): Promise<QemuBinary> {
+  const { binary, args, env } = await script<QemuBinary>('qemu.mjs');
+  return { binary, args, env };
+}
+
 async function script<T>(name: string, ...words: readonly string[]): Promise<T> {
+  return JSON.parse(await runScript(name, ...words)) as T;
+}
+
+/** Runs one of this package's scripts, and resolves with its output. */
+export async function runScript(name: string, ...words: readonly string[]): Promise<string> {
   try {
     const { stdout } = await promisify(execFile)(
       process.execPath,
@@ -68,7 +88,7 @@ async function script<T>(name: string, ...words: readonly string[]): Promise<T> 
         timeout: FETCH_WITHIN_MS,
       },
     );
-    return JSON.parse(stdout) as T;
+    return stdout;
   } catch (cause) {
     const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
     throw new DwcpError('ERR_DWCP_QEMU_MISSING', `scripts/${name}: ${said}`, { cause });

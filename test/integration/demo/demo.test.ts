@@ -10,6 +10,7 @@ const environment = { ...process.env, DWCP_NO_SETUP: '1' };
 
 interface DemoDocument {
   readonly memoryBytes: number;
+  readonly accel: string | null;
   readonly memory: string;
   readonly memoryReason: string | null;
   readonly rounds: number;
@@ -48,7 +49,7 @@ test('the demo moves a real Linux VM whose counter has no gap and no step back',
 }, async () => {
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [DWCP, 'demo', '--json', '--guest', 'qemu', '--size', '128MiB'],
+    [DWCP, 'demo', '--json', '--guest', 'qemu', '--accel', 'tcg', '--size', '128MiB'],
     { env: environment },
   );
   const document = JSON.parse(stdout) as DemoDocument;
@@ -56,6 +57,7 @@ test('the demo moves a real Linux VM whose counter has no gap and no step back',
   assert.equal(document.workload.invariantHeld, true);
   assert.deepEqual(document.owner, { before: 'a', after: 'b', epoch: 2 });
   assert.ok(document.workload.operationsAfter > document.workload.operationsBefore);
+  assert.equal(document.accel, 'tcg');
   assert.deepEqual([document.memory, document.memoryReason], ['direct', null]);
   const pages = document.memoryBytes / 4096;
   assert.ok(document.pages.raw > 0.75 * pages, 'three quarters of its memory are not zero');

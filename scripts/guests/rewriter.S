@@ -1,0 +1,175 @@
+# Firmware guest (-bios) that rewrites and checks its memory. It needs no more of KVM than real mode, so it also runs
+# where Linux does not boot, such as under a paravirtual KVM.
+#
+# It stamps the first and the last word of PAGES pages, then prints "tick N" (eight hex digits) on COM1 50 times a
+# second. For each tick it checks and stamps PAGES_PER_TICK pages again, and prints "BAD page" for a stale one.
+# With KVMCLOCK=1 it registers both kvmclock records as Linux does, so that KVM itself writes to the guest's memory,
+# and prints "kvmclock" once KVM has filled them in.
+    .set FIRST_PAGE, 0x100000
+    .set END, FIRST_PAGE + PAGES * 4096
+    .set STAMP_STEP, 0x9e3779b1
+    .set COM1, 0x3f8
+    .set LOCAL_APIC, 0xfee00000
+    .set TIMER_VECTOR, 0x20
+    .set TIMER_DIVISOR, 1193182 / 50
+    .set MSR_KVM_WALL_CLOCK, 0x4b564d00
+    .set MSR_KVM_SYSTEM_TIME, 0x4b564d01
+    # The counter is in memory, so that a stale page shows as a repeated tick. Each record has a page to itself.
+    .set TICKS, 0x1000
+    .set WALL_CLOCK, 0x2000
+    .set SYSTEM_TIME, 0x3000
+
+    .macro port number, value
+    mov $\value, %al
+    out %al, $\number
+    .endm
+
+    .macro say text
+    mov $\text, %si
+    call print
+    .endm
+
+    .code16
+    .globl _start
+_start:
+    cli
+    xor %ax, %ax
+    mov %ax, %ss
+    mov $0x7c00, %sp
+    # A visit to protected mode leaves DS with a limit of 4 GiB.
+    lgdtl %cs:gdt_pointer
+    mov %cr0, %eax
+    and $0x9fffffff, %eax     # caches on
+    or $1, %al
+    mov %eax, %cr0
+    mov $8, %bx
+    mov %bx, %ds
+    and $0xfe, %al
+    mov %eax, %cr0
+    xor %bx, %bx
+    mov %bx, %ds
+
+    .if KVMCLOCK
+    xor %edx, %edx
+    mov $MSR_KVM_WALL_CLOCK, %ecx
+    mov $WALL_CLOCK, %eax
+    wrmsr
+    mov $MSR_KVM_SYSTEM_TIME, %ecx
+    mov $SYSTEM_TIME + 1, %eax    # bit 0 enables it
+    wrmsr
+    .endif
+
+    # The timer wakes the guest, which leaves the processor to others between ticks.
+    movw $timer, TIMER_VECTOR * 4
+    movw $0xf000, TIMER_VECTOR * 4 + 2
+    mov $LOCAL_APIC, %ebx
+    movl $0x1ff, 0xf0(%ebx)   # enabled
+    movl $0x700, 0x350(%ebx)  # passes on the interrupts of the PIC
+    port 0x20, 0x11
+    port 0x21, TIMER_VECTOR
+    port 0x21, 4
+    port 0x21, 3              # interrupts end automatically
+    port 0x21, 0xfe           # only the timer
+    port 0x43, 0x34
+    port 0x40, (TIMER_DIVISOR & 0xff)
+    port 0x40, (TIMER_DIVISOR >> 8)
+
+    # EDI is the next page. In the present lap a page holds its own address plus EBP.
+    mov $FIRST_PAGE, %edi
+fill:
+    mov %edi, (%edi)
+    mov %edi, 4092(%edi)
+    add $4096, %edi
+    cmp $END, %edi
+    jb fill
+    mov $FIRST_PAGE, %edi
+    xor %ebp, %ebp
+
+    .if KVMCLOCK
+    # KVM raises the version at the start of a record when it writes the record.
+1:  sti
+    hlt
+    cli
+    cmpl $0, WALL_CLOCK
+    je 1b
+    cmpl $0, SYSTEM_TIME
+    je 1b
+    say clock_text
+    .endif
+
+tick:
+    mov $PAGES_PER_TICK, %ecx
+    jecxz count
+page:
+    lea (%edi, %ebp), %ebx
+    cmp %ebx, (%edi)
+    jne 1f
+    cmp %ebx, 4092(%edi)
+    je 2f
+1:  say bad_text
+2:  add $STAMP_STEP, %ebx
+    mov %ebx, (%edi)
+    mov %ebx, 4092(%edi)
+    add $4096, %edi
+    cmp $END, %edi
+    jb 3f
+    mov $FIRST_PAGE, %edi
+    add $STAMP_STEP, %ebp
+3:  dec %ecx
+    jnz page
+
+count:
+    incl TICKS
+    say tick_text
+    mov TICKS, %ebx
+    mov $8, %cx
+1:  rol $4, %ebx
+    mov %bx, %si
+    and $15, %si
+    mov %cs:digits(%si), %al
+    call put
+    loop 1b
+    mov $10, %al
+    call put
+    sti
+    hlt
+    cli
+    jmp tick
+
+timer:
+    iret
+
+# Prints the text at CS:SI.
+print:
+    lodsb %cs:(%si), %al
+    test %al, %al
+    jz 1f
+    call put
+    jmp print
+1:  ret
+
+# Prints AL once the transmitter is free.
+put:
+    mov %al, %ah
+    mov $COM1 + 5, %dx
+1:  in %dx, %al
+    test $0x20, %al
+    jz 1b
+    mov %ah, %al
+    mov $COM1, %dx
+    out %al, %dx
+    ret
+
+digits: .ascii "0123456789abcdef"
+tick_text: .asciz "tick "
+clock_text: .asciz "kvmclock\n"
+bad_text: .asciz "BAD page\n"
+    .align 8
+gdt:
+    .quad 0, 0x008f93000000ffff
+gdt_pointer:
+    .word 15
+    .long 0xf0000 + gdt
+    .org 0xfff0            # where the processor starts
+    ljmp $0xf000, $_start
+    .org 0x10000

@@ -1,0 +1,55 @@
+/** Chooses the accelerator of the demo's VM, and the guest that can run under it. */
+import { DwcpError } from '../../util/errors.ts';
+
+export type Accelerator = 'kvm' | 'tcg';
+
+export interface AcceleratorChoice {
+  readonly accel: Accelerator;
+  readonly system: 'linux' | 'firmware';
+  /** Why this is not Linux under KVM. Null when it is, or when `tcg` was asked for. */
+  readonly accelReason: string | null;
+}
+
+export interface AcceleratorWish {
+  readonly accel: Accelerator | 'auto';
+  readonly disk?: boolean;
+  /** Compression and post-copy show nothing on the firmware guest, whose pages are nearly empty. */
+  readonly prefersLinux: boolean;
+}
+
+/** Each resolves with null when the guest boots under KVM, and otherwise with the reason. */
+export interface KvmTrials {
+  firmware(): Promise<string | null>;
+  linux(): Promise<string | null>;
+}
+
+/** Throws `ERR_DWCP_UNSUPPORTED` when `kvm` was asked for and cannot be had. */
+export async function chooseAccelerator(
+  { accel, disk = false, prefersLinux }: AcceleratorWish,
+  trials: KvmTrials,
+): Promise<AcceleratorChoice> {
+  if (accel === 'tcg') return { accel, system: 'linux', accelReason: null };
+  const emulated = (accelReason: string, hint: string): AcceleratorChoice => {
+    if (accel === 'auto') return { accel: 'tcg', system: 'linux', accelReason };
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `--accel kvm: ${accelReason}`, { hint });
+  };
+  const noKvm = await trials.firmware();
+  if (noKvm !== null) {
+    return emulated(
+      `KVM is not usable on this machine (${noKvm})`,
+      'Run "dwcp doctor" to see what KVM lacks, or use --accel tcg.',
+    );
+  }
+  const noLinux = await trials.linux();
+  if (noLinux === null) return { accel: 'kvm', system: 'linux', accelReason: null };
+  const accelReason = `Linux does not boot under this machine's KVM (${noLinux})`;
+  if (disk || (prefersLinux && accel === 'auto')) {
+    return emulated(accelReason, 'Only Linux uses the disk: leave out --disk, or use --accel tcg.');
+  }
+  return { accel: 'kvm', system: 'firmware', accelReason };
+}
+
+export function describeAccelerator({ accel, system, accelReason }: AcceleratorChoice): string {
+  const what = `${accel}, with ${system === 'linux' ? 'Linux' : 'a firmware guest'}`;
+  return accelReason === null ? what : `${what}: ${accelReason}`;
+}

@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type AcceleratorWish, chooseAccelerator } from '../../src/cli/demo/accelerator.ts';
+import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
+
+const MACHINES = {
+  hardware: { firmware: async () => null, linux: async () => null },
+  paravirtual: { firmware: async () => null, linux: async () => 'it hangs' },
+  none: { firmware: async () => 'no such file', linux: () => assert.fail('Linux was tried') },
+};
+
+async function chosen(machine: keyof typeof MACHINES, wish: Partial<AcceleratorWish>) {
+  const whole = { accel: 'auto', prefersLinux: false, ...wish } as const;
+  const { accel, system, accelReason } = await chooseAccelerator(whole, MACHINES[machine]);
+  return `${system} under ${accel}: ${accelReason}`;
+}
+
+test('the demo takes KVM where it works, and says why it falls back', async () => {
+  for (const accel of ['auto', 'kvm'] as const) {
+    assert.equal(await chosen('hardware', { accel, disk: true }), 'linux under kvm: null');
+    assert.match(await chosen('paravirtual', { accel }), /^firmware under kvm: Linux .*it hangs/);
+  }
+  assert.match(await chosen('none', {}), /^linux under tcg: KVM is not usable .*no such file/);
+  assert.equal(await chosen('hardware', { accel: 'tcg' }), 'linux under tcg: null');
+});
+
+test('auto emulates Linux for a demo that the firmware guest cannot show', async () => {
+  for (const wish of [{ disk: true }, { prefersLinux: true }]) {
+    assert.match(await chosen('paravirtual', wish), /^linux under tcg: Linux does not boot/);
+  }
+});
+
+test('--accel kvm never emulates', async () => {
+  const code = 'ERR_DWCP_UNSUPPORTED';
+  await assert.rejects(chosen('none', { accel: 'kvm' }), { code, hint: /--accel tcg/ });
+  await assert.rejects(chosen('paravirtual', { accel: 'kvm', disk: true }), {
+    code,
+    hint: /--disk/,
+  });
+  const wish = { accel: 'kvm', prefersLinux: true } as const;
+  assert.match(await chosen('paravirtual', wish), /^firmware under kvm/);
+});
+
+test("a trial of KVM ends when the guest counts, or quotes QEMU's complaint", async () => {
+  const qemu = (script: string) => ({ binary: 'sh', args: ['-c', script, 'qemu'], env: {} });
+  assert.equal(await whyNoKvm(qemu('echo tick 00000001; exec sleep 600')), null);
+  const refusal = 'echo "qemu: warning: old" >&2; echo "Could not access KVM" >&2; exit 1';
+  assert.equal(await whyNoKvm(qemu(refusal)), 'Could not access KVM');
+  assert.match((await whyNoKvm({ binary: '/nowhere', args: [], env: {} })) ?? '', /ENOENT/);
+});
