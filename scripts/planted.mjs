@@ -1,6 +1,7 @@
 // Proves that the tests can fail: applies each fault of test/planted to a copy of the checkout, rebuilds
 // what it touches, runs the test that the patch names and demands that it goes red.
-// A patch begins with lines `test: PATH-PART` and `name: part of the test's name that must fail`.
+// A patch begins with lines `test: PATH-PART` and `name: part of the test's name that must fail`. An optional line
+// `says: TEXT` is what the failure must print. `--kvm` takes the faults of test/planted/kvm, whose test needs the KVM lab.
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,
@@ -16,8 +17,10 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const folder = join(root, 'test/planted');
-const wanted = process.argv.slice(2);
+const isKvm = process.argv.includes('--kvm');
+const folder = join(root, isKvm ? 'test/planted/kvm' : 'test/planted');
+const limitMs = isKvm ? 3_600_000 : 300_000;
+const wanted = process.argv.slice(2).filter((word) => word !== '--kvm');
 const patches = readdirSync(folder)
   .filter((name) => name.endsWith('.patch'))
   .filter((name) => wanted.length === 0 || wanted.some((part) => name.includes(part)))
@@ -32,6 +35,7 @@ for (const patch of patches) {
   const text = readFileSync(join(folder, patch), 'utf8');
   const test = header(text, 'test');
   const name = header(text, 'name');
+  const says = /^says: (.+)$/m.exec(text)?.[1] ?? '✖';
   const copy = mkdtempSync(join(tmpdir(), 'dwcp-planted-'));
   try {
     copyCheckout(copy);
@@ -40,10 +44,14 @@ for (const patch of patches) {
     const run = spawnSync(process.execPath, ['scripts/test.mjs', test, '--name', name], {
       cwd: copy,
       encoding: 'utf8',
-      timeout: 300_000,
+      timeout: limitMs,
     });
-    const red = run.stdout.split('\n').some((line) => line.includes('✖') && line.includes(name));
+    const lines = run.stdout.split('\n');
+    const complaint = lines.find((line) => line.includes(says));
+    const failed = lines.some((line) => line.includes('✖') && line.includes(name));
+    const red = failed && complaint !== undefined;
     console.log(`${red ? 'caught' : 'MISSED'}  ${patch}  by "${name}" in ${test}`);
+    if (red && says !== '✖') console.log(`        ${complaint.trim()}`);
     if (!red) {
       missed += 1;
       console.error(run.stdout.slice(-3000), run.stderr.slice(-2000));

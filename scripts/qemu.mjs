@@ -72,11 +72,14 @@ function unpackedQemu(tree) {
 }
 
 /**
- * `{kernel, version, modules}` of Debian's stock 6.1 kernel image; `modules` is a folder. `isUnpacked` takes the
- * kernel out of its self-extracting file, which needs xz.
+ * `{kernel, version, modules}` of Debian's stock 6.1 kernel image; `modules` is a folder. `isRecent` takes the kernel
+ * of backports instead, which can track writes for the direct path. `isUnpacked` takes the kernel out of its
+ * self-extracting file, which needs xz or zstd.
  */
-export function findKernel({ isUnpacked = false } = {}) {
-  const tree = fetched('kernel', 'linux-image-amd64', [], QEMU_HINT);
+export function findKernel({ isUnpacked = false, isRecent = false } = {}) {
+  const tree = isRecent
+    ? fetched('kernel-backports', 'linux-image-amd64', [], QEMU_HINT, 'bookworm-backports')
+    : fetched('kernel', 'linux-image-amd64', [], QEMU_HINT);
   const boot = join(tree, 'boot');
   const name = readdirSync(boot).find((file) => file.startsWith('vmlinuz-'));
   if (name === undefined)
@@ -95,14 +98,20 @@ function unpackedKernel(boot, version) {
   const from = setupBytes + packed.readUInt32LE(0x248);
   // The last 4 bytes hold the uncompressed size and are not part of the archive.
   const input = packed.subarray(from, from + packed.readUInt32LE(0x24c) - 4);
-  const result = spawnSync('xz', ['-dc'], { input, maxBuffer: 1 << 28 });
-  if (result.status !== 0) {
-    throw new Error(`xz: ${result.error?.message ?? result.stderr}\napt-get install -y xz-utils`);
-  }
   const making = `${kernel}.${process.pid}`;
-  writeFileSync(making, result.stdout);
+  writeFileSync(making, decompressed(input));
   renameSync(making, kernel);
   return kernel;
+}
+
+const ZSTD_MAGIC = 0xfd2fb528;
+
+/** Debian compresses kernels and their modules with xz or zstd, depending on the release. */
+export function decompressed(input) {
+  const [tool, from] = input.readUInt32LE(0) === ZSTD_MAGIC ? ['zstd', 'zstd'] : ['xz', 'xz-utils'];
+  const result = spawnSync(tool, ['-dc'], { input, maxBuffer: 1 << 28 });
+  if (result.status === 0) return result.stdout;
+  throw new Error(`${tool}: ${result.error?.message ?? result.stderr}\napt-get install -y ${from}`);
 }
 
 function described(binary, env, args) {

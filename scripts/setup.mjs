@@ -35,12 +35,16 @@ const RDMA_HEADERS = [
   { name: 'libibverbs-dev', present: header('infiniband/verbs.h') },
   { name: 'librdmacm-dev', present: header('rdma/rdma_cma.h') },
 ];
-/** `patch` plants faults, clang fuzzes, iperf3 and openssl are peers of benches, `ip` shapes a link, `ping` measures it. */
+/**
+ * `patch` plants faults, git has the earlier releases, clang fuzzes, iperf3 and openssl are peers of benches, `ip` shapes
+ * a link, `ping` measures it.
+ */
 const TEST_TOOLS = [
   { name: 'iperf3' },
   { name: 'openssl' },
   { name: 'ping', package: 'iputils-ping' },
   { name: 'patch' },
+  { name: 'git' },
   { name: 'ip', package: 'iproute2' },
   { name: 'clang-format' },
   {
@@ -63,6 +67,13 @@ const RDMA_TOOLS = [
   { name: 'rping', package: 'rdmacm-utils' },
   { name: 'ib_write_bw', package: 'perftest' },
   { name: 'ibverbs-providers', present: 'ls /usr/lib/*/libibverbs/librxe-*' },
+];
+
+/** The KVM lab sees this machine's files: what unpacks its kernel and modules, and what makes its bridge. */
+const KVM_LAB_TOOLS = [
+  { name: 'xz', package: 'xz-utils' },
+  { name: 'zstd' },
+  { name: 'ip', package: 'iproute2' },
 ];
 
 /** Without the package that starts a service on the whole machine. */
@@ -108,6 +119,8 @@ export function setUp({
   tests = false,
   rdma = false,
   libvirt = false,
+  kvm = false,
+  browser = false,
   clean = false,
   packageOnly = false,
 } = {}) {
@@ -115,8 +128,9 @@ export function setUp({
   ensureTools([
     ...[...BUILD_TOOLS, ...(tests ? TEST_TOOLS : [])],
     ...[...(rdma ? RDMA_TOOLS : []), ...(libvirt ? LIBVIRT_TOOLS : [])],
+    ...(kvm ? KVM_LAB_TOOLS : []),
   ]);
-  if (tests) ensureTools(BROWSER, { mayInstall: true, mayLack: true });
+  if (browser) ensureTools(BROWSER, { mayInstall: true, mayLack: true });
   // Tried once: a machine that cannot have them would be asked at every command.
   if (rdma || !existsSync(join(root, ADDON))) {
     ensureTools(RDMA_HEADERS, { mayInstall: true, mayLack: true });
@@ -140,8 +154,10 @@ export function setUp({
       'build/rdma/verbs-check',
       () => buildVerbs(verbs, 'build/rdma/verbs-check'),
     );
-    fetchLabGuest();
+    fetchGuests(['lab']);
   }
+  // Nothing can be fetched from inside the lab, so the guests of the demo are built too.
+  if (kvm) fetchGuests(['kvm-lab', 'kvm-reader', 'counter']);
   step('TypeScript', COMPILED, 'dist/src', () => run(packageBin('tsc'), ['-p', '.']));
 }
 
@@ -224,9 +240,10 @@ function buildLab() {
   run('g++', [...flags, ...sources, '-o', 'build/lab/wan-link']);
 }
 
-/** What boots the RDMA lab's guest; each script fetches or builds what is not there yet, and says so. */
-function fetchLabGuest() {
-  for (const words of [['scripts/qemu.mjs'], ['scripts/guests/linux.mjs', 'lab']]) {
+/** QEMU and these Linux guests; each script fetches or builds what is not there yet, and says so. */
+function fetchGuests(names) {
+  const guests = names.map((name) => ['scripts/guests/linux.mjs', name]);
+  for (const words of [['scripts/qemu.mjs'], ...guests]) {
     const { status } = spawnSync(process.execPath, words, {
       cwd: root,
       stdio: ['ignore', 'ignore', 'inherit'],
@@ -353,7 +370,14 @@ if (process.argv[1] === fileURLToPath(import.meta.url)) {
     if (!process.env.DWCP_NO_SETUP) setUp({ packageOnly: true });
   } else {
     const has = (flag) => process.argv.includes(flag);
-    const [rdma, libvirt] = [has('--rdma'), has('--libvirt')];
-    setUp({ tests: has('--tests'), rdma, libvirt, clean: has('--clean') });
+    const [rdma, libvirt, kvm] = [has('--rdma'), has('--libvirt'), has('--kvm')];
+    setUp({
+      tests: has('--tests'),
+      rdma,
+      libvirt,
+      kvm,
+      browser: has('--browser'),
+      clean: has('--clean'),
+    });
   }
 }

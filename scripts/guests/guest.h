@@ -80,6 +80,13 @@ inline uint64_t number_after(const std::string& text, const std::string& name, u
                                  : strtoull(text.c_str() + at + name.size(), nullptr, 10);
 }
 
+inline std::string word_after(const std::string& text, const std::string& name) {
+  const size_t at = text.find(name);
+  if (at == std::string::npos) give_up(name.c_str());
+  const size_t from = at + name.size();
+  return text.substr(from, text.find_first_of(" \n", from) - from);
+}
+
 inline uint64_t now_ns() {
   timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);

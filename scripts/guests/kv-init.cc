@@ -6,11 +6,9 @@
 //     request   u32 id, u32 verb, u32 key bytes, u32 value bytes, key, value
 //     reply     u32 id, u32 status (0 ok, 1 no such key, 2 no room), u32 value bytes, value
 #include <arpa/inet.h>
-#include <net/if.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 
@@ -21,15 +19,17 @@
 #include <vector>
 
 #include "guest.h"
+#include "network.h"
 
 namespace {
 
+using dwcp::guest::bring_up;
 using dwcp::guest::give_up;
 using dwcp::guest::load_modules;
-using dwcp::guest::now_ns;
 using dwcp::guest::number_after;
 using dwcp::guest::say;
 using dwcp::guest::text_of;
+using dwcp::guest::word_after;
 
 enum Verb : uint32_t {
   kGet = 1,
@@ -68,34 +68,7 @@ constexpr uint64_t kReserveBytes = 32ULL << 20;
 constexpr uint64_t kEntryBytes = 160;
 /// The slack by which existing values may grow in a full store.
 constexpr int64_t kRewriteBytes = 8 << 20;
-constexpr uint64_t kDeviceWithinNs = 10'000'000'000;
 const std::string kFiles = "/files";
-
-void set_address(int fd, ifreq* request, unsigned long what, const char* address) {
-  auto* in = reinterpret_cast<sockaddr_in*>(&request->ifr_addr);
-  *in = {};
-  in->sin_family = AF_INET;
-  if (inet_pton(AF_INET, address, &in->sin_addr) != 1 || ioctl(fd, what, request) < 0) {
-    give_up("address");
-  }
-}
-
-void bring_up(const std::string& address) {
-  const int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  ifreq request{};
-  strcpy(request.ifr_name, "eth0");
-  const uint64_t deadline_ns = now_ns() + kDeviceWithinNs;
-  while (ioctl(fd, SIOCGIFFLAGS, &request) < 0) {
-    if (now_ns() > deadline_ns) give_up("no eth0");
-    usleep(10'000);
-  }
-  set_address(fd, &request, SIOCSIFADDR, address.c_str());
-  set_address(fd, &request, SIOCSIFNETMASK, "255.255.255.0");
-  ioctl(fd, SIOCGIFFLAGS, &request);
-  request.ifr_flags |= IFF_UP;
-  if (ioctl(fd, SIOCSIFFLAGS, &request) < 0) give_up("eth0 up");
-  close(fd);
-}
 
 /// Values on the heap and files in memory, together no more than leaves the kernel its room.
 class Store {
@@ -291,13 +264,6 @@ class Server {
   int listener_ = -1;
   std::map<int, Connection> connections_;
 };
-
-std::string word_after(const std::string& text, const std::string& name) {
-  const size_t at = text.find(name);
-  if (at == std::string::npos) give_up(name.c_str());
-  const size_t from = at + name.size();
-  return text.substr(from, text.find_first_of(" \n", from) - from);
-}
 
 }  // namespace
 

@@ -1,11 +1,11 @@
-// The first process of the RDMA lab's guest: /init of its initramfs, a static program.
+// The first process of the RDMA lab and the KVM lab: /init of its initramfs, a static program.
 //
-// It loads the modules, lays a throw-away layer over the host's root (9p, read-only), makes a
-// soft-RoCE device there and runs one command, whose output and status it sends through a virtio
+// It loads the modules, lays a throw-away layer over the host's root (9p, read-only), runs the
+// lab's set-up script there and then one command, whose output and status it sends through a virtio
 // port. When the other end of that port goes away, so does the guest.
 //
 //   host -> guest   u32 bytes, then texts that each end with a zero byte: working directory,
-//                   exchange folder, number of words, the words, the environment
+//                   exchange folder, set-up script, number of words, the words, the environment
 //   guest -> host   u8 kind, u32 bytes, bytes: begun (empty), stdout, stderr, ended (i32 status)
 //
 // All numbers are little-endian.
@@ -40,29 +40,10 @@ constexpr size_t kRequestBytesMax = 1 << 20;
 constexpr rlim_t kDescriptors = 65536;
 constexpr const char* kRoot = "/lab/root";
 
-/// GID 1 is then 10.7.0.1 as RoCE v2; 4500 on the wire lets a path have the largest MTU, 4096.
-constexpr const char* kNetwork = R"(
-set -e
-ip -batch - <<END
-link set lo up
-link add va mtu 4500 type veth peer name vb mtu 4500
-addr add 10.7.0.1/24 dev va
-link set va up
-link set vb up
-END
-rdma link add rxe0 type rxe netdev va
-for try in 0 1 2 3 4 5 6 7 8 9; do
-  read -r state < /sys/class/infiniband/rxe0/ports/1/state
-  test "$state" = "4: ACTIVE" && exit 0
-  sleep 0.2
-done
-echo "rxe0 is in state $state" >&2
-exit 1
-)";
-
 struct Request {
   std::string directory;
   std::string exchange;
+  std::string set_up;
   std::vector<std::string> command;
   std::vector<std::string> environment;
 };
@@ -160,12 +141,12 @@ Request receive_request() {
     parts.push_back(texts.substr(from, end - from));
     from = end + 1;
   }
-  must(parts.size() >= 3, "a short request");
-  const size_t words = strtoull(parts[2].c_str(), nullptr, 10);
-  must(words > 0 && words <= parts.size() - 3, "a request without a command");
-  const auto command = parts.begin() + 3;
+  must(parts.size() >= 4, "a short request");
+  const size_t words = strtoull(parts[3].c_str(), nullptr, 10);
+  must(words > 0 && words <= parts.size() - 4, "a request without a command");
+  const auto command = parts.begin() + 4;
   const auto environment = command + static_cast<std::ptrdiff_t>(words);
-  return {parts[0], parts[1], {command, environment}, {environment, parts.end()}};
+  return {parts[0], parts[1], parts[2], {command, environment}, {environment, parts.end()}};
 }
 
 [[noreturn]] void become(const std::vector<std::string>& command, const Request& request) {
@@ -270,8 +251,8 @@ int main() {
   sethostname("dwcp-lab", 8);
   const rlimit descriptors{kDescriptors, kDescriptors};
   setrlimit(RLIMIT_NOFILE, &descriptors);
-  int32_t status = run({"/bin/sh", "-c", kNetwork}, request);
-  must(status == 0, "no soft-RoCE device");
+  int32_t status = run({"/bin/sh", "-c", request.set_up}, request);
+  must(status == 0, "the set-up script failed");
   send_frame(Kind::kBegun, nullptr, 0);
   status = run(request.command, request);
   sync();

@@ -1,10 +1,10 @@
-// Builds a Linux guest: `node scripts/guests/linux.mjs [counter|disk|kv|reader|lab]` prints JSON {kernel, initrd, version}.
+// Builds a Linux guest: `node scripts/guests/linux.mjs NAME` prints JSON {kernel, initrd, version}.
 //
-// Debian's stock kernel (scripts/qemu.mjs fetches it) and an initramfs that holds one static program, linux-init.cc
-// (a counter on the serial port, which may work on a disk besides), kv-init.cc (a key-value server, with the modules of
-// its network card), reader-init.cc
-// (which reads its disk past the page cache, with the modules of the disk) or lab-init.cc (one command over the host's
-// files, with the modules of a soft-RoCE device: test/lab/rdma).
+// A guest is a Debian kernel (scripts/qemu.mjs fetches it) and an initramfs with one static program and its modules:
+//   linux-init.cc   a counter on the serial port, which may also work on a disk
+//   kv-init.cc      a key-value server
+//   reader-init.cc  reads its disk past the page cache, and may also answer datagrams
+//   lab-init.cc     runs one command over the host's files, for the labs in test/lab/rdma and test/lab/kvm
 // The archive is written here, so no cpio and no busybox is needed. Nothing that is fresh is built again.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -21,13 +21,14 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { findKernel } from '../qemu.mjs';
+import { decompressed, findKernel } from '../qemu.mjs';
 
 const here = dirname(fileURLToPath(import.meta.url));
 const built = join(here, '../../build/guests');
 
 /** Modules of the stock kernel; those that they need come with them. rxe asks for its CRC by name. */
 const SOFT_ROCE = ['crc32_generic', 'ib_uverbs', 'rdma_ucm', 'rdma_rxe', 'veth', 'sch_netem'];
+const KVM_HOST = ['kvm_amd', 'tun', 'vhost_net', 'bridge', 'veth'];
 const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
 
 const GUESTS = {
@@ -41,13 +42,24 @@ const GUESTS = {
     // Emulated, the kernel takes 4 of its 8 seconds to unpack itself.
     isUnpacked: true,
   },
+  'kvm-lab': {
+    source: 'lab-init.cc',
+    modules: ['virtio_pci', 'virtio_console', 'virtio_blk', ...HOST_FILES, ...KVM_HOST],
+    isUnpacked: true,
+    isRecent: true,
+  },
+  'kvm-reader': {
+    source: 'reader-init.cc',
+    modules: ['virtio_pci', 'virtio_blk', 'virtio_net'],
+    isUnpacked: true,
+  },
 };
 
 /** `{kernel, initrd, version}`, paths and the kernel's version; throws with the compiler's words. */
 export function buildLinuxGuest(name = 'counter') {
   const guest = GUESTS[name];
   if (guest === undefined) throw new Error(`no guest "${name}"`);
-  const { kernel, version, modules } = findKernel({ isUnpacked: guest.isUnpacked === true });
+  const { kernel, version, modules } = findKernel(guest);
   const source = join(here, guest.source);
   const headers = readdirSync(here).filter((file) => file.endsWith('.h'));
   const paths = [
@@ -62,7 +74,7 @@ export function buildLinuxGuest(name = 'counter') {
   if (!existsSync(initrd)) {
     mkdirSync(built, { recursive: true });
     const making = `${initrd}.${process.pid}`;
-    const files = withNeeded(join(modules, 'kernel'), guest.modules);
+    const files = withNeeded(modules, guest.modules);
     writeFileSync(making, archive(compiled(source), files));
     renameSync(making, initrd);
   }
@@ -82,22 +94,24 @@ function compiled(source) {
   }
 }
 
-/** Files of these modules, each after those that it names in its own `depends=`. */
+/** `[file name, bytes]` of these modules, each after those that it names in its own `depends=`. */
 function withNeeded(folder, names) {
+  const nameOf = (path) => basename(path).split('.')[0].replaceAll('-', '_');
+  const builtIn = readFileSync(join(folder, 'modules.builtin'), 'utf8').split('\n').map(nameOf);
   const paths = new Map(
     readdirSync(folder, { recursive: true })
-      .filter((path) => path.endsWith('.ko'))
-      .map((path) => [basename(path, '.ko').replaceAll('-', '_'), join(folder, path)]),
+      .filter((path) => /\.ko(?:\.xz|\.zst)?$/.test(path))
+      .map((path) => [nameOf(path), join(folder, path)]),
   );
-  const files = new Set();
+  const files = new Map();
   const add = (name) => {
+    if (builtIn.includes(name) || files.has(`${name}.ko`)) return;
     const path = paths.get(name);
     if (path === undefined) throw new Error(`the kernel in ${folder} has no module ${name}`);
-    const needed = /\0depends=([^\0]*)\0/.exec(readFileSync(path, 'latin1'))?.[1] ?? '';
-    for (const each of needed.split(',').filter((text) => text !== '')) {
-      add(each.replaceAll('-', '_'));
-    }
-    files.add(path);
+    const bytes = path.endsWith('.ko') ? readFileSync(path) : decompressed(readFileSync(path));
+    const needed = /\0depends=([^\0]*)\0/.exec(bytes.toString('latin1'))?.[1] ?? '';
+    for (const each of needed.split(',').filter((text) => text !== '')) add(nameOf(each));
+    files.set(`${name}.ko`, bytes);
   };
   for (const name of names) add(name);
   return [...files];
@@ -106,16 +120,14 @@ function withNeeded(folder, names) {
 const NO_DEVICE = { major: 0, minor: 0 };
 
 function archive(init, modules) {
-  const names = modules.map((path) => basename(path));
+  const names = modules.map(([name]) => name);
   const entries = [
     entry('dev', 0o040755, NO_DEVICE, Buffer.alloc(0)),
     entry('dev/console', 0o020600, { major: 5, minor: 1 }, Buffer.alloc(0)),
     entry('init', 0o100755, NO_DEVICE, init),
     entry('modules', 0o040755, NO_DEVICE, Buffer.alloc(0)),
     entry('modules/order', 0o100644, NO_DEVICE, Buffer.from(names.join('\n'))),
-    ...modules.map((path, at) =>
-      entry(`modules/${names[at]}`, 0o100644, NO_DEVICE, readFileSync(path)),
-    ),
+    ...modules.map(([name, bytes]) => entry(`modules/${name}`, 0o100644, NO_DEVICE, bytes)),
     entry('TRAILER!!!', 0, NO_DEVICE, Buffer.alloc(0)),
   ];
   return padded(Buffer.concat(entries), 512);

@@ -1,18 +1,20 @@
 /** The disk that scripts/guests/reader-init.cc reads, past the page cache: each block holds its own number. */
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, fsyncSync, openSync, writeSync } from 'node:fs';
 
 const BLOCK_BYTES = 4096;
 const DISK_BYTES = 64 * 2 ** 20;
 
-/** Makes the disk, and answers what QEMU is told of it. */
-export function readerDisk(path: string): readonly string[] {
+/** Writes the disk, a file or a block device, and answers what QEMU is told of it. */
+export function readerDisk(path: string, sizeBytes: number = DISK_BYTES): readonly string[] {
   const file = openSync(path, 'w');
   const block = new BigUint64Array(BLOCK_BYTES / 8);
-  for (let number = 0; number < DISK_BYTES / BLOCK_BYTES; number += 1) {
+  for (let number = 0; number < sizeBytes / BLOCK_BYTES; number += 1) {
     writeSync(file, block.fill(BigInt.asUintN(64, BigInt(number + 1) * 0x9e3779b97f4a7c15n)));
   }
+  fsyncSync(file);
+  const driver = fstatSync(file).isBlockDevice() ? 'host_device' : 'file';
   closeSync(file);
-  const settings = `driver=file,filename=${path},node-name=file0,cache.direct=on,read-only=on`;
+  const settings = `driver=${driver},filename=${path},node-name=file0,cache.direct=on,read-only=on`;
   return [
     ...['-blockdev', settings, '-blockdev', 'driver=raw,file=file0,node-name=disk0,read-only=on'],
     ...['-object', 'iothread,id=io0', '-device', 'virtio-blk-pci,drive=disk0,iothread=io0'],

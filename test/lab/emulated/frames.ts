@@ -5,6 +5,8 @@ export interface GuestRequest {
   readonly directory: string;
   /** A folder of the host that the guest may write to, at the same path. */
   readonly exchange: string;
+  /** A shell script that makes the lab's devices before the command starts. */
+  readonly setUp: string;
   readonly command: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
 }
@@ -19,9 +21,9 @@ const HEAD_BYTES = 5;
 const FRAME_BYTES_MAX = 32_768;
 
 export function encodeRequest(request: GuestRequest): Uint8Array {
-  const { directory, exchange, command, environment } = request;
+  const { directory, exchange, setUp, command, environment } = request;
   const variables = Object.entries(environment).map(([name, value]) => `${name}=${value}`);
-  const texts = [directory, exchange, `${command.length}`, ...command, ...variables];
+  const texts = [directory, exchange, setUp, `${command.length}`, ...command, ...variables];
   assert(
     texts.every((text) => !text.includes('\0')),
     'no text holds a zero byte',

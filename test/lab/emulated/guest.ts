@@ -1,7 +1,7 @@
 /**
- * A guest of Debian's stock kernel with a soft-RoCE device, and one command in it. Its root is the host's, seen
- * read-only with a layer in the guest's memory over it, so the command finds the checkout and every program
- * where they are. QEMU emulates the CPU: things are right in there, and slow.
+ * An emulated Linux host that runs one command: the base of the RDMA lab and the KVM lab. Its root is this machine's,
+ * read-only under a layer in the guest's memory, so the command finds the checkout and every program where they are.
+ * QEMU emulates the CPU, so results are right in there and timings mean nothing.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex, Readable } from 'node:stream';
@@ -17,6 +17,10 @@ export interface Machine {
   readonly kernel: string;
   readonly initrd: string;
   readonly memoryMib: number;
+  /** QEMU arguments for the processors, and for devices beyond those that every lab has. */
+  readonly hardware: readonly string[];
+  /** How often a boot is tried. A command that has begun is never run again. */
+  readonly bootsMax: number;
 }
 
 export interface GuestRun extends GuestRequest {
@@ -36,8 +40,6 @@ export interface GuestHandle {
 }
 
 export const TIME_UP_STATUS = 124;
-/** An emulated machine dies now and then while it boots on a busy host: of two CPUs one runs stale code. */
-const BOOTS_MAX = 3;
 const BOOT_LIMIT_MS = 150_000;
 const CONSOLE_TAIL_CHARS = 2000;
 
@@ -49,7 +51,7 @@ export function runInGuest(machine: Machine, run: GuestRun): GuestHandle {
       current = new Boot(machine, run);
       const end = await current.end;
       if (end.status !== null) return end.status;
-      if (isKilled || end.hasBegun || boots === BOOTS_MAX) {
+      if (isKilled || end.hasBegun || boots === machine.bootsMax) {
         throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the lab's guest ${end.why}`, {
           hint: `Its console said last:\n${end.console}`,
         });
@@ -160,7 +162,7 @@ class Boot {
 
 /** It dies with us, however we end, and so leaves nothing behind: everything it has is a descriptor of ours. */
 function commandOf(machine: Machine, run: GuestRun): readonly string[] {
-  const { qemu, kernel, initrd, memoryMib } = machine;
+  const { qemu, kernel, initrd, memoryMib, hardware } = machine;
   const share = (id: string, path: string, ...options: readonly string[]) => [
     '-fsdev',
     [`local,id=${id},path=${path.replaceAll(',', ',,')}`, ...options, 'multidevs=remap'].join(','),
@@ -168,15 +170,16 @@ function commandOf(machine: Machine, run: GuestRun): readonly string[] {
   ];
   return [
     ...['setpriv', '--pdeathsig', 'KILL', qemu.binary, ...qemu.args],
-    ...['-M', 'q35', '-accel', 'tcg,thread=multi', '-cpu', 'max', '-smp', '2'],
+    ...['-M', 'q35', '-accel', 'tcg,thread=multi'],
     ...['-m', `${memoryMib}`, '-nodefaults', '-display', 'none', '-no-reboot', '-serial', 'stdio'],
     ...['-kernel', kernel, '-initrd', initrd],
     // On a busy host the timer's own check fails now and then.
-    ...['-append', 'console=ttyS0 panic=-1 quiet no_timer_check'],
+    ...['-append', 'console=ttyS0 panic=-1 quiet no_timer_check mitigations=off cryptomgr.notests'],
     // First, so that the guest knows its name: the device of the first virtio device's first port.
     ...['-chardev', 'socket,id=lab,fd=3', '-device', 'virtio-serial-pci'],
     ...['-device', 'virtserialport,chardev=lab,nr=1'],
     ...share('host', '/', 'readonly=on', 'security_model=none'),
     ...share('exchange', run.exchange, 'security_model=none'),
+    ...hardware,
   ];
 }

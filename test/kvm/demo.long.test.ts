@@ -1,0 +1,22 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { checkout } from '../../bench/harness.ts';
+import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
+import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+
+const noKvm = await whyNoKvm(await demoQemu());
+const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
+
+test('the demo migrates a VM under KVM on the direct path, with no setting', { skip }, async () => {
+  const words = ['demo', '--guest', 'qemu', '--size', '128MiB', '--json'];
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    [join(checkout, 'bin/dwcp.js'), ...words],
+    { env: { ...process.env, DWCP_NO_SETUP: '1' } },
+  );
+  const { accel, memory, verified } = JSON.parse(stdout) as Record<string, unknown>;
+  assert.deepEqual({ accel, memory, verified }, { accel: 'kvm', memory: 'direct', verified: true });
+});

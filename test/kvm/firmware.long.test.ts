@@ -1,0 +1,87 @@
+/** The firmware guest under this machine's own KVM, with kvmclock. `npm run test:kvm-firmware` migrates it 200 times. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, type TestContext, test } from 'node:test';
+import { firmwareGuest } from '../../src/cli/demo/firmware-guest.ts';
+import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
+import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import type { MigrateOptions, MigrationReceipt, StartNodeOptions } from '../../src/index.ts';
+import { saveNodeKeys } from './node-keys.ts';
+import { TwoNodes } from './two-nodes.ts';
+
+const MIGRATIONS = Number(process.env['DWCP_KVM_MIGRATIONS'] ?? 6);
+const MIB = 2 ** 20;
+const SIZE = { memoryBytes: 32 * MIB, dirtyBytesPerSec: 50 * MIB };
+const PAGES = SIZE.memoryBytes / 4096;
+/** At 256 pages a tick, the guest has checked every one of its pages after so many ticks. */
+const LAP_TICKS = 26;
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-kvm-'));
+after(() => rmSync(folder, { recursive: true }));
+const qemu = await demoQemu();
+const noKvm = await whyNoKvm(qemu);
+const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
+const args = await firmwareGuest(join(folder, 'firmware.bin'), SIZE);
+await saveNodeKeys(folder);
+
+async function withVm(t: TestContext, settings: Partial<StartNodeOptions> = {}): Promise<TwoNodes> {
+  const directory = mkdtempSync(join(folder, 'nodes-'));
+  const nodes = await TwoNodes.start({
+    directory,
+    keys: folder,
+    qemu,
+    electionMs: 1_000,
+    settings,
+  });
+  t.after(() => nodes.stop());
+  await nodes.startVm(args);
+  await nodes.countsOn(1);
+  assert.ok(nodes.console.lines.has('kvmclock'), 'KVM wrote both clock records');
+  return nodes;
+}
+
+async function migrated(
+  nodes: TwoNodes,
+  options: Partial<MigrateOptions> = {},
+): Promise<MigrationReceipt> {
+  const receipt = await nodes.migrate({ verify: 'after', maxDowntimeMs: 10_000, ...options });
+  const { verified, comparedPages, differentPages } = receipt;
+  assert.deepEqual({ verified, differentPages }, { verified: true, differentPages: 0 });
+  // QEMU's stream also carries the firmware's pages.
+  assert.ok(comparedPages >= PAGES, `${comparedPages} pages were compared`);
+  await nodes.countsOn(2);
+  return receipt;
+}
+
+test(`a KVM guest with kvmclock migrates directly ${MIGRATIONS} times, and the comparison finds no difference`, {
+  skip,
+}, async (t) => {
+  const nodes = await withVm(t);
+  for (let count = 0; count < MIGRATIONS; count += 1) {
+    const { memory, memoryReason } = await migrated(nodes);
+    assert.deepEqual([memory, memoryReason], ['direct', null]);
+  }
+  await nodes.countsOn(LAP_TICKS);
+});
+
+test("a KVM guest with shared RAM migrates by QEMU's stream, and then directly again", {
+  skip,
+}, async (t) => {
+  const nodes = await withVm(t);
+  // Only QEMU can throttle a guest, so allowing that selects its stream.
+  assert.equal((await migrated(nodes, { throttlePercentMax: 50 })).memory, 'stream');
+  assert.equal((await migrated(nodes)).memory, 'direct');
+  await nodes.countsOn(LAP_TICKS);
+});
+
+test("with directUnderKvm off a KVM guest migrates by QEMU's stream, and the reason names the setting", {
+  skip,
+}, async (t) => {
+  const nodes = await withVm(t, { directUnderKvm: false });
+  const { memory, memoryReason } = await migrated(nodes);
+  assert.equal(memory, 'stream');
+  assert.match(memoryReason ?? '', /migrations\.directUnderKvm is set to false/);
+  await nodes.countsOn(LAP_TICKS);
+});

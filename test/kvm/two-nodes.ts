@@ -1,0 +1,126 @@
+/**
+ * Two nodes in this process, and one QEMU VM that migrates back and forth between them. In the KVM lab each further
+ * Node process would cost half a minute just to load.
+ */
+
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { identityFiles } from '../../src/identity/files.ts';
+import {
+  type DwcpNode,
+  type MigrateOptions,
+  type MigrationReceipt,
+  qemuGuest,
+  type StartNodeOptions,
+  startNode,
+} from '../../src/index.ts';
+import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+
+const POLL_MS = 10;
+const WAIT_WITHIN_MS = 600_000;
+
+export interface TwoNodesOptions {
+  /** Holds the nodes' data directories. */
+  readonly directory: string;
+  /** Holds the certificates of `a` and `b`: see node-keys.ts. */
+  readonly keys: string;
+  readonly qemu: QemuBinary;
+  readonly electionMs: number;
+  readonly settings?: Partial<StartNodeOptions>;
+}
+
+/** Also keeps what the guest prints besides its counts. */
+class Console extends TickWatch {
+  readonly lines: Set<string> = new Set();
+
+  protected override onOtherLine(line: string): void {
+    if (this.lines.size < 1000) this.lines.add(line);
+  }
+}
+
+export class TwoNodes {
+  readonly console: Console;
+  readonly #qemu: QemuBinary;
+  /** The VM's host comes first. */
+  #nodes: readonly [DwcpNode, DwcpNode];
+
+  private constructor({ directory, qemu }: TwoNodesOptions, a: DwcpNode, b: DwcpNode) {
+    this.console = new Console([join(directory, 'a'), join(directory, 'b')]);
+    this.#qemu = qemu;
+    this.#nodes = [a, b];
+  }
+
+  static async start(options: TwoNodesOptions): Promise<TwoNodes> {
+    const { directory, keys, qemu, electionMs, settings } = options;
+    const host = '127.0.0.1';
+    const start = (id: string, peer: string, port: number): Promise<DwcpNode> =>
+      startNode({
+        id,
+        listen: { host, port: 0 },
+        peers: [{ id: peer, host, port }],
+        dataDir: join(directory, id),
+        identity: identityFiles(keys, id),
+        group: { voters: [], electionMs },
+        linkMode: 'datacenter',
+        qemu,
+        ...settings,
+      });
+    // The lower id dials, so b needs no real port of a.
+    const b = await start('b', 'a', 1);
+    const a = await start('a', 'b', b.address.controlPort);
+    await Promise.all([a.ready(), b.ready()]);
+    return new TwoNodes(options, a, b);
+  }
+
+  /** Of the QEMU that runs the VM now. */
+  get pid(): number {
+    return this.#nodes[0].guests()[0]?.pid ?? 0;
+  }
+
+  async startVm(args: readonly string[]): Promise<void> {
+    await this.#nodes[0].adopt(qemuGuest({ name: 'vm', args, qemu: this.#qemu }));
+  }
+
+  /** Migrates the VM to the other node. */
+  async migrate(options: Omit<MigrateOptions, 'to'>): Promise<MigrationReceipt> {
+    const [from, to] = this.#nodes;
+    const receipt = await from.migrate('vm', { ...options, to: to.id }).done;
+    this.#nodes = [to, from];
+    return receipt;
+  }
+
+  /** Waits for `ticks` more counts. Throws when the guest skipped a count or found its memory changed. */
+  async countsOn(ticks: number): Promise<void> {
+    const wanted = this.console.report().operations + ticks;
+    await this.until('the guest counts on', () => this.console.report().operations >= wanted);
+  }
+
+  async until(what: string, holds: () => boolean): Promise<void> {
+    const deadlineMs = performance.now() + WAIT_WITHIN_MS;
+    for (;;) {
+      const isMet = holds();
+      if (this.console.fault !== null) throw new Error(this.console.fault);
+      if (isMet) return;
+      if (this.pid === 0 || performance.now() > deadlineMs) {
+        throw new Error(
+          `not seen: ${what}. The guest said:\n${[...this.console.lines].join('\n')}`,
+        );
+      }
+      await delay(POLL_MS);
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.console.close();
+    const pids = this.#nodes.flatMap((node) => node.guests().map(({ pid }) => pid));
+    await Promise.all(this.#nodes.map((node) => node.stop()));
+    for (const pid of pids) {
+      try {
+        process.kill(pid, 'SIGKILL');
+      } catch {
+        // It has ended already.
+      }
+    }
+  }
+}

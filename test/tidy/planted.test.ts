@@ -1,0 +1,19 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { checkout } from './source-file.ts';
+
+test('every planted fault still applies, also those that are run only by hand', () => {
+  const folder = join(checkout, 'test/planted');
+  const patches = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.patch'),
+  );
+  assert.ok(patches.length > 0);
+  const stale = patches.filter((name) => {
+    const words = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', join(folder, name)];
+    return spawnSync('patch', words, { cwd: checkout }).status !== 0;
+  });
+  assert.deepEqual(stale, []);
+});
