@@ -1,12 +1,16 @@
 // Runs the test files of dist/test whose path contains an argument, or all files.
 // `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
 // `--shard I/N` runs every N-th of the files, from the I-th on.
-// Tests that need an RDMA guest or libvirt run only when named: `npm run test:rdma`, `npm run test:libvirt`.
+// `--except PART` leaves out the files whose path contains PART. `--except-listed FILE` and `--only-listed FILE` take
+// a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
+// Tests that need a lab or libvirt run only when named: `npm run test:rdma`, `test:kvm`, `test:libvirt`.
+// When DWCP_ALLOWED_SKIPS names a list, a skipped test that is not in it fails the run: see test-skips.mjs.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { countUnlistedSkips } from './test-skips.mjs';
 
 /** The budget is processor time, which load hardly changes. A slow machine may need three times as much. */
 const QUICK_SECONDS_MAX = 20;
@@ -21,10 +25,17 @@ const take = (flag, words = 1) => {
 const name = take('--name', 2);
 const isQuick = take('--quick') !== null;
 const isLong = take('--long') !== null;
+const isListing = take('--list') !== null;
+const except = take('--except', 2);
+const exceptListed = filesListedIn(take('--except-listed', 2));
+const onlyListed = filesListedIn(take('--only-listed', 2));
+// Node reports the tests that `--name` leaves out as skipped.
+const allowedSkips = name === null ? process.env['DWCP_ALLOWED_SKIPS'] : undefined;
 const [shard, shards] = (take('--shard', 2) ?? '1/1').split('/').map(Number);
 const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 const ON_DEMAND = [
   ...['dist/test/rdma/', 'dist/test/rdma-devices/', 'dist/test/lab/rdma/'],
+  'dist/test/lab/kvm/',
   'dist/test/lab/libvirt/',
   'dist/test/qemu-matrix/',
 ];
@@ -39,14 +50,22 @@ const files = readdirSync(join(root, 'dist/test'), { recursive: true })
       : wanted.some((part) => path.includes(part)),
   )
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
+  .filter((path) => except === null || !path.includes(except))
+  .filter((path) => !exceptListed?.includes(path) && (onlyListed?.includes(path) ?? true))
   .sort()
   .filter((_, index) => index % shards === shard - 1);
 if (files.length === 0) {
   console.error(`no test file matches ${wanted.join(' ')}`);
   process.exit(1);
 }
+if (isListing) {
+  console.log(files.join('\n'));
+  process.exit(0);
+}
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-test-costs-'));
 const costs = join(folder, 'costs');
+const skips = join(folder, 'skips');
+const limitMs = files.some((path) => path.startsWith('dist/test/lab/kvm/')) ? 3_600_000 : 1_200_000;
 const result = spawnSync(
   process.execPath,
   // A file that a failure left with open sockets would hold CI for ever: the limit ends it.
@@ -54,15 +73,24 @@ const result = spawnSync(
     ...['--import', './scripts/test-cost.mjs'],
     // Source maps cost a third of each file's start-up, so only a run of selected files gets them.
     ...(wanted.length > 0 ? ['--enable-source-maps'] : []),
-    ...['--test', '--test-reporter=spec', '--test-concurrency=2'],
+    ...['--test', '--test-concurrency=2'],
+    ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
+    ...['--test-reporter=./scripts/test-skips.mjs', `--test-reporter-destination=${skips}`],
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
-    ...['--test-timeout=1200000', ...files],
+    ...[`--test-timeout=${limitMs}`, ...files],
   ],
   { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs } },
 );
 reportCosts();
+const unlistedSkips = allowedSkips ? countUnlistedSkips(skips, allowedSkips) : 0;
 rmSync(folder, { recursive: true });
-process.exit(result.status ?? 1);
+process.exit(result.status === 0 && unlistedSkips === 0 ? 0 : result.status || 1);
+
+function filesListedIn(listPath) {
+  if (listPath === null) return null;
+  const sources = Object.keys(JSON.parse(readFileSync(listPath, 'utf8')));
+  return sources.map((path) => `dist/${path.replace(/\.ts$/, '.js')}`);
+}
 
 function isLongFile(path) {
   return path.endsWith('.long.test.js');

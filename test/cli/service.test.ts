@@ -17,7 +17,9 @@ test('the unit ends the agent alone, and names files as systemd reads them', () 
   assert.match(unit, /--config "\/etc\/my \\"100%%\\" \$\$hosts\/agent\.yaml"$/m);
 });
 
-test('systemd finds nothing wrong with the unit', { skip: !hasAnalyzer }, () => {
+test('systemd finds nothing wrong with the unit', {
+  skip: !hasAnalyzer && 'no systemd-analyze',
+}, () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-unit-'));
   try {
     chmodSync(directory, 0o755);

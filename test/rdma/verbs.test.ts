@@ -31,7 +31,9 @@ test('queue pairs of two processes carry bytes both ways, and every failure ends
   console.log(stdout);
 });
 
-test('without an RDMA device the check says so and fails', { skip: NO_RDMA === false }, () => {
+test('without an RDMA device the check says so and fails', {
+  skip: NO_RDMA === false && 'this host has an RDMA device',
+}, () => {
   const { status, stderr } = spawnSync(CHECK, [], { encoding: 'utf8', timeout: 60_000 });
   assert.equal(status, 1);
   assert.match(stderr, /RDMA/);

@@ -1,0 +1,133 @@
+/** The gate's own logic: nothing that fails, or fails to run, leaves it green. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, test } from 'node:test';
+import { checkout } from '../../bench/harness.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
+after(() => rmSync(folder, { recursive: true }));
+
+/** A checkout that has the real gate and test runner, and these files. */
+function checkoutWith(files: Readonly<Record<string, string>>): string {
+  const root = mkdtempSync(join(folder, 'checkout-'));
+  for (const path of [
+    '.ci',
+    'scripts/test.mjs',
+    'scripts/test-cost.mjs',
+    'scripts/test-skips.mjs',
+  ]) {
+    cpSync(join(checkout, path), join(root, path), { recursive: true });
+  }
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(root, path)), { recursive: true });
+    writeFileSync(join(root, path), text, { mode: 0o755 });
+  }
+  return root;
+}
+
+function run(cwd: string, words: readonly string[], env: Readonly<Record<string, string>> = {}) {
+  const [command = '', ...args] = words;
+  const { status, stdout, stderr } = spawnSync(command, args, {
+    cwd,
+    encoding: 'utf8',
+    // Without the variables of the test run that this file is a part of.
+    env: { PATH: `${cwd}/bin:${process.env['PATH']}`, ...env },
+  });
+  return { status, said: stdout + stderr };
+}
+
+/** Runs .ci/run with stand-ins for node and npm, which fail when their words match `failing`. */
+function gate(failing: string, ...words: readonly string[]) {
+  const program = `#!/bin/sh\necho "ran $* with $DWCP_ALLOWED_SKIPS"\ncase "$*" in ${failing}) exit 3; esac\n`;
+  return run(checkoutWith({ 'bin/node': program, 'bin/npm': program }), [
+    'bash',
+    '.ci/run',
+    ...words,
+  ]);
+}
+
+function stages(script: string) {
+  return run(checkout, [
+    'bash',
+    '-c',
+    `set -euo pipefail; source .ci/stages.sh; ${script}; finish`,
+  ]);
+}
+
+test('the gate runs npm test with the list of skips, and is green when all stages are', () => {
+  const { status, said } = gate('nothing');
+  assert.equal(status, 0, said);
+  assert.match(said, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
+  assert.match(said, /0 of 6 stages failed/);
+});
+
+test('a failing stage makes the gate red, runs once, and keeps no later stage from running', () => {
+  const { status, said } = gate('*scripts/planted.mjs', 'full');
+  assert.equal(status, 1);
+  assert.equal(said.match(/^ran scripts\/planted/gm)?.length, 1);
+  assert.match(said, /planted faults: FAILED with status 3/);
+  assert.match(said, /Linux under KVM: passed/);
+  assert.match(said, /1 of 14 stages failed/);
+});
+
+test('without a usable KVM the gate runs the firmware guest in the lab', () => {
+  const { status, said } = gate('*usable.js');
+  assert.equal(status, 0);
+  assert.match(said, /^ran run lab:kvm -- .*test\/kvm\/firmware/m);
+});
+
+test('a missing command, a stage that hangs, no stage at all and an unknown mode are red', () => {
+  const missing = stages('stage one /nowhere/program; stage two true');
+  assert.equal(missing.status, 1);
+  assert.match(missing.said, /one: FAILED, could not be run/);
+  const hanging = stages('stage_limit_seconds=0.01; stage one sleep 600');
+  assert.equal(hanging.status, 1);
+  assert.match(hanging.said, /one: FAILED, still running/);
+  assert.equal(stages('true').status, 1);
+  assert.equal(gate('nothing', 'ful').status, 2);
+});
+
+test('a skipped test is red unless the list names it, its cause and a reason', () => {
+  const root = checkoutWith({
+    'test/a.test.ts': '',
+    'dist/test/a.test.js': `const { describe, test } = require('node:test');
+      test('runs', () => {});
+      test('by option', { skip: 'no disk' }, () => {});
+      test('from inside', (t) => t.skip('no disk'));
+      test('unfinished', { todo: 'no disk' }, () => { throw new Error(); });
+      describe('a suite', { skip: 'no disk' }, () => {});`,
+  });
+  const withList = (...list: readonly object[]) => {
+    writeFileSync(join(root, 'list'), JSON.stringify(list));
+    return run(root, [process.execPath, 'scripts/test.mjs'], { DWCP_ALLOWED_SKIPS: 'list' });
+  };
+  const tests = ['by option', 'from inside', 'unfinished', 'a suite'];
+  const entry = { tests, when: 'no disk', reason: 'Few machines have one.' };
+  const listed = withList(entry);
+  assert.equal(listed.status, 0, listed.said);
+  const unlisted = withList(
+    { ...entry, tests: ['another test'] },
+    { ...entry, when: 'no root' },
+    { ...entry, reason: '' },
+  );
+  assert.equal(unlisted.status, 1);
+  assert.deepEqual(unlisted.said.match(/(?<=NOT RUN: ")[^"]+/g), tests);
+});
+
+test('every long test is in the gate, unless the list moves it to the full run', () => {
+  const listed = (...words: readonly string[]): readonly string[] =>
+    run(checkout, [process.execPath, 'scripts/test.mjs', '--list', ...words])
+      .said.trim()
+      .split('\n');
+  const list = '.ci/full-only.json';
+  const reasons = Object.values(JSON.parse(readFileSync(join(checkout, list), 'utf8')) as object);
+  const [inGate, inFull] = [
+    listed('--long', '--except-listed', list),
+    listed('--only-listed', list),
+  ];
+  assert.deepEqual([...inGate, ...inFull].sort(), listed('--long'));
+  assert.equal(inFull.length, reasons.filter(Boolean).length, 'each entry is a file with a reason');
+});
