@@ -9,20 +9,19 @@
     .set END, FIRST_PAGE + PAGES * 4096
     .set STAMP_STEP, 0x9e3779b1
     .set COM1, 0x3f8
-    .set LOCAL_APIC, 0xfee00000
+    .set APIC_END_OF_INTERRUPT, 0xfee000b0
+    .set APIC_ENABLE, 0xfee000f0
+    .set APIC_TIMER_MODE, 0xfee00320
+    .set APIC_TIMER_PERIOD, 0xfee00380
+    .set APIC_TIMER_DIVIDER, 0xfee003e0
     .set TIMER_VECTOR, 0x20
-    .set TIMER_DIVISOR, 1193182 / 50
+    .set TICK_NS, 20000000
     .set MSR_KVM_WALL_CLOCK, 0x4b564d00
     .set MSR_KVM_SYSTEM_TIME, 0x4b564d01
     # The counter is in memory, so that a stale page shows as a repeated tick. Each record has a page to itself.
     .set TICKS, 0x1000
     .set WALL_CLOCK, 0x2000
     .set SYSTEM_TIME, 0x3000
-
-    .macro port number, value
-    mov $\value, %al
-    out %al, $\number
-    .endm
 
     .macro say text
     mov $\text, %si
@@ -60,19 +59,15 @@ _start:
     .endif
 
     # The timer wakes the guest, which leaves the processor to others between ticks.
+    # It is the local APIC's: with KVM's PIT the guest was seen to get no more interrupts after a migration.
+    mov $0xff, %al            # masks the PIC, and with it the PIT
+    out %al, $0x21
     movw $timer, TIMER_VECTOR * 4
     movw $0xf000, TIMER_VECTOR * 4 + 2
-    mov $LOCAL_APIC, %ebx
-    movl $0x1ff, 0xf0(%ebx)   # enabled
-    movl $0x700, 0x350(%ebx)  # passes on the interrupts of the PIC
-    port 0x20, 0x11
-    port 0x21, TIMER_VECTOR
-    port 0x21, 4
-    port 0x21, 3              # interrupts end automatically
-    port 0x21, 0xfe           # only the timer
-    port 0x43, 0x34
-    port 0x40, (TIMER_DIVISOR & 0xff)
-    port 0x40, (TIMER_DIVISOR >> 8)
+    addr32 movl $0x1ff, APIC_ENABLE
+    addr32 movl $0xb, APIC_TIMER_DIVIDER      # by 1
+    addr32 movl $0x20000 + TIMER_VECTOR, APIC_TIMER_MODE   # periodic
+    addr32 movl $TICK_NS, APIC_TIMER_PERIOD
 
     # EDI is the next page. In the present lap a page holds its own address plus EBP.
     mov $FIRST_PAGE, %edi
@@ -137,6 +132,7 @@ count:
     jmp tick
 
 timer:
+    addr32 movl $0, APIC_END_OF_INTERRUPT
     iret
 
 # Prints the text at CS:SI.

@@ -18,7 +18,7 @@ import {
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 
 const POLL_MS = 10;
-const WAIT_WITHIN_MS = 600_000;
+const WAIT_WITHIN_MS = 300_000;
 
 export interface TwoNodesOptions {
   /** Holds the nodes' data directories. */
