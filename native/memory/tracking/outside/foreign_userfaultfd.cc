@@ -17,8 +17,8 @@
 namespace dwcp {
 namespace {
 
-// Longer than the program waits for the process to stop, so that its own reason arrives first.
-constexpr timeval kReplyWithin{3, 0};
+// The reply takes a millisecond or two. This allows for a host that is badly overloaded.
+constexpr timeval kReplyWithin{10, 0};
 
 [[noreturn]] void Refused(int error, const std::string& step) {
   throw std::system_error(error, std::generic_category(), step);

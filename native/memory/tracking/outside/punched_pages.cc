@@ -50,7 +50,12 @@ uint8_t* MapFile(int fd, uint64_t size_bytes) {
 
 // Unmapping costs about 20 ms for each mapped GiB, which the agent's event loop must not wait for.
 void PunchedPages::Unmap::operator()(uint8_t* data) const {
-  const auto unmap = [data, size_bytes = size_bytes] { munmap(data, size_bytes); };
+  const auto unmap = [data, size_bytes = size_bytes] {
+    // munmap alone would drop the mapping from /proc/self/maps while its pages still count as
+    // shared.
+    (void)madvise(data, size_bytes, MADV_DONTNEED);
+    munmap(data, size_bytes);
+  };
   if (size_bytes <= kPagesPerSlice * kPageBytes) return unmap();
   try {
     std::thread(unmap).detach();

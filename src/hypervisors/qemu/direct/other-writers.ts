@@ -1,5 +1,6 @@
 /** Finds whatever writes to a VM's RAM without using QEMU's page tables. A dirty scan would miss those writes. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../../../util/errors.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
@@ -101,13 +102,14 @@ async function unseenWriter(
     );
   }
   // During a migration the agent's own mapping makes pages shared.
-  if (mapsAny(process.pid, files) === 'yes' || !hasSharedPages(pid, files)) return null;
+  if (mapsAny(process.pid, files) === 'yes' || !(await hasSharedPages(pid, files))) return null;
   return 'a process that the agent may not inspect maps its RAM';
 }
 
 /** The kernel counts a page of QEMU's mapping as shared while another mapping has it too. */
-function hasSharedPages(pid: number, files: readonly RamFile[]): boolean {
-  return readFileSync(`/proc/${pid}/smaps`, 'utf8')
+async function hasSharedPages(pid: number, files: readonly RamFile[]): Promise<boolean> {
+  // The kernel walks all page tables for this file, which is too slow for the event loop.
+  return (await readFile(`/proc/${pid}/smaps`, 'utf8'))
     .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
     .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)))
     .some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
