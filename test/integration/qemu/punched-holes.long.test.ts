@@ -1,0 +1,21 @@
+/** A hole is punched into a VM's RAM while the direct path sends it, as a balloon does. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { test } from 'node:test';
+import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { comesTo, endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
+
+test('pages punched after, while and before they are sent all arrive as zeros', () =>
+  withHosts(async (hosts) => {
+    const { a, cluster } = hosts;
+    await start(hosts, LOUD);
+    const [ram] = sharedFiles((await a.guests())[0]?.pid ?? 0);
+    const { moving } = await endlessMove(a);
+    await a.setMaxBandwidth('b', 400_000);
+    const landedBytes = (): number => filledBytes(processesOf(cluster, 1)[0] ?? 0);
+    await comesTo(() => landedBytes() >= 2 ** 19, 'some of the noise has landed');
+    execFileSync('fallocate', ['--punch-hole', '-o', '16M', '-l', '16M', ram?.path ?? '']);
+    await a.setMaxBandwidth('b', 0);
+    const { memory, comparedPages, differentPages } = await moving;
+    assert.deepEqual([memory, comparedPages, differentPages], ['direct', PAGES, 0]);
+  }));
