@@ -84,6 +84,8 @@ export class QemuGuest implements Guest {
   #hasExited = false;
   /** A full disk or an agent's death may keep a guest that runs from being settled. A later look makes up for that. */
   #isUnsettled: boolean;
+  /** Overlapping questions for the state share one probe, so that no late answer replaces a newer one. */
+  #firstLook: Promise<unknown> | null = null;
 
   constructor(parts: QemuGuestParts) {
     const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
@@ -181,7 +183,12 @@ export class QemuGuest implements Guest {
     complete(async () => {
       if (!fence.isAlive(this.reference)) throw this.#exited();
       if (fence.allThreadsStopped(this.reference)) return 'fenced';
-      if (this.memory === null) await this.#lookAtMemory();
+      if (this.memory === null) {
+        this.#firstLook ??= this.#lookAtMemory().finally(() => {
+          this.#firstLook = null;
+        });
+        await this.#firstLook;
+      }
       if (!(await isRunning(await this.qmp()))) return 'paused';
       if (this.#isUnsettled) attempt(() => this.settle());
       return 'running';
