@@ -29,7 +29,8 @@ const WINDOW_BYTES = 2 ** 24;
 const CHUNK_BYTES = 2 ** 20;
 const PAGE_BYTES = 4096;
 const PATIENCE_MS = 60_000;
-const NAME = { transferId: 1, epoch: 1 };
+/** Pages are digested under a key, as in a migration. */
+const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 
 /** No page is zero. Fails when the two regions differ afterwards. */
 export async function runRegions(shape: RegionShape): Promise<RegionRun> {

@@ -75,7 +75,7 @@ const runs = [
   {
     name: 'qemu_stream_fuzz',
     sanitize: 'fuzzer,address,undefined',
-    files: ['native/fuzz/qemu_stream_fuzz.cc', ...qemu],
+    files: ['native/fuzz/qemu_stream_fuzz.cc', ...relay],
     seconds: 20,
     args: (time) => fromRealStreams('qemu-corpus', time),
   },

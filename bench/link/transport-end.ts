@@ -44,7 +44,8 @@ export type EndReport =
       readonly digest: string;
     };
 
-const TRANSFER = { transferId: 1, epoch: 1 };
+/** Pages are digested under a key, as in a migration. */
+const TRANSFER = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 const PAGE_BYTES = 4096;
 const WINDOW_BYTES = 64 * 2 ** 20;
 /** Passes that wait on the link at once, so that none waits for the last acknowledgement of another. */

@@ -68,8 +68,8 @@ void SendStream(int fd, const uint8_t* region, const Plan& plan, std::atomic<siz
     for (size_t at = 0; at < plan.chunk_bytes; at += kPage) {
       dwcp::PrefetchPage(region + header.offset + at + kPage);
       uint8_t* to = staging.data() + sizeof(Header) + at;
-      auto digest = dwcp::CopyPageWithDigest(to, region + header.offset + at);
-      header.crc = dwcp::Crc32cAppendPage(header.crc, digest);
+      auto page_crc = dwcp::CopyPageWithCrc(to, region + header.offset + at);
+      header.crc = dwcp::Crc32cAppendPage(header.crc, page_crc);
     }
     memcpy(staging.data(), &header, sizeof header);
     MoveAll(send, fd, staging.data(), staging.size());
@@ -86,7 +86,7 @@ void ReceiveStream(int fd, uint8_t* region, const Plan& plan, std::atomic<size_t
     MoveAll(recv, fd, staging.data(), header.bytes);
     uint32_t crc = 0;
     for (size_t at = 0; at < header.bytes; at += kPage) {
-      crc = dwcp::Crc32cAppendPage(crc, dwcp::DigestPage(staging.data() + at));
+      crc = dwcp::Crc32cAppendPage(crc, dwcp::CrcOfPage(staging.data() + at));
     }
     Check(crc == header.crc, "corrupt chunk");
     for (size_t at = 0; at < header.bytes; at += kPage) {

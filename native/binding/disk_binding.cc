@@ -16,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
@@ -84,7 +85,7 @@ PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
   throw Napi::RangeError::New(value.Env(), "a page set of another region");
 }
 
-// (sizeBytes, fd) or (sizeBytes, socketPath, exportName)
+// (sizeBytes, digestKey, fd) or (sizeBytes, digestKey, socketPath, exportName)
 class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -97,19 +98,20 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   }
 
   explicit ImageWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-    image_ =
-        WithNativeErrors(info.Env(), [&] { return std::make_shared<disk::OpenImage>(Open(info)); });
+    image_ = WithNativeErrors(info.Env(), [&] {
+      return std::make_shared<disk::OpenImage>(Open(info), DigesterOf(info[1]));
+    });
   }
   const std::shared_ptr<disk::OpenImage>& image() const { return image_; }
 
  private:
   static std::unique_ptr<disk::Image> Open(const Napi::CallbackInfo& info) {
     const uint64_t size_bytes = Wide(info[0]);
-    if (info[1].IsNumber()) {
-      return std::make_unique<disk::ImageFile>(info[1].As<Napi::Number>().Int32Value(), size_bytes);
+    if (info[2].IsNumber()) {
+      return std::make_unique<disk::ImageFile>(info[2].As<Napi::Number>().Int32Value(), size_bytes);
     }
-    return std::make_unique<disk::ServedImage>(info[1].As<Napi::String>(),
-                                               info[2].As<Napi::String>(), size_bytes);
+    return std::make_unique<disk::ServedImage>(info[2].As<Napi::String>(),
+                                               info[3].As<Napi::String>(), size_bytes);
   }
 
   // `call` answers an errno.
@@ -189,14 +191,14 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
 
  private:
-  // note(firstPage, digests)
+  // note(firstPage, crcs)
   void Note(const Napi::CallbackInfo& info) {
     const auto bytes = info[1].As<Napi::Uint8Array>();
-    const uint64_t first = Wide(info[0]), count = bytes.ByteLength() / sizeof(PageDigest);
+    const uint64_t first = Wide(info[0]), count = bytes.ByteLength() / sizeof(PageCrc);
     for (uint64_t i = 0; i < count && contents_ != nullptr; i++) {
-      PageDigest digest;
-      std::memcpy(&digest, bytes.Data() + i * sizeof digest, sizeof digest);
-      contents_->Note(first + i, digest);
+      PageCrc crc;
+      std::memcpy(&crc, bytes.Data() + i * sizeof crc, sizeof crc);
+      contents_->Note(first + i, crc);
     }
   }
 

@@ -69,7 +69,7 @@ Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   const auto key = std::make_shared<const ContentKey>(secret, sizeof secret);
   std::vector<uint32_t> fingerprints(told);
   for (size_t i = 0; i < told; i++) {
-    fingerprints[i] = ShortFingerprint(key->Fingerprint(~PageDigest{i}));
+    fingerprints[i] = ShortFingerprint(key->Fingerprint(~PageCrc{i}));
   }
   PeerContents peer(key, std::move(fingerprints));
   Encoding without(nullptr);
@@ -80,7 +80,7 @@ Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   for (size_t round = 0; round < rounds; round++) {
     raw_ns += without.Run(bytes.Data(), count);
     hash_ns += Timed(bytes.Data(), count,
-                     [&](const uint8_t* page) { sum += key->Fingerprint(DigestPage(page)); });
+                     [&](const uint8_t* page) { sum += key->Fingerprint(CrcOfPage(page)); });
     both_ns += with.Run(bytes.Data(), count);
   }
   const uint64_t strong_ns =

@@ -3,7 +3,7 @@
 #include <string>
 #include <vector>
 
-#include "binding/memory/digest_buffer.h"
+#include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
@@ -57,7 +57,6 @@ Napi::Function QemuSourceWrap::Define(Napi::Env env) {
                      {InstanceMethod<&QemuSourceWrap::TakeDirty>("takeDirty"),
                       InstanceMethod<&QemuSourceWrap::SetReading>("setReading"),
                       InstanceMethod<&QemuSourceWrap::EndRound>("endRound"),
-                      InstanceMethod<&QemuSourceWrap::Settle>("settle"),
                       InstanceMethod<&QemuSourceWrap::Release>("release"),
                       InstanceMethod<&QemuSourceWrap::Counters>("counters"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
@@ -112,12 +111,9 @@ void QemuSourceWrap::EndRound(const Napi::CallbackInfo&) {
   if (!closed_) source_->EndRound();
 }
 
-void QemuSourceWrap::Settle(const Napi::CallbackInfo&) {
-  if (!closed_) source_->Settle();
-}
-
-void QemuSourceWrap::Release(const Napi::CallbackInfo&) {
-  if (!closed_) source_->Release();
+// (lastSequence)
+void QemuSourceWrap::Release(const Napi::CallbackInfo& info) {
+  if (!closed_) source_->Release(static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value()));
 }
 
 Napi::Value QemuSourceWrap::Counters(const Napi::CallbackInfo& info) {
@@ -143,7 +139,7 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
 
 QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
   const auto staging = RegionWrap::From(info[1]).region();
-  page_count_ = staging->page_count();
+  const PageDigester digester = DigesterOf(info[4]);
   const std::string listen_path = info[2].As<Napi::String>();
   const std::string qemu_path = info[3].As<Napi::String>();
   notify_ =
@@ -153,7 +149,7 @@ QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   closed_ = true;
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     target_ = std::make_shared<qemu::Target>(NotifyThrough<qemu::Target>(notify_, slot), staging,
-                                             listen_path, qemu_path);
+                                             listen_path, qemu_path, digester);
     return info.Env().Undefined();
   });
   closed_ = false;
@@ -182,13 +178,12 @@ void QemuTargetWrap::Feed(const Napi::CallbackInfo& info) {
   target_->Feed(pages, zeros);
 }
 
-// (firstPage, pageCount) -> digests, or null when it is closed
+// (ramPages) -> digests, or null when it is closed or has none
 Napi::Value QemuTargetWrap::Fed(const Napi::CallbackInfo& info) {
-  if (closed_) return info.Env().Null();
-  const auto first = static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value());
-  const auto count = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
-  return DigestBuffer(info.Env(), page_count_, first, count,
-                      [this](auto... range) { target_->CopyFed(range...); });
+  const auto ram_pages = static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value());
+  if (closed_ || ram_pages > target_->fed().page_count()) return info.Env().Null();
+  auto out = Napi::Buffer<PageDigest>::New(info.Env(), ram_pages);
+  return target_->fed().CopyRam(ram_pages, out.Data()) ? out : info.Env().Null();
 }
 
 void QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
@@ -209,6 +204,7 @@ Napi::Value QemuTargetWrap::Counters(const Napi::CallbackInfo& info) {
   Set(out, "fedZeroPages", counters.fed_zero_pages);
   Set(out, "queuedPages", counters.queued_pages);
   Set(out, "queuedZeroPages", counters.queued_zero_pages);
+  Set(out, "lastSequence", counters.last_sequence);
   Set(out, "busyUs", counters.busy_us);
   return out;
 }

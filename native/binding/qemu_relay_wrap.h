@@ -20,7 +20,6 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   Napi::Value TakeDirty(const Napi::CallbackInfo& info);
   void SetReading(const Napi::CallbackInfo& info);
   void EndRound(const Napi::CallbackInfo& info);
-  void Settle(const Napi::CallbackInfo& info);
   void Release(const Napi::CallbackInfo& info);
   Napi::Value Counters(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
@@ -31,7 +30,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   bool closed_ = false;
 };
 
-// (onEvents, staging, listenPath, qemuPath)
+// (onEvents, staging, listenPath, qemuPath, digestKey)
 class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -48,7 +47,6 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
 
   std::shared_ptr<qemu::Target> target_;
   Napi::ThreadSafeFunction notify_;
-  uint64_t page_count_ = 0;
   bool closed_ = false;
 };
 

@@ -75,9 +75,9 @@ void ContentFiller::Store(const Region& region) {
   for (uint64_t page = 0; page < region.page_count(); page++) {
     if (page % kPagesPerLook == 0 && stopping()) return;
     if (IsZeroPage(region.page(page))) continue;
-    const PageDigest digest = CopyPageWithDigest(copy, region.page(page));
+    const PageCrc crc = CopyPageWithCrc(copy, region.page(page));
     const ContentKey& key = *store_->key();
-    if (!store_->Append(copy, {key.Hash(copy), key.Fingerprint(digest)})) return;
+    if (!store_->Append(copy, {key.Hash(copy), key.Fingerprint(crc)})) return;
   }
 }
 

@@ -52,13 +52,13 @@ ContentHash ContentKey::Hash(const uint8_t* page) const {
   return hash;
 }
 
-uint64_t ContentKey::Fingerprint(PageDigest digest) const {
+uint64_t ContentKey::Fingerprint(PageCrc crc) const {
   const uint64_t k0 = fingerprint_key_[0];
   const uint64_t k1 = fingerprint_key_[1];
   uint64_t v[4] = {k0 ^ 0x736f6d6570736575u, k1 ^ 0x646f72616e646f6du, k0 ^ 0x6c7967656e657261u,
                    k1 ^ 0x7465646279746573u};
-  // The digest is one word; the last word of any message of eight bytes is its length.
-  for (const uint64_t word : {uint64_t{digest}, uint64_t{8} << 56}) {
+  // The CRC is one word; the last word of any message of eight bytes is its length.
+  for (const uint64_t word : {uint64_t{crc}, uint64_t{8} << 56}) {
     v[3] ^= word;
     SipRound(v);
     SipRound(v);

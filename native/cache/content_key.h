@@ -21,9 +21,9 @@ class ContentKey {
 
   // HMAC-SHA-256 of the page.
   ContentHash Hash(const uint8_t* page) const;
-  // SipHash-2-4 of the digest that is computed anyway: good for a guess, cheap enough for every
+  // SipHash-2-4 of the CRC that is computed anyway: good for a guess, cheap enough for every
   // page, and evenly spread.
-  uint64_t Fingerprint(PageDigest digest) const;
+  uint64_t Fingerprint(PageCrc crc) const;
   // Says whose a file is, and nothing of the secret.
   const std::array<uint8_t, kTenantBytes>& tenant() const { return tenant_; }
 

@@ -39,8 +39,6 @@ class ContentStore final : public ContentSource {
 
   const std::shared_ptr<const ContentKey>& key() const { return key_; }
   bool Read(const ContentHash& hash, uint8_t* out) override;
-  // Pages are stored when a move is over: see ContentFiller.
-  void Landed(const uint8_t*, PageDigest) override {}
   // Is it here? Then its segment counts as used.
   bool Has(const ContentHash& hash);
   // Only one thread may append at a time. A page already held is not stored again. False when the

@@ -36,9 +36,9 @@ bool PeerContents::Told(uint32_t fingerprint) const {
   return std::binary_search(fingerprints_.begin(), fingerprints_.end(), fingerprint);
 }
 
-bool PeerContents::Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) {
+bool PeerContents::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
   if (fingerprints_.empty()) return false;
-  const uint32_t wanted = ShortFingerprint(key_->Fingerprint(digest));
+  const uint32_t wanted = ShortFingerprint(key_->Fingerprint(crc));
   if (!Told(wanted)) return false;
   if (refused_ > kRefusedGiven && refused_ > named_ / 4 * 3) return false;
   named_++;

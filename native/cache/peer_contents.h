@@ -14,7 +14,7 @@ class PeerContents final : public ContentFilter {
  public:
   // Sorted here.
   PeerContents(std::shared_ptr<const ContentKey> key, std::vector<uint32_t> fingerprints);
-  bool Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) override;
+  bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
   void Refused() override { refused_++; }
 
  private:

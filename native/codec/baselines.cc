@@ -4,16 +4,19 @@
 #include <cstring>
 
 #include "codec/delta.h"
+#include "core/check.h"
 #include "core/reuse.h"
 
 namespace dwcp {
 
-Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max)
+Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester)
     : region_(std::move(region)),
+      digester_(std::move(digester)),
       slots_per_stripe_(static_cast<uint32_t>(
           std::min(region_->page_count(), bytes_max / kPageBytes) / kStripes)),
       slot_of_(region_->page_count()),
       slots_(size_t{slots_per_stripe_} * kStripes) {
+  DWCP_CHECK(digester_.keyed(), "no delta or copy is checked by a CRC alone");
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }
@@ -84,8 +87,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
 
 uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
                          PageDigest digest) {
-  // The multiplication spreads digests that differ in only a few bits.
-  std::atomic<uint32_t>& twin = twins_[digest * 0x9e3779b97f4a7c15u >> twin_shift_];
+  std::atomic<uint32_t>& twin = twins_[digest >> twin_shift_];
   const uint64_t none = slot_of_.size();
   const uint64_t other = twin.load(std::memory_order_relaxed);
   if (other != page && other < none) {

@@ -9,7 +9,7 @@
 #include <mutex>
 #include <vector>
 
-#include "memory/page_kernels.h"
+#include "memory/page_digester.h"
 #include "memory/page_table.h"
 #include "memory/region.h"
 
@@ -21,7 +21,7 @@ class Baselines final : public PageKeeper {
  public:
   // Keeps up to `bytes_max` of sent pages. A page of a confined region is copied only when it
   // changes, so this object must be made that region's keeper.
-  Baselines(std::shared_ptr<Region> region, uint64_t bytes_max);
+  Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester);
   Baselines(const Baselines&) = delete;
   Baselines& operator=(const Baselines&) = delete;
 
@@ -35,6 +35,8 @@ class Baselines final : public PageKeeper {
   // Drops a baseline after the peer refused the page, or the page went in another form.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
+  // The keyed digester by which the receiver checks deltas and copies.
+  const PageDigester& digester() const { return digester_; }
   uint64_t page_count() const { return slot_of_.size(); }
   uint64_t bytes() const { return used_.load(std::memory_order_relaxed) * uint64_t{kPageBytes}; }
 
@@ -68,6 +70,7 @@ class Baselines final : public PageKeeper {
   uint32_t Claim(Stripe& stripe, bool sent_before);
 
   std::shared_ptr<Region> region_;
+  const PageDigester digester_;
   uint32_t slots_per_stripe_;
   std::array<Stripe, kStripes> stripes_;
   PageTable<uint32_t> slot_of_;  // by page: slot + 1

@@ -19,18 +19,16 @@ class ContentSource {
   // Writes the page with this hash to `out` (4096 bytes, aligned to 64). A store that can rot must
   // check the hash first. Returns false for a missing page; `out` is then ignored.
   virtual bool Read(const ContentHash& hash, uint8_t* out) = 0;
-  // Offers a page that arrived whole for caching. Must not block for long.
-  virtual void Landed(const uint8_t* bytes, PageDigest digest) = 0;
 };
 
 // Sender's side. Called on encode workers, several at once, without any lock of the engine.
 class ContentFilter {
  public:
   virtual ~ContentFilter() = default;
-  // Returns true and sets `hash` if the peer probably holds this page. Look up the cheap `digest`
+  // Returns true and sets `hash` if the peer probably holds this page. Look up the cheap `CRC`
   // first and hash only candidates. A false positive costs a round trip and 32 bytes, never a wrong
   // page.
-  virtual bool Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) = 0;
+  virtual bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) = 0;
   // The peer refused a page that was named by hash: a filter that is wrong too often should stop.
   virtual void Refused() = 0;
 };

@@ -58,14 +58,16 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
     return;
   }
   uint8_t* copy = payload_.get() + result_.raw_bytes;
-  const PageDigest digest = CopyPageWithDigest(copy, bytes);
+  const PageCrc crc = CopyPageWithCrc(copy, bytes);
+  const Baselines* baselines = context_.baselines;
+  const PageDigest digest = baselines == nullptr ? 0 : baselines->digester().Digest(copy);
   if (AddDelta(page, digest)) {
     Name(page, EntryKind::kDelta);
     result_.delta++;
   } else if (!context_.whole && AddCopy(page, digest)) {
     Name(page, EntryKind::kCopy);
     result_.copied++;
-  } else if (!context_.whole && AddKnown(digest)) {
+  } else if (!context_.whole && AddKnown(crc)) {
     Name(page, EntryKind::kKnown);
     result_.known++;
   } else {
@@ -100,11 +102,11 @@ bool PageEncoder::AddCopy(uint64_t page, PageDigest digest) {
   return true;
 }
 
-bool PageEncoder::AddKnown(PageDigest digest) {
+bool PageEncoder::AddKnown(PageCrc crc) {
   if (context_.filter == nullptr) return false;
   uint8_t* record = payload_.get() + result_.raw_bytes;
   ContentHash hash;
-  if (!context_.filter->Holds(record, digest, &hash)) return false;
+  if (!context_.filter->Holds(record, crc, &hash)) return false;
   std::memcpy(record, hash.data(), hash.size());
   result_.raw_bytes += kKnownBytes;
   return true;

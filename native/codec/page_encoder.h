@@ -57,7 +57,7 @@ class PageEncoder {
   void Name(uint64_t page, EntryKind kind);
   bool AddDelta(uint64_t page, PageDigest digest);
   bool AddCopy(uint64_t page, PageDigest digest);
-  bool AddKnown(PageDigest digest);
+  bool AddKnown(PageCrc crc);
   void Encode(const CodecTrial& trial, uint8_t* out);
   // Returns the compressed size. For a negligible gain it returns the raw size, and `out` is junk.
   uint32_t Compress(CodecChoice choice, uint8_t* out);

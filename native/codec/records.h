@@ -6,6 +6,7 @@
 #include "codec/content.h"
 #include "codec/delta.h"
 #include "engine/frame.h"
+#include "memory/page_digester.h"
 
 namespace dwcp {
 

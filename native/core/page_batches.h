@@ -32,6 +32,8 @@ class PageBatches {
   uint64_t page_count() const { return page_count_; }
   bool empty() const { return batches_.empty(); }
   bool full() const { return batches_.size() >= kBatchesMax; }
+  // Every page of every batch is in a chunk. Refused pages may yet follow.
+  bool all_in_chunks() const { return staged_ == batches_.size(); }
   // Pages that were added or refused, and are not acknowledged yet.
   uint64_t pending_pages() const { return pending_pages_; }
   uint64_t refusals_heard() const { return refusals_heard_; }

@@ -17,10 +17,8 @@ constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
 // Both halves of a page must show in the tag and in the place: many pages are half zeros.
-uint32_t TagOf(PageDigest digest) {
-  return static_cast<uint32_t>(digest * 0xc2b2ae3d27d4eb4fu >> 32) | 1;
-}
-uint64_t PlaceOf(PageDigest digest) { return digest * 0x9e3779b97f4a7c15u >> 32; }
+uint32_t TagOf(PageCrc crc) { return static_cast<uint32_t>(crc * 0xc2b2ae3d27d4eb4fu >> 32) | 1; }
+uint64_t PlaceOf(PageCrc crc) { return crc * 0x9e3779b97f4a7c15u >> 32; }
 
 }  // namespace
 
@@ -30,21 +28,21 @@ DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
 DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image)
     : secret_(secret), slots_(0), image_(std::move(image)) {}
 
-uint64_t DiskContents::Find(PageDigest digest) const {
+uint64_t DiskContents::Find(PageCrc crc) const {
   for (uint64_t probe = 0; probe < std::min(kProbes, slots_.size()); probe++) {
-    const uint64_t at = (PlaceOf(digest) + probe) % slots_.size();
-    if (slots_[at].tag == 0 || slots_[at].tag == TagOf(digest)) return at;
+    const uint64_t at = (PlaceOf(crc) + probe) % slots_.size();
+    if (slots_[at].tag == 0 || slots_[at].tag == TagOf(crc)) return at;
   }
   return slots_.size();
 }
 
-void DiskContents::Note(uint64_t page, PageDigest digest) {
-  const uint64_t at = Find(digest);
-  if (at < slots_.size()) slots_[at] = {TagOf(digest), static_cast<uint32_t>(page)};
+void DiskContents::Note(uint64_t page, PageCrc crc) {
+  const uint64_t at = Find(crc);
+  if (at < slots_.size()) slots_[at] = {TagOf(crc), static_cast<uint32_t>(page)};
 }
 
-bool DiskContents::Name(const uint8_t* bytes, PageDigest digest, ContentHash* name) const {
-  const uint64_t at = Find(digest);
+bool DiskContents::Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const {
+  const uint64_t at = Find(crc);
   if (at == slots_.size() || slots_[at].tag == 0) return false;
   *name = NameOf(slots_[at].page, bytes);
   return true;

@@ -23,8 +23,8 @@ class DiskContents {
   // At the source.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
   // By one thread, before the first Name. A full index leaves the page out.
-  void Note(uint64_t page, PageDigest digest);
-  bool Name(const uint8_t* bytes, PageDigest digest, ContentHash* name) const;
+  void Note(uint64_t page, PageCrc crc);
+  bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 
   // At the destination.
   DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
@@ -36,8 +36,8 @@ class DiskContents {
     uint32_t tag;  // 0: free
     uint32_t page;
   };
-  // The slot of this digest, or a free slot, or else the number of slots.
-  uint64_t Find(PageDigest digest) const;
+  // The slot of this CRC, or a free slot, or else the number of slots.
+  uint64_t Find(PageCrc crc) const;
   ContentHash NameOf(uint64_t page, const uint8_t* bytes) const;
 
   const DiskSecret secret_;

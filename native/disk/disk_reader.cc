@@ -62,7 +62,7 @@ uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
   for (uint64_t page = first; page < end; page++) {
     const uint8_t* read = buffer_->page(page - first);
     const bool is_zero = IsZeroPage(read);
-    if (!is_zero && pass_.contents != nullptr) pass_.contents->Note(page, DigestPage(read));
+    if (!is_zero && pass_.contents != nullptr) pass_.contents->Note(page, CrcOfPage(read));
     if (!IsLacking(page, is_zero ? nullptr : read)) continue;
     std::memcpy(pass_.region->page(page), read, kPageBytes);
     pages->Add(page);

@@ -44,12 +44,12 @@ bool LinkContents::Read(const ContentHash& hash, uint8_t* out) {
   return now->cache != nullptr && now->cache->Read(hash, out);
 }
 
-bool LinkContents::Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) {
+bool LinkContents::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
   const auto now = parts();
   for (const auto& each : now->disks) {
-    if (const auto disk = each.lock(); disk && disk->Name(bytes, digest, hash)) return true;
+    if (const auto disk = each.lock(); disk && disk->Name(bytes, crc, hash)) return true;
   }
-  return now->peer_cache != nullptr && now->peer_cache->Holds(bytes, digest, hash);
+  return now->peer_cache != nullptr && now->peer_cache->Holds(bytes, crc, hash);
 }
 
 void LinkContents::Refused() {

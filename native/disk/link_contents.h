@@ -20,8 +20,7 @@ class LinkContents final : public ContentSource,
   static void ShareDisk(ContentExchange* exchange, std::weak_ptr<const DiskContents> disk);
 
   bool Read(const ContentHash& hash, uint8_t* out) override;
-  void Landed(const uint8_t*, PageDigest) override {}
-  bool Holds(const uint8_t* bytes, PageDigest digest, ContentHash* hash) override;
+  bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
   void Refused() override;
 
  private:

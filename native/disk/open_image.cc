@@ -30,10 +30,8 @@ class Landing final : public PageFile {
 
 }  // namespace
 
-OpenImage::OpenImage(std::unique_ptr<Image> image)
-    : image_(std::move(image)),
-      zero_digest_(DigestPage(Page().bytes)),
-      digests_(image_->page_count()) {}
+OpenImage::OpenImage(std::unique_ptr<Image> image, PageDigester digester)
+    : image_(std::move(image)), digester_(std::move(digester)), digests_(image_->page_count()) {}
 
 std::shared_ptr<Region> OpenImage::RegionOf(std::shared_ptr<OpenImage> image) {
   const uint64_t size_bytes = image->page_count() * kPageBytes;
@@ -69,7 +67,7 @@ int OpenImage::Read(uint64_t page, uint8_t* to) {
 int OpenImage::Write(uint64_t page, const uint8_t* bytes) {
   return Use([&] {
     image_->Write(page, bytes);
-    digests_[page] = bytes == nullptr ? 0 : DigestPage(bytes) ^ zero_digest_;
+    digests_[page] = bytes == nullptr ? 0 : digester_.Digest(bytes) ^ digester_.of_zeros();
   });
 }
 
@@ -82,7 +80,7 @@ int OpenImage::Scan(uint64_t first, uint64_t end, Survey* survey, PageSet* fille
       for (uint64_t i = 0; i < count; i++, first++) {
         const uint8_t* bytes = pages[i].bytes;
         if (IsZeroPage(bytes)) continue;
-        digests_[first] = DigestPage(bytes) ^ zero_digest_;
+        digests_[first] = digester_.Digest(bytes) ^ digester_.of_zeros();
         if (survey == nullptr) continue;
         survey->hasher.Hash(bytes, survey->HashOf(first));
         filled->Add(first / kHashesPerPage);

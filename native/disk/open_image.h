@@ -6,6 +6,7 @@
 #include <shared_mutex>
 
 #include "disk/image.h"
+#include "memory/page_digester.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
 #include "memory/page_set.h"
@@ -25,7 +26,7 @@ struct Survey {
 
 class OpenImage {
  public:
-  explicit OpenImage(std::unique_ptr<Image> image);
+  OpenImage(std::unique_ptr<Image> image, PageDigester digester);
   // The region in which a transfer lands.
   static std::shared_ptr<Region> RegionOf(std::shared_ptr<OpenImage> image);
 
@@ -41,7 +42,7 @@ class OpenImage {
   int Close(bool flushes);
 
   // As the page was last scanned or written, also after Close; that of zeros before.
-  PageDigest Digest(uint64_t page) const { return digests_[page] ^ zero_digest_; }
+  PageDigest Digest(uint64_t page) const { return digests_[page] ^ digester_.of_zeros(); }
   void ForgetDigests();
 
  private:
@@ -53,7 +54,7 @@ class OpenImage {
   std::shared_mutex mutex_;       // shared by all calls but Close
   std::unique_ptr<Image> image_;  // null once closed
   std::atomic<int> error_{0};
-  const PageDigest zero_digest_;
+  const PageDigester digester_;
   PageTable<PageDigest> digests_;
 };
 

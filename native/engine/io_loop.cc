@@ -29,7 +29,7 @@ class WakeUp final : public Pollable {
 
 }  // namespace
 
-IoLoop::IoLoop(Engine* engine) : engine_(engine), digests_(kChunkBytesMax / kPageBytes) {
+IoLoop::IoLoop(Engine* engine) : engine_(engine), page_crcs_(kChunkBytesMax / kPageBytes) {
   epoll_fd_ = epoll_create1(EPOLL_CLOEXEC);
   wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   if (epoll_fd_ < 0 || wake_fd_ < 0) throw std::system_error(errno, std::generic_category());

@@ -27,8 +27,8 @@ class IoLoop {
   // Looks at its deadlines again.
   void Wake();
   int epoll_fd() const { return epoll_fd_; }
-  // Digests of the pages of the chunk that this thread looks at.
-  PageDigest* digests() { return digests_.data(); }
+  // The CRCs of the pages of the chunk that this thread builds.
+  PageCrc* page_crcs() { return page_crcs_.data(); }
   PageDecoder& decoder() { return decoder_; }
   // Frees `object` once no event of this epoll round can name it.
   void Bury(std::unique_ptr<Pollable> object) { graveyard_.push_back(std::move(object)); }
@@ -44,7 +44,7 @@ class IoLoop {
   uint64_t last_tick_us_ = 0;
   std::unique_ptr<Pollable> wake_;
   std::vector<std::unique_ptr<Pollable>> graveyard_;
-  std::vector<PageDigest> digests_;
+  std::vector<PageCrc> page_crcs_;
   PageDecoder decoder_;
   std::thread thread_;
 };

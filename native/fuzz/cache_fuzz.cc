@@ -136,7 +136,7 @@ void Hear(const uint8_t* data, size_t bytes) {
     if (exchange.filter() == nullptr) continue;
     alignas(64) static const uint8_t page[dwcp::kPageBytes] = {1};
     dwcp::ContentHash hash;
-    if (exchange.filter()->Holds(page, dwcp::DigestPage(page), &hash)) {
+    if (exchange.filter()->Holds(page, dwcp::CrcOfPage(page), &hash)) {
       Require(hash == Key()->Hash(page));
     }
   }

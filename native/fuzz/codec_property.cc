@@ -37,7 +37,7 @@ class Round {
         from_(dwcp::Region::Scratch(kPages * kPageBytes)),
         to_(kPages * kPageBytes, 0x77) {
     if (random_() % 2 == 0) from_->Confine();
-    baselines_ = std::make_shared<dwcp::Baselines>(from_, random_() % 4 * 512 * 1024);
+    baselines_ = std::make_shared<dwcp::Baselines>(from_, random_() % 4 * 512 * 1024, digester_);
     from_->SetKeeper(baselines_);
   }
 
@@ -150,7 +150,7 @@ class Round {
         } else if (entry.kind() == dwcp::EntryKind::kCopy) {
           const dwcp::CopyRecord copy = dwcp::ReadCopy(at);
           at += dwcp::kCopyBytes;
-          if (dwcp::DigestPage(To(copy.page)) == copy.digest) {
+          if (digester_.Digest(To(copy.page)) == copy.digest) {
             std::memcpy(To(page), To(copy.page), kPageBytes);
           } else {
             missing->push_back(page);
@@ -158,12 +158,12 @@ class Round {
         } else {
           const dwcp::DeltaRecord delta = dwcp::ReadDelta(at);
           at += dwcp::kDeltaHeaderBytes + delta.bytes;
-          if (dwcp::DigestPage(To(page)) != delta.base) {
+          if (digester_.Digest(To(page)) != delta.base) {
             missing->push_back(page);
             continue;
           }
           dwcp::ApplyDelta(To(page), delta.runs, delta.bytes);
-          if (dwcp::DigestPage(To(page)) != delta.result) Die("a delta gives another page", seed_);
+          if (digester_.Digest(To(page)) != delta.result) Die("a delta gives another page", seed_);
         }
       }
     }
@@ -174,6 +174,7 @@ class Round {
   Tally& tally_;
   std::shared_ptr<dwcp::Region> from_;
   std::vector<uint8_t> to_;
+  const dwcp::PageDigester digester_ = dwcp::PageDigester::Random();
   std::shared_ptr<dwcp::Baselines> baselines_;
   dwcp::MemoryContent content_;
   dwcp::PageEncoder encoder_;

@@ -262,12 +262,14 @@ class Round {
     }
     name_ = {seed_, 1};
     page_count_ = pages;
+    const auto digester =
+        random_() % 8 == 0 ? dwcp::PageDigester::Unkeyed() : dwcp::PageDigester::Random();
     {
       Engine::Guard guard(target.get());
       const int handle = target->NextHandle();
       target->link(target_link)
           ->AddReceiver(std::make_unique<dwcp::PageReceiver>(target->link(target_link), handle,
-                                                             name_, window_bytes, to));
+                                                             name_, window_bytes, to, digester));
     }
     const auto content = std::make_shared<dwcp::MemoryContent>();
     const bool with_content = !cached && random_() % 2 == 0;
@@ -286,7 +288,8 @@ class Round {
       Engine::Guard guard(source.get());
       dwcp::Link* link = source->link(source_link);
       const int handle = source->NextHandle();
-      auto sender = std::make_unique<dwcp::PageSender>(link, handle, name_, window_bytes, from);
+      auto sender =
+          std::make_unique<dwcp::PageSender>(link, handle, name_, window_bytes, from, digester);
       sender_end = sender.get();
       link->SetCodecPolicy(DrawPolicy());
       if (with_content) link->content().Set(content, nullptr);

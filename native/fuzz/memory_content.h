@@ -23,31 +23,30 @@ class MemoryContent final : public ContentSource, public ContentFilter {
     served++;
     return true;
   }
-  void Landed(const uint8_t*, PageDigest) override { landed++; }
-  bool Holds(const uint8_t*, PageDigest digest, ContentHash* hash) override {
+  bool Holds(const uint8_t*, PageCrc crc, ContentHash* hash) override {
     std::lock_guard<std::mutex> lock(mutex_);
-    if (believed_.count(digest) == 0) return false;
-    *hash = HashOf(digest);
+    if (believed_.count(crc) == 0) return false;
+    *hash = HashOf(crc);
     return true;
   }
   void Refused() override { refused++; }
   // `really`: else only the filter hears of it.
   void Learn(const uint8_t* page, bool really) {
     std::lock_guard<std::mutex> lock(mutex_);
-    const PageDigest digest = DigestPage(page);
-    believed_.insert(digest);
-    if (really) pages_[HashOf(digest)] = std::vector<uint8_t>(page, page + kPageBytes);
+    const PageCrc crc = CrcOfPage(page);
+    believed_.insert(crc);
+    if (really) pages_[HashOf(crc)] = std::vector<uint8_t>(page, page + kPageBytes);
   }
-  std::atomic<uint64_t> served{0}, landed{0}, refused{0};
+  std::atomic<uint64_t> served{0}, refused{0};
 
  private:
-  static ContentHash HashOf(PageDigest digest) {
+  static ContentHash HashOf(PageCrc crc) {
     ContentHash hash{};
-    std::memcpy(hash.data(), &digest, sizeof digest);
+    std::memcpy(hash.data(), &crc, sizeof crc);
     return hash;
   }
   std::mutex mutex_;
-  std::set<PageDigest> believed_;
+  std::set<PageCrc> believed_;
   std::map<ContentHash, std::vector<uint8_t>> pages_;
 };
 

@@ -134,7 +134,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
   std::vector<uint8_t> on_its_way;
   {
     Source source([] {}, shadow, out_path, control_path, 64 * dwcp::kPageBytes);
-    Target target([] {}, staging, carried_path, in_path);
+    Target target([] {}, staging, carried_path, in_path, dwcp::PageDigester::Random());
     End control, waiting, writing{dwcp::ConnectLocal(out_path)};
     End carried{dwcp::ConnectLocal(carried_path)};
     for (int step = 0; step < kSteps; step++) {
@@ -152,8 +152,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
       if (one_in(8)) waiting.Write(stream.data(), piece % 100);
       if (one_in(8)) control.Write(stream.data(), piece % 100);
       source.SetReading(!one_in(10));
-      // Pages that never land keep the devices back.
-      if (source.TakeDirty(&dirty) > 0 && !one_in(8)) source.Settle();
+      source.TakeDirty(&dirty);
       if (one_in(4)) source.EndRound();
       PageSet pages(kPages), zeros(kPages);
       for (uint64_t i = random() % 20; i > 0; i--) pages.Add(random() % kPages);
@@ -166,7 +165,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
         target.Feed(pages, zeros);
       }
       for (const RelayEvent& event : source.TakeEvents()) {
-        if (!strcmp(event.type, "ramEnded")) source.Release();
+        if (!strcmp(event.type, "ramEnded")) source.Release(one_in(2) ? 0 : 1);
         tally->passed += !strcmp(event.type, "passThrough");
         failed = failed || !strcmp(event.type, "failed");
       }

@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "qemu/multifd_parser.h"
+#include "qemu/pages/stream_tap.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
 
@@ -58,6 +59,18 @@ void RoundTrip(const uint8_t* data, size_t bytes, size_t piece_bytes) {
   Require(bytes == 0 || std::memcmp(checker.bytes().data(), data, bytes) == 0);
 }
 
+void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes) {
+  constexpr uint64_t kPages = 1 << 16;
+  static const dwcp::PageDigester kDigester = dwcp::PageDigester::Random();
+  dwcp::qemu::FedPages fed(kDigester, kPages);
+  dwcp::qemu::StreamTap tap(&fed);
+  for (size_t at = 0; at < bytes; at += piece_bytes) {
+    tap.Feed(data + at, std::min(piece_bytes, bytes - at));
+  }
+  dwcp::PageDigest of_one_page;
+  fed.CopyRam(1, &of_one_page);
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
@@ -68,6 +81,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     RoundTrip<dwcp::qemu::MultifdParser>(data + 1, bytes - 1, piece_bytes);
   } else {
     RoundTrip<dwcp::qemu::StreamParser>(data + 1, bytes - 1, piece_bytes);
+    Tap(data + 1, bytes - 1, piece_bytes);
   }
   return 0;
 }

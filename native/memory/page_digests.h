@@ -2,7 +2,7 @@
 #pragma once
 #include <cstdint>
 
-#include "memory/page_kernels.h"
+#include "memory/page_digester.h"
 #include "memory/page_table.h"
 
 namespace dwcp {

@@ -54,16 +54,16 @@ uint32_t Crc32c(uint32_t crc, const void* data, size_t bytes) {
   return ~crc;
 }
 
-PageDigest DigestPage(const void* page) {
+PageCrc CrcOfPage(const void* page) {
   const auto* bytes = static_cast<const uint8_t*>(page);
   const uint64_t low = scalar::Crc32c(0, bytes, kHalfBytes);
   return low | (uint64_t{scalar::Crc32c(0, bytes + kHalfBytes, kHalfBytes)} << 32);
 }
 
-PageDigest CopyPageWithDigest(void* target, const void* source) {
+PageCrc CopyPageWithCrc(void* target, const void* source) {
   // The copy is what gets hashed: `source` may change between two reads of it.
   std::memcpy(target, source, kPageBytes);
-  return scalar::DigestPage(target);
+  return scalar::CrcOfPage(target);
 }
 
 void CopyPage(void* target, const void* source) { std::memcpy(target, source, kPageBytes); }
@@ -113,7 +113,7 @@ typedef uint64_t Word __attribute__((aligned(1), may_alias));
 //   quarter   q0      q1   |   q2      q3
 //   half        low        |     high
 template <bool kCopy>
-__attribute__((target("sse4.2"))) PageDigest DigestSse42(Word* target, const void* source) {
+__attribute__((target("sse4.2"))) PageCrc CrcSse42(Word* target, const void* source) {
   // volatile: a word that a guest changes meanwhile is loaded once, so the copy is what was hashed.
   const auto* words = static_cast<const volatile Word*>(source);
   uint64_t q0 = 0xFFFFFFFFu, q1 = 0, q2 = 0xFFFFFFFFu, q3 = 0;
@@ -136,10 +136,10 @@ __attribute__((target("sse4.2"))) PageDigest DigestSse42(Word* target, const voi
   return uint64_t{low} | (uint64_t{high} << 32);
 }
 
-PageDigest DigestPageSse42(const void* page) { return DigestSse42<false>(nullptr, page); }
+PageCrc CrcOfPageSse42(const void* page) { return CrcSse42<false>(nullptr, page); }
 
-PageDigest CopyPageWithDigestSse42(void* target, const void* source) {
-  return DigestSse42<true>(static_cast<Word*>(target), source);
+PageCrc CopyPageWithCrcSse42(void* target, const void* source) {
+  return CrcSse42<true>(static_cast<Word*>(target), source);
 }
 
 __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void* data,
@@ -147,7 +147,7 @@ __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void*
   const auto* at = static_cast<const uint8_t*>(data);
   // Whole pages go through the four chains, wherever they start.
   for (; bytes >= kPageBytes; bytes -= kPageBytes, at += kPageBytes) {
-    crc = Crc32cAppendPage(crc, DigestPageSse42(at));
+    crc = Crc32cAppendPage(crc, CrcOfPageSse42(at));
   }
   uint64_t state = static_cast<uint32_t>(~crc);
   for (; bytes >= 8; bytes -= 8, at += 8) state = _mm_crc32_u64(state, LoadWord(at));
@@ -160,8 +160,8 @@ __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void*
 
 struct Kernels {
   bool (*is_zero_page)(const void*) = scalar::IsZeroPage;
-  PageDigest (*digest_page)(const void*) = scalar::DigestPage;
-  PageDigest (*copy_page_with_digest)(void*, const void*) = scalar::CopyPageWithDigest;
+  PageCrc (*crc_of_page)(const void*) = scalar::CrcOfPage;
+  PageCrc (*copy_page_with_crc)(void*, const void*) = scalar::CopyPageWithCrc;
   void (*copy_page)(void*, const void*) = scalar::CopyPage;
   uint32_t (*crc32c)(uint32_t, const void*, size_t) = scalar::Crc32c;
   const char* name = "scalar";
@@ -171,8 +171,8 @@ struct Kernels {
     __builtin_cpu_init();
     if (!__builtin_cpu_supports("sse4.2") || !__builtin_cpu_supports("avx2")) return;
     is_zero_page = IsZeroPageAvx2;
-    digest_page = DigestPageSse42;
-    copy_page_with_digest = CopyPageWithDigestSse42;
+    crc_of_page = CrcOfPageSse42;
+    copy_page_with_crc = CopyPageWithCrcSse42;
     copy_page = CopyPageAvx2;
     crc32c = Crc32cSse42;
     name = "sse4.2+avx2";
@@ -186,10 +186,10 @@ const Kernels kKernels;
 
 bool IsZeroPage(const void* page) { return kKernels.is_zero_page(page); }
 
-PageDigest DigestPage(const void* page) { return kKernels.digest_page(page); }
+PageCrc CrcOfPage(const void* page) { return kKernels.crc_of_page(page); }
 
-PageDigest CopyPageWithDigest(void* target, const void* source) {
-  return kKernels.copy_page_with_digest(target, source);
+PageCrc CopyPageWithCrc(void* target, const void* source) {
+  return kKernels.copy_page_with_crc(target, source);
 }
 
 void PrefetchPage(const void* page) {
@@ -203,9 +203,9 @@ uint32_t Crc32c(uint32_t crc, const void* data, size_t bytes) {
   return kKernels.crc32c(crc, data, bytes);
 }
 
-uint32_t Crc32cAppendPage(uint32_t crc, PageDigest digest) {
-  crc = kShiftHalf(crc) ^ static_cast<uint32_t>(digest);
-  return kShiftHalf(crc) ^ static_cast<uint32_t>(digest >> 32);
+uint32_t Crc32cAppendPage(uint32_t crc, PageCrc page_crc) {
+  crc = kShiftHalf(crc) ^ static_cast<uint32_t>(page_crc);
+  return kShiftHalf(crc) ^ static_cast<uint32_t>(page_crc >> 32);
 }
 
 const char* KernelName() { return kKernels.name; }

@@ -1,6 +1,5 @@
-// The loops that touch every guest byte: zero test, CRC32C, page digest, copy with digest.
-// Each has a SIMD or hardware form chosen once at run time and a scalar twin that tests hold it
-// against.
+// The loops that touch every guest byte: zero test, CRC32C, copy with CRC. Each has a SIMD or
+// hardware form chosen once at run time, and a scalar form that tests compare it with.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -8,14 +7,15 @@
 namespace dwcp {
 
 // CRC32C (Castagnoli) of each 2 KiB half of a page: low word first half, high word second half.
-using PageDigest = uint64_t;
-constexpr PageDigest kNeverLanded = ~PageDigest{0};
+// It detects damage on the wire, and serves as a hint in lookups. It never proves that two pages
+// are equal: see page_digester.h.
+using PageCrc = uint64_t;
 
 bool IsZeroPage(const void* page);
-PageDigest DigestPage(const void* page);
-// One pass: reads `source` once, writes `target`, returns the digest of what was written.
-PageDigest CopyPageWithDigest(void* target, const void* source);
-// Prefetches the page that is read next. The digest's four chains defeat the hardware prefetcher,
+PageCrc CrcOfPage(const void* page);
+// One pass: reads `source` once, writes `target`, returns the CRC of what was written.
+PageCrc CopyPageWithCrc(void* target, const void* source);
+// Prefetches the page that is read next. The CRC's four chains defeat the hardware prefetcher,
 // so cold memory would take three times as long without this call.
 void PrefetchPage(const void* page);
 // Copies one page to a page-aligned `target`. The stores bypass the caches, which would first fetch
@@ -24,13 +24,13 @@ void CopyPage(void* target, const void* source);
 
 // Standard CRC32C; start with 0, chain by passing the previous result.
 uint32_t Crc32c(uint32_t crc, const void* data, size_t bytes);
-// Extends `crc` by the page with this digest, without reading the page again.
-uint32_t Crc32cAppendPage(uint32_t crc, PageDigest digest);
+// Extends `crc` by the page with this CRC, without reading the page again.
+uint32_t Crc32cAppendPage(uint32_t crc, PageCrc page_crc);
 
 namespace scalar {
 bool IsZeroPage(const void* page);
-PageDigest DigestPage(const void* page);
-PageDigest CopyPageWithDigest(void* target, const void* source);
+PageCrc CrcOfPage(const void* page);
+PageCrc CopyPageWithCrc(void* target, const void* source);
 void CopyPage(void* target, const void* source);
 uint32_t Crc32c(uint32_t crc, const void* data, size_t bytes);
 }  // namespace scalar

@@ -10,7 +10,8 @@
 
 namespace dwcp {
 
-std::vector<PageDigest> DigestProcessPages(pid_t pid, uint64_t address, size_t page_count) {
+std::vector<PageDigest> DigestProcessPages(const PageDigester& digester, pid_t pid,
+                                           uint64_t address, size_t page_count) {
   // A slice stays in the processor's cache between the copy and the digest.
   constexpr size_t kSlicePages = 32;
   alignas(64) uint8_t slice[kSlicePages][kPageBytes];
@@ -25,7 +26,7 @@ std::vector<PageDigest> DigestProcessPages(pid_t pid, uint64_t address, size_t p
       throw std::system_error(read < 0 ? errno : EFAULT, std::generic_category(),
                               "process_vm_readv");
     }
-    for (size_t page = 0; page < pages; page++) digests.push_back(DigestPage(slice[page]));
+    for (size_t page = 0; page < pages; page++) digests.push_back(digester.Digest(slice[page]));
   }
   return digests;
 }

@@ -5,11 +5,12 @@
 #include <cstdint>
 #include <vector>
 
-#include "memory/page_kernels.h"
+#include "memory/page_digester.h"
 
 namespace dwcp {
 
 // Requires the right to trace `pid`. The process may be frozen. Throws std::system_error.
-std::vector<PageDigest> DigestProcessPages(pid_t pid, uint64_t address, size_t page_count);
+std::vector<PageDigest> DigestProcessPages(const PageDigester& digester, pid_t pid,
+                                           uint64_t address, size_t page_count);
 
 }  // namespace dwcp

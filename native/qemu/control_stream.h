@@ -11,8 +11,8 @@ namespace dwcp::qemu {
 constexpr uint8_t kControlLayout = 1;  // be32 section, be32 count, then str8 name, be64 bytes each
 constexpr uint8_t kControlBytes = 2;   // for the waiting QEMU, as they are
 constexpr uint8_t kControlRound = 3;   // a round of pages ended
-// RAM is complete once these pages have landed, be32 page and be64 digest each, and all others have
-// already. The rest of the stream goes to the waiting QEMU unchanged.
+// No page follows, and the rest of the stream goes to the waiting QEMU unchanged. Without a body
+// every page has landed. Otherwise a be64 names the last chunk of pages, which may be on its way.
 constexpr uint8_t kControlRamEnded = 4;
 constexpr uint8_t kPassThrough = kFileMagic >> 24;
 constexpr size_t kControlHeaderBytes = 5;

@@ -1,17 +1,12 @@
 #include "qemu/ram_sections.h"
 
+#include "memory/page_kernels.h"
 #include "qemu/stream_format.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
 
 namespace dwcp::qemu {
 namespace {
-
-PageDigest ZeroDigest() {
-  alignas(64) static const uint8_t zeros[kPageBytes] = {};
-  static const PageDigest digest = DigestPage(zeros);
-  return digest;
-}
 
 void Append(const ByteOutput& piece, std::vector<uint8_t>* out) {
   out->insert(out->end(), piece.bytes.begin(), piece.bytes.end());
@@ -78,22 +73,21 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
   if (named) record.Str8(blocks_[at].name);
   if (zero) record.U8(0);
   Append(record, out);
-  if (zero) {
-    written_.Set(page, ZeroDigest());
-    return;
-  }
-  out->resize(out->size() + kPageBytes);
-  // The digest is the copy's, so a page copied while landing does not match the landed page.
-  uint8_t* copy = out->data() + out->size() - kPageBytes;
-  written_.Set(page, CopyPageWithDigest(copy, staging_->page(page)));
+  if (zero) return fed_->NoteZeros(page);
+  out->insert(out->end(), staging_->page(page), staging_->page(page) + kPageBytes);
+  // A newer version may be landing in staging, so only the copy shows what QEMU gets.
+  fed_->Note(page, out->data() + out->size() - kPageBytes);
 }
 
 void RamSections::BeginAnew() {
   named_block_ = -1;
-  written_.Clear();
+  fed_->Clear();
 }
 
-void RamSections::WriteEnd(std::vector<uint8_t>* out) const {
+void RamSections::WriteEnd(std::vector<uint8_t>* out) {
+  std::vector<uint64_t> block_pages;
+  for (const Block& block : blocks_) block_pages.push_back(block.page_count);
+  fed_->End(std::move(block_pages));
   ByteOutput end;
   end.U8(kTypeSectionEnd);
   end.Be32(section_);

@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "memory/page_digests.h"
 #include "memory/region.h"
 #include "qemu/pages/due_pages.h"
+#include "qemu/pages/fed_pages.h"
 
 namespace dwcp::qemu {
 
@@ -19,19 +19,17 @@ struct Written {
 
 class RamSections {
  public:
-  explicit RamSections(std::shared_ptr<Region> staging)
-      : staging_(std::move(staging)), written_(staging_->page_count()) {}
+  RamSections(std::shared_ptr<Region> staging, FedPages* fed)
+      : staging_(std::move(staging)), fed_(fed) {}
 
   // Reads a kControlLayout body. False when no QEMU has such RAM, or staging is too small.
   bool ReadLayout(const uint8_t* bytes, size_t count);
   uint64_t page_count() const { return page_count_; }  // 0 before the layout is known
   // Appends one section to `out`.
   Written Write(const RamPart& part, std::vector<uint8_t>* out);
-  void WriteEnd(std::vector<uint8_t>* out) const;
+  void WriteEnd(std::vector<uint8_t>* out);
   // Starts over for a QEMU that has read nothing yet.
   void BeginAnew();
-  // Each page's digest, over the exact bytes that were written last.
-  const PageDigests& written() const { return written_; }
 
  private:
   struct Block {
@@ -42,7 +40,7 @@ class RamSections {
   void WriteRecord(uint64_t page, bool zero, size_t* block, std::vector<uint8_t>* out);
 
   std::shared_ptr<Region> staging_;
-  PageDigests written_;
+  FedPages* fed_;
   std::vector<Block> blocks_;
   uint64_t page_count_ = 0;
   uint32_t section_ = 0;

@@ -7,7 +7,6 @@
 #include <system_error>
 
 #include "engine/local_socket.h"
-#include "memory/page_kernels.h"
 #include "qemu/control_stream.h"
 
 namespace dwcp::qemu {
@@ -49,8 +48,7 @@ Source::Source(Notify notify, std::shared_ptr<Region> shadow, std::string listen
       piece_(kPieceBytes),
       parser_(this),
       ever_(shadow_->page_count()),
-      dirty_(shadow_->page_count()),
-      unsettled_(shadow_->page_count()) {
+      dirty_(shadow_->page_count()) {
   shadow_->Confine();
   const int control_fd = ConnectLocal(control_path);
   if (control_fd < 0) Refuse(control_fd, control_path);
@@ -73,7 +71,6 @@ uint64_t Source::TakeDirty(PageSet* pages) {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     pages->Union(dirty_);
-    unsettled_.Union(dirty_);
     taken = counters_.dirty_pages;
     dirty_.Clear();
     counters_.dirty_pages = dirty_with_bytes_ = 0;
@@ -99,15 +96,11 @@ void Source::EndRound() {
   Wake();
 }
 
-void Source::Settle() {
-  std::lock_guard<std::mutex> lock(mutex_);
-  unsettled_.Clear();
-}
-
-void Source::Release() {
+void Source::Release(uint64_t last_sequence) {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     released_ = true;
+    last_sequence_ = last_sequence;
   }
   Wake();
 }
@@ -210,11 +203,7 @@ void Source::ReadQemu() {
 
 void Source::EndRam() {
   ByteOutput awaited;
-  for (uint64_t page = unsettled_.Next(0); page < unsettled_.page_count();
-       page = unsettled_.Next(page + 1)) {
-    awaited.Be32(page);
-    awaited.Be64(DigestPage(shadow_->page(page)));
-  }
+  if (last_sequence_ > 0) awaited.Be64(last_sequence_);
   held_ = false;
   Frame(kControlRamEnded, awaited.bytes.size());
   control_.Write(awaited.bytes.data(), awaited.bytes.size());

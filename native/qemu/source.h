@@ -35,11 +35,9 @@ class Source final : public Relay, private TokenSink {
   void SetReading(bool reading);
   uint64_t page_count() const { return shadow_->page_count(); }
   void EndRound();
-  // Every page that was taken so far has landed.
-  void Settle();
-  // The last page was taken, so the devices may follow. The Target is told which pages were taken
-  // since the last Settle, and waits for those pages.
-  void Release();
+  // The last page was taken, so the devices may follow. The Target holds them back until the pages
+  // have landed up to chunk `last_sequence`; 0 says that all pages have landed already.
+  void Release(uint64_t last_sequence);
   SourceCounters counters();
 
  private:
@@ -86,13 +84,13 @@ class Source final : public Relay, private TokenSink {
 
   std::mutex mutex_;  // guards the fields below
   PageSet dirty_;
-  PageSet unsettled_;
   uint64_t dirty_with_bytes_ = 0;
   SourceCounters counters_;
   bool told_dirty_ = false;
   bool told_enough_ = false;
   bool reading_ = true;
   bool released_ = false;
+  uint64_t last_sequence_ = 0;
   uint32_t rounds_ended_ = 0;
   uint32_t rounds_told_ = 0;
 };

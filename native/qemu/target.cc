@@ -23,12 +23,14 @@ uint64_t NowUs() {
 }  // namespace
 
 Target::Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
-               const std::string& qemu_path)
+               const std::string& qemu_path, PageDigester digester)
     : Relay(std::move(notify)),
       staging_(std::move(staging)),
       listen_path_(std::move(listen_path)),
       piece_(kPieceBytes),
-      ram_(staging_),
+      fed_(std::move(digester), staging_->page_count()),
+      ram_(staging_, &fed_),
+      tap_(&fed_),
       due_(staging_->page_count()) {
   const int qemu_fd = ConnectLocal(qemu_path);
   if (qemu_fd < 0) throw std::system_error(-qemu_fd, std::generic_category(), qemu_path);
@@ -84,11 +86,6 @@ TargetCounters Target::counters() {
   return counters;
 }
 
-void Target::CopyFed(uint64_t first, uint64_t count, PageDigest* to) {
-  std::lock_guard<std::mutex> lock(mutex_);
-  ram_.written().Copy(first, count, to);
-}
-
 bool Target::MayReadControl() {
   if (control_ended_ || qemu_.full() || later_.size() >= kQueuedBytesMax) return false;
   // Rounds go by while a fresh one is started.
@@ -98,7 +95,6 @@ bool Target::MayReadControl() {
 
 void Target::Prepare(std::vector<pollfd>* wanted) {
   TakeFresh();
-  AwaitPages();
   AwaitZeros();
   Generate();
   if (qemu_.open() && !qemu_.Flush()) {
@@ -125,9 +121,7 @@ void Target::Prepare(std::vector<pollfd>* wanted) {
   }
 }
 
-int Target::WaitMs() const {
-  return awaits_pages_ || awaits_feeding_ || unread_zeros_ > 0 ? 1 : -1;
-}
+int Target::WaitMs() const { return unread_zeros_ > 0 ? 1 : -1; }
 
 void Target::Turn(const std::vector<pollfd>& ready) {
   if (EventsOf(ready, listen_fd_) != 0) {
@@ -156,6 +150,7 @@ void Target::ReadControl() {
     mode_ = piece_[0] == kPassThrough ? Mode::kPassThrough : Mode::kControl;
     if (mode_ == Mode::kPassThrough) Emit("passThrough");
   }
+  if (mode_ == Mode::kPassThrough) tap_.Feed(piece_.data(), static_cast<size_t>(got));
   if (mode_ == Mode::kPassThrough || mode_ == Mode::kDevices) {
     qemu_.Write(piece_.data(), static_cast<size_t>(got));
     return;
@@ -188,13 +183,7 @@ bool Target::ReadFrame() {
   } else if (type == kControlRound && has_layout) {
     Emit("round");
   } else if (type == kControlRamEnded && has_layout) {
-    if (!awaited_.Read(bytes, count, ram_.page_count())) {
-      Fail("pages that nobody has are awaited");
-      return false;
-    }
-    // Due pages wait for the last pages, because a due page may be on its way once more.
-    mode_ = Mode::kAwaitFinish;
-    awaits_pages_ = true;
+    EndRam(bytes, count);
   } else {
     Fail("a frame that does not belong there");
   }
@@ -211,9 +200,14 @@ void Target::TakeLayout(const uint8_t* bytes, size_t count) {
   Emit("pages");
 }
 
-void Target::AwaitPages() {
-  if (!awaits_pages_ || !awaited_.HaveLanded(*staging_)) return;
-  awaits_pages_ = false;
+void Target::EndRam(const uint8_t* bytes, size_t count) {
+  if (count != 0 && count != sizeof(uint64_t)) return Fail("an end of RAM that names no chunk");
+  {
+    std::lock_guard<std::mutex> lock(mutex_);
+    counters_.last_sequence = count == 0 ? 0 : FieldReader(bytes, count).Be64();
+  }
+  // Due pages wait for the last pages, because a due page may be on its way once more.
+  mode_ = Mode::kAwaitFinish;
   Emit("ramEnded");
 }
 
@@ -226,7 +220,6 @@ void Target::AwaitZeros() {
 
 // Generates QEMU's next piece of input once QEMU has taken the previous piece.
 void Target::Generate() {
-  awaits_feeding_ = false;
   while (qemu_.open() && qemu_.queued_bytes() == 0 && HasMore()) {
     if (!later_.empty()) {
       qemu_.Write(later_.data(), later_.size());
@@ -234,11 +227,10 @@ void Target::Generate() {
       return;
     }
     RamPart part;
-    bool is_last, are_fed = true;
+    bool is_last;
     {
       std::lock_guard<std::mutex> lock(mutex_);
       is_last = is_last_;
-      if (is_last && due_.empty()) are_fed = awaited_.AreFed(*staging_, ram_.written(), &due_);
       part = due_.Take();
       unread_zeros_ = part.zeros.size();
     }
@@ -247,8 +239,6 @@ void Target::Generate() {
       if (!is_last && unread_zeros_ == 0 && !HasMore()) Emit("fed");
       continue;
     }
-    awaits_feeding_ = !are_fed;
-    if (awaits_feeding_) return;
     ram_.WriteEnd(&qemu_.queue());
     mode_ = Mode::kDevices;
     qemu_.Write(unread_.data(), unread_.size());
@@ -262,7 +252,7 @@ bool Target::HasMore() {
   if (mode_ == Mode::kFailed || mode_ == Mode::kPassThrough || unread_zeros_ > 0) return false;
   if (!later_.empty()) return true;
   std::lock_guard<std::mutex> lock(mutex_);
-  if (mode_ == Mode::kAwaitFinish) return is_last_ && !awaits_feeding_;
+  if (mode_ == Mode::kAwaitFinish) return is_last_;
   return mode_ == Mode::kControl && !due_.empty();
 }
 

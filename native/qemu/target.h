@@ -6,9 +6,8 @@
 #pragma once
 #include <memory>
 
-#include "memory/page_kernels.h"
 #include "memory/region.h"
-#include "qemu/pages/awaited_pages.h"
+#include "qemu/pages/stream_tap.h"
 #include "qemu/ram_sections.h"
 #include "qemu/relay.h"
 
@@ -21,6 +20,8 @@ struct TargetCounters {
   uint64_t queued_pages = 0, queued_zero_pages = 0;
   // Time in which pages with bytes waited for QEMU to take them.
   uint64_t busy_us = 0;
+  // After "ramEnded": Finish must wait until the pages have landed up to this chunk.
+  uint64_t last_sequence = 0;
 };
 
 class Target final : public Relay {
@@ -28,21 +29,19 @@ class Target final : public Relay {
   // Listens at `listen_path` for the carried stream and connects to QEMU at `qemu_path`. Throws
   // std::system_error.
   Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
-         const std::string& qemu_path);
+         const std::string& qemu_path, PageDigester digester);
   ~Target() override;
 
   // Gives QEMU these pages as they are in staging, `zeros` as zeros, when it takes them. Pages
   // beyond the layout are nobody's and are left out.
   void Feed(const PageSet& pages, const PageSet& zeros);
-  // The same for the last of them, when RAM has ended and staging stands still: then the devices.
+  // The same for the last of them, once RAM has ended and every page has landed: then the devices.
   void Finish(const PageSet& pages, const PageSet& zeros);
   // "lost" was told, or is about to be: another QEMU, which has got nothing yet, waits at this
   // path. Throws std::system_error.
   void Replace(const std::string& qemu_path);
   TargetCounters counters();
-  // Digests of staging's pages as QEMU got them, kNeverLanded for pages not fed. The digests are
-  // final once QEMU has the last page.
-  void CopyFed(uint64_t first, uint64_t count, PageDigest* to);
+  const FedPages& fed() const { return fed_; }
 
  private:
   enum class Mode { kUndecided, kPassThrough, kControl, kAwaitFinish, kDevices, kFailed };
@@ -53,7 +52,7 @@ class Target final : public Relay {
   void ReadControl();
   bool ReadFrame();
   void TakeLayout(const uint8_t* bytes, size_t count);
-  void AwaitPages();
+  void EndRam(const uint8_t* bytes, size_t count);
   bool MayReadControl();
   void AwaitZeros();
   void Generate();
@@ -71,17 +70,16 @@ class Target final : public Relay {
   Peer control_;
   Peer qemu_;
   std::vector<uint8_t> piece_;
+  FedPages fed_;
 
   // State that only the relay thread touches.
   Mode mode_ = Mode::kUndecided;
   std::vector<uint8_t> unread_;  // of the control stream: at most a piece and a frame
-  RamSections ram_;              // CopyFed also reads ram_.written()
-  std::vector<uint8_t> later_;   // bytes that wait behind pages
-  std::vector<uint8_t> kept_;    // all that went beside the pages so far
-  bool is_kept_ = true;          // false: that was too much
-  AwaitedPages awaited_;
-  bool awaits_pages_ = false;    // RAM has ended, and some of it is on its way here
-  bool awaits_feeding_ = false;  // and came once more after it was fed
+  RamSections ram_;
+  StreamTap tap_;
+  std::vector<uint8_t> later_;  // bytes that wait behind pages
+  std::vector<uint8_t> kept_;   // all that went beside the pages so far
+  bool is_kept_ = true;         // false: that was too much
   bool control_ended_ = false;
   uint64_t busy_since_us_ = 0;
 

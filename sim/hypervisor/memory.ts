@@ -1,7 +1,7 @@
 /** A guest's memory, byte by byte, with the kernel's notes of which pages were written. */
 
-import { pageKernels } from '../../src/native.ts';
-import type { PageSet, Region } from '../../src/ports/memory.ts';
+import { keyBytes, pageKernels } from '../../src/native.ts';
+import type { DigestKey, PageSet, Region } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
 import { assert } from '../../src/util/assert.ts';
 
@@ -61,8 +61,9 @@ export class SimMemory {
     this.#written.fill(1);
   }
 
-  digest(page: number, into: Uint8Array, at: number): void {
-    digestOf(this.bytes, page * PAGE_BYTES, into, at);
+  digest(page: number, key: DigestKey, into: Uint8Array, at: number): void {
+    const digest = pageKernels.digestPage(this.page(page), false, keyBytes(key));
+    new DataView(into.buffer, into.byteOffset).setBigUint64(at, digest, true);
   }
 
   hashes(firstPage: number, pageCount: number): Uint8Array {
@@ -73,10 +74,10 @@ export class SimMemory {
     return hashes;
   }
 
-  digests(firstPage: number, pageCount: number): Uint8Array {
+  digests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
     const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
     for (let index = 0; index < pageCount; index += 1) {
-      this.digest(firstPage + index, digests, index * PAGE_DIGEST_BYTES);
+      this.digest(firstPage + index, key, digests, index * PAGE_DIGEST_BYTES);
     }
     return digests;
   }
@@ -94,16 +95,6 @@ export function hashOf(bytes: Uint8Array, from: number, into: Uint8Array, at: nu
       true,
     );
   }
-}
-
-/** The CRC32C of each half, little-endian. */
-export function digestOf(bytes: Uint8Array, from: number, into: Uint8Array, at: number): void {
-  const view = new DataView(into.buffer, into.byteOffset + at, PAGE_DIGEST_BYTES);
-  view.setBigUint64(
-    0,
-    pageKernels.digestPage(bytes.subarray(from, from + PAGE_BYTES), false),
-    true,
-  );
 }
 
 /** The handle by which a transfer names memory. The pages stay in the model. */

@@ -13,8 +13,8 @@ export function simPageHost(guests: HostGuests, process: GuestProcess): PageHost
     later: (run) => guests.later(TURN_US, run),
     randomBytes: (count) => new Uint8Array(count),
     createPageSet: (pageCount) => new SimPageSet(pageCount),
-    digestPages: (region, firstPage, pageCount) =>
-      (region as SimRegion).memory.digests(firstPage, pageCount),
+    digestPages: (region, firstPage, pageCount, _holes, key) =>
+      (region as SimRegion).memory.digests(firstPage, pageCount, key),
     hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process, firstPage, pageCount),
     removeEqualPages: ({ firstPage }, hashes, set) =>
       removeEqual(guests.world, process, firstPage, hashes, set as SimPageSet),

@@ -17,6 +17,7 @@ export class QemuIncoming implements IncomingGuest {
   readonly endpoint = {};
   readonly reference: GuestReference;
   readonly guest: QemuGuestModel;
+  protected readonly digestKey: IncomingOptions['digestKey'];
   readonly #options: IncomingOptions;
   readonly #receiver: ByteReceiver;
   readonly #returnPath = new ReturnPath();
@@ -28,6 +29,7 @@ export class QemuIncoming implements IncomingGuest {
 
   constructor(guest: QemuGuestModel, options: IncomingOptions) {
     this.guest = guest;
+    this.digestKey = options.digestKey;
     this.#options = options;
     this.reference = guest.reference;
     const { transferId, epoch, link } = options;
@@ -56,7 +58,9 @@ export class QemuIncoming implements IncomingGuest {
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const { process, guests } = this.guest;
-    guests.answer(done, () => succeeded(process.memory.digests(firstPage, pageCount)));
+    guests.answer(done, () =>
+      succeeded(process.memory.digests(firstPage, pageCount, this.digestKey)),
+    );
   }
 
   resume(done: Completion<Guest>): void {

@@ -23,6 +23,7 @@ interface Round {
 }
 
 export class QemuOutgoing implements OutgoingMigration {
+  protected readonly digestKey: OutgoingOptions['digestKey'];
   readonly #guest: QemuGuestModel;
   readonly #wasRunning: boolean;
   readonly #sender: ByteSender;
@@ -38,6 +39,7 @@ export class QemuOutgoing implements OutgoingMigration {
 
   constructor(guest: QemuGuestModel, wasRunning: boolean, options: OutgoingOptions) {
     this.#guest = guest;
+    this.digestKey = options.digestKey;
     this.#wasRunning = wasRunning;
     this.#onFailure = options.onFailure;
     this.#mayThrottle = options.mayThrottle ?? false;
@@ -120,7 +122,9 @@ export class QemuOutgoing implements OutgoingMigration {
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const { process, guests } = this.#guest;
-    guests.answer(done, () => succeeded(process.memory.digests(firstPage, pageCount)));
+    guests.answer(done, () =>
+      succeeded(process.memory.digests(firstPage, pageCount, this.digestKey)),
+    );
   }
 
   abort(done: Completion<void>): void {

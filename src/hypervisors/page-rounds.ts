@@ -5,6 +5,7 @@
 
 import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
 import {
+  type DigestKey,
   type DirtyTracker,
   PAGE_HASH_KEY_BYTES,
   type PageSet,
@@ -36,7 +37,7 @@ export interface WrittenMemory {
 
 export type PageRoundsOptions = Pick<
   OutgoingOptions,
-  'link' | 'transferId' | 'epoch' | 'profile' | 'onFailure'
+  'link' | 'transferId' | 'epoch' | 'digestKey' | 'profile' | 'onFailure'
 >;
 
 interface Round {
@@ -48,6 +49,7 @@ interface Round {
 
 export class PageRounds {
   readonly holdKey: Uint8Array;
+  readonly #digestKey: DigestKey;
   readonly #host: PageHost;
   readonly #memory: WrittenMemory;
   readonly #dirty: PageSet;
@@ -64,16 +66,17 @@ export class PageRounds {
 
   /** Closes the region and the tracker in the end, also when it throws. */
   constructor(memory: WrittenMemory, options: PageRoundsOptions) {
-    const { link, transferId, epoch, profile, onFailure } = options;
+    const { link, transferId, epoch, digestKey, profile, onFailure } = options;
     const { host, region } = memory;
     this.holdKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
+    this.#digestKey = digestKey;
     this.#host = host;
     this.#memory = memory;
     this.#onFailure = onFailure;
     this.#dirty = host.createPageSet(region.sizeBytes / PAGE_BYTES);
     try {
       this.#sender = link.sendPages(
-        { transferId, epoch, profile, region, isDirect: true },
+        { transferId, epoch, digestKey, profile, region, isDirect: true },
         (event) => this.#sent(event),
       );
     } catch (error) {
@@ -120,7 +123,8 @@ export class PageRounds {
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
     const digested = attempt(() => {
       this.#lastHoles ??= this.#memory.holes?.() ?? null;
-      return this.#host.digestPages(this.#memory.region, firstPage, pageCount, this.#lastHoles);
+      const { region } = this.#memory;
+      return this.#host.digestPages(region, firstPage, pageCount, this.#lastHoles, this.#digestKey);
     });
     this.#host.later(() => done(digested));
   }

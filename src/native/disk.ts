@@ -1,8 +1,8 @@
 /** The disk of a running QEMU, read over NBD, and the images that its pages land in. See `native/disk/`. */
-import type { PageSet, Region } from '../ports/memory.ts';
+import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addon, coded } from './addon.ts';
-import type { NativeRegion } from './memory.ts';
+import { keyBytes, type NativeRegion } from './memory.ts';
 
 type Answer<T> = (error: (Error & { readonly errno?: string }) | null, value?: T) => void;
 
@@ -22,7 +22,11 @@ interface ImageHandle {
 }
 
 export interface DiskAddon {
-  readonly DiskImage: new (sizeBytes: number, ...place: ImagePlace) => ImageHandle;
+  readonly DiskImage: new (
+    sizeBytes: number,
+    digestKey: Uint8Array | null,
+    ...place: ImagePlace
+  ) => ImageHandle;
   readonly DiskContents: new (secret: Uint8Array, of: number | ImageHandle) => DiskContents;
   readonly DiskReader: new (
     region: Region,
@@ -50,8 +54,8 @@ export interface DiskSurvey {
 
 /** An index that lets pages be sent as their place on a disk; for `BulkLink.shareDisk`. */
 export interface DiskContents {
-  /** At the source, before the contents are shared: the pages from `firstPage` on have these digests. */
-  note(firstPage: number, digests: Uint8Array): void;
+  /** At the source, before the contents are shared: the pages from `firstPage` on have these unkeyed digests. */
+  note(firstPage: number, crcs: Uint8Array): void;
   close(): void;
 }
 
@@ -62,8 +66,8 @@ export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, e
 export class DiskImage {
   readonly #handle: ImageHandle;
 
-  constructor(sizeBytes: number, ...place: ImagePlace) {
-    this.#handle = coded(() => new addon.DiskImage(sizeBytes, ...place));
+  constructor(sizeBytes: number, digestKey: DigestKey, ...place: ImagePlace) {
+    this.#handle = coded(() => new addon.DiskImage(sizeBytes, keyBytes(digestKey), ...place));
   }
 
   /** The region in which a transfer lands; a full disk fails that transfer. */

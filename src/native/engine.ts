@@ -93,6 +93,7 @@ export interface NativeEngine {
     region: Region,
     profile: string,
     isDirect: boolean,
+    digestKey: Uint8Array | null,
   ): HandleOrErrno;
   receivePages(
     link: number,
@@ -100,10 +101,14 @@ export interface NativeEngine {
     epoch: number,
     region: Region,
     isDirect: boolean,
+    digestKey: Uint8Array | null,
   ): HandleOrErrno;
   /** False when a device keeps a key of the region. */
   revokePages(transfer: number): boolean;
   sendBatch(transfer: number, pages: PageSet): HandleOrErrno;
+  lastSequence(transfer: number): number | null;
+  /** Null once the transfer is closed. */
+  hasLanded(transfer: number, sequence: number): boolean | null;
   sendCounters(transfer: number): (PageSendCounters & { readonly localBytes: number }) | null;
   receiveCounters(
     transfer: number,

@@ -1,5 +1,6 @@
 /** Regions, page sets and dirty tracking: plain values and opaque handles. */
 import type {
+  DigestKey,
   DirtyTracker,
   DirtyTrackingBackend,
   KernelTracking,
@@ -24,10 +25,13 @@ export interface NativePageSet extends PageSet {
 export interface PageKernels {
   readonly name: string;
   crc32c(crc: number, bytes: Uint8Array, scalar: boolean): number;
-  digestPage(page: Uint8Array, scalar: boolean): bigint;
+  /** Without the last argument, under a key that this process drew for itself. */
+  digestPage(page: Uint8Array, scalar: boolean, key?: Uint8Array | null): bigint;
+  /** The CRC32C of each half. */
+  crcOfPage(page: Uint8Array, scalar: boolean): bigint;
   copyPage(target: Uint8Array, source: Uint8Array, scalar: boolean): bigint;
   isZeroPage(page: Uint8Array, scalar: boolean): boolean;
-  appendPage(crc: number, digest: bigint): number;
+  appendPage(crc: number, pageCrc: bigint): number;
 }
 
 export interface MemoryAddon {
@@ -48,8 +52,14 @@ export interface MemoryAddon {
     firstPage: number,
     pageCount: number,
     holes: PageSet | null,
+    key: Uint8Array | null,
   ): Uint8Array;
-  digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array;
+  digestProcessPages(
+    pid: number,
+    address: bigint,
+    pageCount: number,
+    key: Uint8Array | null,
+  ): Uint8Array;
   hashPages(
     region: Region,
     firstPage: number,
@@ -188,19 +198,30 @@ function isTracked(backend: KernelTracking): boolean {
   }
 }
 
+/** A digest key as the addon takes it. */
+export function keyBytes(key: DigestKey): Uint8Array | null {
+  return key === null ? null : Buffer.from(key, 'hex');
+}
+
 /** `PAGE_DIGEST_BYTES` per page, little-endian, of the memory as it is now. `holes` count as zeros, and are not touched. */
 export function digestPages(
   region: Region,
   firstPage: number,
   pageCount: number,
   holes: PageSet | null = null,
+  key: DigestKey = null,
 ): Uint8Array {
-  return coded(() => addon.digestPages(region, firstPage, pageCount, holes));
+  return coded(() => addon.digestPages(region, firstPage, pageCount, holes, keyBytes(key)));
 }
 
 /** {@link digestPages} for the private memory of process `pid`. Throws without the right to trace that process. */
-export function digestProcessPages(pid: number, address: bigint, pageCount: number): Uint8Array {
-  return coded(() => addon.digestProcessPages(pid, address, pageCount));
+export function digestProcessPages(
+  pid: number,
+  address: bigint,
+  pageCount: number,
+  key: DigestKey,
+): Uint8Array {
+  return coded(() => addon.digestProcessPages(pid, address, pageCount, keyBytes(key)));
 }
 
 export interface PageHashOptions {

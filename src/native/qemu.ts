@@ -1,6 +1,7 @@
 /** QEMU's migration stream: which pages, never what is in them. */
-import type { PageSet, Region } from '../ports/memory.ts';
+import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
 import { addon, coded } from './addon.ts';
+import { keyBytes } from './memory.ts';
 
 export interface QemuAddon {
   qemuRoundTrip(bytes: Uint8Array, pieceBytes: number, multifd: boolean): QemuStreamAccount;
@@ -16,6 +17,7 @@ export interface QemuAddon {
     staging: Region,
     listenPath: string,
     qemuPath: string,
+    digestKey: Uint8Array | null,
   ) => NativeQemuTarget;
 }
 
@@ -59,10 +61,11 @@ export interface NativeQemuSource {
   setReading(reading: boolean): void;
   /** Tells the other side that a round of pages ended. */
   endRound(): void;
-  /** Every page that was taken so far has landed. */
-  settle(): void;
-  /** The last page was taken: the devices may follow, and wait at the other side for what is on its way. */
-  release(): void;
+  /**
+   * The last page was taken, so the devices may follow. The destination holds them back until the pages have landed up
+   * to chunk `lastSequence`; 0 says that all have landed already.
+   */
+  release(lastSequence: number): void;
   counters(): QemuSourceCounters | null;
   close(): void;
 }
@@ -99,8 +102,8 @@ export function openQemuSource(
 
 export interface QemuTargetEvent {
   /**
-   * `round`: a round of pages ended at the source; `fed`: QEMU took what was given; `ramEnded`: every
-   * page has landed, and the last feeding is waited for; `lost`: QEMU is gone, and another may be given;
+   * `round`: a round of pages ended at the source; `fed`: QEMU took what was given; `ramEnded`: the last
+   * feeding is due once `lastSequence` has landed; `lost`: QEMU is gone, and another may be given;
    * `replaced`: that one has got nothing yet; `failed`: the source's stream makes no sense.
    */
   readonly type:
@@ -121,8 +124,11 @@ export interface NativeQemuTarget {
   /** Another QEMU waits there; see {@link giveQemu}. */
   replace(qemuPath: string): void;
   counters(): QemuTargetCounters | null;
-  /** Digests of pages of staging as QEMU got them; all ones for a page that it did not. Null when closed. */
-  fed(firstPage: number, pageCount: number): Uint8Array | null;
+  /**
+   * Digests of the RAM block of `ramPages` pages, as QEMU got them; all ones for a page that it did not get. Null
+   * before the last page, after `close`, and when the stream was not understood or has no single such block.
+   */
+  fed(ramPages: number): Uint8Array | null;
   close(): void;
 }
 
@@ -134,6 +140,8 @@ export interface QemuTargetCounters {
   readonly queuedPages: number;
   readonly queuedZeroPages: number;
   readonly busyUs: number;
+  /** The last chunk of pages, known from `ramEnded` on. */
+  readonly lastSequence: number;
 }
 
 export interface QemuTargetOptions {
@@ -142,6 +150,7 @@ export interface QemuTargetOptions {
   readonly listenPath: string;
   /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
+  readonly digestKey: DigestKey;
 }
 
 /** Throws when nobody waits there. */
@@ -153,7 +162,9 @@ export function openQemuTarget(
   options: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuTarget {
-  const { staging, listenPath, qemuPath } = options;
+  const { staging, listenPath, qemuPath, digestKey } = options;
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
-  return coded(() => new addon.QemuTarget(onEvents, staging, listenPath, qemuPath));
+  return coded(
+    () => new addon.QemuTarget(onEvents, staging, listenPath, qemuPath, keyBytes(digestKey)),
+  );
 }

@@ -15,6 +15,7 @@
  */
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { GuestKind } from './guest-kinds.ts';
+import type { DigestKey } from './memory.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, TransferName } from './transport.ts';
 
@@ -191,6 +192,7 @@ export interface PreflightOptions {
 export interface OutgoingOptions extends TransferName {
   readonly link: BulkLink;
   readonly migrationId: string;
+  readonly digestKey: DigestKey;
   /** From the destination's prepareIncoming. */
   readonly endpoint: IncomingEndpoint;
   /** The `launch` that the twin was built from. The guest must still match at the fence. */
@@ -226,7 +228,7 @@ export type MemoryRoad =
 export interface OutgoingMigration {
   /** Absent for kinds of guest that always go direct. */
   readonly memory?: MemoryRoad;
-  /** True when the destination keeps no digests, so memory can be compared only before the twin runs. */
+  /** True when the default comparison should run before the switchover, if it fits into the downtime. */
   readonly comparesBefore?: boolean;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
@@ -300,6 +302,7 @@ export interface TransferProgress extends PageClasses {
 export interface IncomingOptions extends TransferName {
   readonly link: BulkLink;
   readonly migrationId: string;
+  readonly digestKey: DigestKey;
   readonly description: GuestDescription;
   /** The source's verify mode. When absent, no comparison is possible once the guest runs. */
   readonly verify?: 'after' | 'strict' | 'off';
@@ -335,8 +338,8 @@ export interface IncomingGuest {
    */
   loaded(done: Completion<void>): void;
   /**
-   * Digests of the pages as they landed, `PAGE_DIGEST_BYTES` each. A QEMU whose stream passed through unparsed can
-   * answer only until the guest runs.
+   * Digests of the pages as they arrived, `PAGE_DIGEST_BYTES` each. What the hypervisor itself writes to memory while
+   * it loads the devices does not count.
    */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**

@@ -1,7 +1,7 @@
 /** The memory hypervisor's port to its host. The real twin is the kernel with the addon; the simulator has another. */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
-import type { DirtyTracker, PageSet, Region } from './memory.ts';
+import type { DigestKey, DirtyTracker, PageSet, Region } from './memory.ts';
 
 /** Pages from `firstPage` on, hashed under `key`. */
 export interface HashedPages {
@@ -25,6 +25,7 @@ export interface PageHost {
     firstPage: number,
     pageCount: number,
     holes: PageSet | null,
+    key: DigestKey,
   ): Uint8Array;
   hashPages(pages: HashedPages, pageCount: number): Uint8Array;
   /** Takes the pages that have these hashes out of `set`, and returns their number. */

@@ -42,7 +42,13 @@ export interface DirtyScan {
   readonly elapsedUs: number;
 }
 
-/** Bytes per page in a digest block: the CRC32C of each 2 KiB half of a 4 KiB page. */
+/**
+ * The secret under which both hosts of a migration digest its pages, in hex; see `native/memory/page_digester.h`.
+ * Null selects CRC32C, which is all that a host of an older release knows.
+ */
+export type DigestKey = string | null;
+export const DIGEST_KEY_BYTES = 16;
+
 export const PAGE_DIGEST_BYTES = 8;
 
 /** The sizes of the keyed page hash by which two hosts find equal pages, and of its key. */

@@ -1,5 +1,10 @@
 /** The real twin of `BulkLink`: one link of the native engine, and its transfers. */
-import type { EngineEvent, NativeContentCache, NativeEngine } from '../native.ts';
+import {
+  type EngineEvent,
+  keyBytes,
+  type NativeContentCache,
+  type NativeEngine,
+} from '../native.ts';
 import type { PageSet, Region } from '../ports/memory.ts';
 import { NO_RDMA_COUNTERS, type RdmaWish } from '../ports/rdma.ts';
 import type {
@@ -150,9 +155,24 @@ export class NativeBulkLink implements BulkLink {
   }
 
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
-    const { transferId, epoch, region, profile = 'v3', isDirect = false } = options;
+    const {
+      transferId,
+      epoch,
+      region,
+      profile = 'v3',
+      isDirect = false,
+      digestKey = null,
+    } = options;
     const handle = this.#opened(
-      this.#engine.sendPages(this.id, transferId, epoch, region, profile, isDirect),
+      this.#engine.sendPages(
+        this.id,
+        transferId,
+        epoch,
+        region,
+        profile,
+        isDirect,
+        keyBytes(digestKey),
+      ),
     );
     let last = NO_SEND_COUNTERS;
     const counters = (): PageSendCounters => {
@@ -179,6 +199,7 @@ export class NativeBulkLink implements BulkLink {
             : transferClosed();
         setImmediate(() => fail(error));
       },
+      lastSequence: () => this.#engine.lastSequence(handle),
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
@@ -188,9 +209,9 @@ export class NativeBulkLink implements BulkLink {
   }
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {
-    const { transferId, epoch, region, isDirect = false } = options;
+    const { transferId, epoch, region, isDirect = false, digestKey = null } = options;
     const handle = this.#opened(
-      this.#engine.receivePages(this.id, transferId, epoch, region, isDirect),
+      this.#engine.receivePages(this.id, transferId, epoch, region, isDirect, keyBytes(digestKey)),
     );
     let last: PageReceiveCounters = {
       landedPages: 0,
@@ -217,6 +238,11 @@ export class NativeBulkLink implements BulkLink {
       },
       takeLanded: (into) => {
         if (!this.#engine.takeLanded(handle, into)) throw transferClosed();
+      },
+      hasLanded: (sequence) => {
+        const hasLanded = this.#engine.hasLanded(handle, sequence);
+        if (hasLanded === null) throw transferClosed();
+        return hasLanded;
       },
       revoke: () => this.#engine.revokePages(handle),
       counters,

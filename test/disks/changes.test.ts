@@ -23,7 +23,7 @@ import type { IncomingOptions, RoundReport } from '../../src/ports/hypervisor.ts
 import type { Completion } from '../../src/util/errors.ts';
 import { complete, promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/waiting.ts';
-import { pairUp } from '../transports/bulk-pair.ts';
+import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
 import { asGuest, MIB, makeQcow2, testQemu } from './images.ts';
 
 const MEMORY_LEFT: RoundReport = {
@@ -69,10 +69,10 @@ async function openSender(t: TestContext): Promise<DiskSender> {
   writeFileSync(file, Buffer.alloc(disk.sizeBytes));
   const plain = { base: null, hasMedium: false, isOversized: false, record: null };
   const opened = await openTarget(
-    { dataDir: folder, qemu: testQemu() },
+    { dataDir: folder, qemu: testQemu(), digestKey: DIGEST_KEY },
     { ...plain, disk: { ...disk, format: 'raw' }, file, holds: 'zeros' },
   );
-  const name = { transferId: 1, epoch: 3 };
+  const name = { transferId: 1, epoch: 3, digestKey: DIGEST_KEY };
   const incoming: Partial<IncomingOptions> = { ...name, link: pair.target, onFailure: assert.fail };
   const receiver = new DiskReceiver(opened, 0, incoming as IncomingOptions);
   const socketPath = await startDiskServer(qmp, folder);

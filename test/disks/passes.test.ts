@@ -20,7 +20,7 @@ import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
 import type { DiskWishes, IncomingOptions } from '../../src/ports/hypervisor.ts';
 import { kill } from '../hypervisors/waiting.ts';
-import { type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { DIGEST_KEY, type Pair, pairUp } from '../transports/bulk-pair.ts';
 import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';
 
 /** Ends within a page. */
@@ -76,9 +76,12 @@ async function move(
     isOversized: false,
     record: null,
   };
-  const opened = await openTarget({ dataDir: folder, qemu: testQemu() }, target);
+  const opened = await openTarget(
+    { dataDir: folder, qemu: testQemu(), digestKey: DIGEST_KEY },
+    target,
+  );
   moves += 1;
-  const name = { transferId: moves, epoch: 3 };
+  const name = { transferId: moves, epoch: 3, digestKey: DIGEST_KEY };
   const incoming: Partial<IncomingOptions> = { ...name, link: pair.target, onFailure: assert.fail };
   const receiver = new DiskReceiver(opened, 0, incoming as IncomingOptions);
   const socketPath = await startDiskServer(qmp, folder);

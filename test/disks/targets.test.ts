@@ -59,7 +59,7 @@ function image(name = 'own.raw', content: Buffer = OLD): string {
 
 /** The VM ran here with this image, and went on elsewhere. */
 function left(file: string, epoch = 2, vm = 'vm1'): string {
-  const host = { dataDir: folder, qemu: DEFAULT_QEMU };
+  const host = { dataDir: folder, qemu: DEFAULT_QEMU, digestKey: null };
   new Departure(host, { vm, migrationId: 'm', epoch }, [copiedDisk({ file })]).note();
   return file;
 }

@@ -73,6 +73,7 @@ for (const afterMs of [0, 1, 5]) {
         {
           transferId: 1,
           epoch: 2,
+          digestKey: null,
           migrationId: 'm1',
           maxDowntimeMs: 300,
           profile: 'v3',

@@ -35,10 +35,17 @@ test('a link that is gone when the twin is ready leaves no thread and no socket 
       receiveBytes: receive('receiveBytes'),
     };
     const description = { memoryBytes: 2 ** 20 };
-    const incoming = { link, transferId: 7, epoch: 1, description };
+    const incoming = { link, transferId: 7, epoch: 1, digestKey: null, description };
     const options = incoming as unknown as IncomingOptions;
     assert.throws(
-      () => new QemuFeeder({ incoming: options, qemuPath, onEvent: () => {}, onLost: () => {} }),
+      () =>
+        new QemuFeeder({
+          incoming: options,
+          mayStage: true,
+          qemuPath,
+          onEvent: () => {},
+          onLost: () => {},
+        }),
       {
         code: 'ERR_DWCP_CLOSED',
       },
@@ -70,12 +77,14 @@ test('what QEMU says before its stream is known waits, and then goes in the form
       link,
       transferId: 7,
       epoch: 1,
+      digestKey: null,
       description: { memoryBytes: 2 ** 20 },
       onReturn,
     };
     const options = incoming as unknown as IncomingOptions;
     const feeder = new QemuFeeder({
       incoming: options,
+      mayStage: true,
       qemuPath,
       onEvent: () => {},
       onLost: () => {},
@@ -105,6 +114,7 @@ test('zeros count as work until QEMU has read them, though its socket has room f
       receiveBytes: () => ({ close: () => {} }),
     },
     transferId: 7,
+    digestKey: null,
     description: { memoryBytes: 4096 * 4096 },
     onReturn: (bytes: Uint8Array) => {
       for (const frame of frames.push(bytes)) {
@@ -112,7 +122,13 @@ test('zeros count as work until QEMU has read them, though its socket has room f
       }
     },
   } as unknown as IncomingOptions;
-  const feeder = new QemuFeeder({ incoming, qemuPath, onEvent: () => {}, onLost: () => {} });
+  const feeder = new QemuFeeder({
+    incoming,
+    mayStage: true,
+    qemuPath,
+    onEvent: () => {},
+    onLost: () => {},
+  });
   t.after(() => feeder.close());
   const [near] = await connected;
   t.after(() => near.destroy());

@@ -1,12 +1,13 @@
 /** Once `cont` is on its way only QEMU may fail a resume: an operator who hears of a failure wakes the source's copy. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';
 import { SimRegion } from '../../sim/hypervisor/memory.ts';
 import { resumeLeft } from '../../src/actors/migration/left-guest.ts';
 import { ArrivingMemory } from '../../src/hypervisors/qemu/direct/arriving.ts';
 import { QemuIncoming } from '../../src/hypervisors/qemu/incoming.ts';
 import type { QmpEvent } from '../../src/hypervisors/qemu/qmp.ts';
+import { createRegion } from '../../src/native.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { ByteReceiveEvent } from '../../src/ports/transport.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
@@ -14,6 +15,9 @@ import { promised } from '../../src/util/promised.ts';
 
 /** QEMU's "loaded" on the return path. */
 const SHUT = Uint8Array.of(0, 1, 0, 4, 0, 0, 0, 0);
+const ram = createRegion({ name: 'ram', sizeBytes: 4096 });
+after(() => ram.close());
+const RAM_FILE = { path: `/proc/self/fd/${ram.fd}`, sizeBytes: ram.sizeBytes };
 const lostLink = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link to a was lost');
 
 /** A twin that has loaded, and whose answer to `cont` the test gives. */
@@ -38,11 +42,12 @@ function loadedTwin(settle = (): void => {}) {
   };
   const failures: DwcpError[] = [];
   const incoming = new QemuIncoming({
-    waiting: { guest, qmp: { execute: () => {} }, ram: null },
+    waiting: { guest, qmp: { execute: () => {} }, ram: [RAM_FILE] },
     ram: { close: () => {} },
     options: {
       description: { launch: {} },
-      link: { receiveBytes },
+      digestKey: null,
+      link: { receiveBytes, receivePages: () => ({ close: () => {} }) },
       onFailure: (error: DwcpError) => failures.push(error),
     },
   } as never);

@@ -29,11 +29,12 @@ test('CRC32C gives the known answers, in both forms', () => {
 test('every kernel equals its scalar twin', () => {
   for (let i = 0; i < 200; i += 1) {
     const page = randomBytes(PAGE_BYTES);
-    const digest = pageKernels.digestPage(page, false);
-    assert.equal(digest, pageKernels.digestPage(page, true));
+    assert.equal(pageKernels.digestPage(page, false), pageKernels.digestPage(page, true));
+    const crc = pageKernels.crcOfPage(page, false);
+    assert.equal(crc, pageKernels.crcOfPage(page, true));
     for (const scalar of [false, true]) {
       const copy = Buffer.alloc(PAGE_BYTES);
-      assert.equal(pageKernels.copyPage(copy, page, scalar), digest);
+      assert.equal(pageKernels.copyPage(copy, page, scalar), crc);
       assert.ok(copy.equals(page));
     }
     const odd = randomBytes(1 + ((i * 97) % 20_000));
@@ -41,18 +42,18 @@ test('every kernel equals its scalar twin', () => {
   }
 });
 
-test('a page digest holds the CRC of each half, low word first', () => {
+test('an unkeyed digest holds the CRC of each half, low word first, as older releases expect', () => {
   const page = randomBytes(PAGE_BYTES);
   const low = pageKernels.crc32c(0, page.subarray(0, 2048), true);
   const high = pageKernels.crc32c(0, page.subarray(2048), true);
-  assert.equal(pageKernels.digestPage(page, false), BigInt(low) | (BigInt(high) << 32n));
+  assert.equal(pageKernels.digestPage(page, false, null), BigInt(low) | (BigInt(high) << 32n));
 });
 
-test('appending a digest equals the CRC over all the bytes', () => {
+test('appending the CRC of a page equals the CRC over all the bytes', () => {
   const head = randomBytes(77);
   const pages = [randomBytes(PAGE_BYTES), Buffer.alloc(PAGE_BYTES), randomBytes(PAGE_BYTES)];
   let crc = pageKernels.crc32c(0, head, true);
-  for (const page of pages) crc = pageKernels.appendPage(crc, pageKernels.digestPage(page, false));
+  for (const page of pages) crc = pageKernels.appendPage(crc, pageKernels.crcOfPage(page, false));
   assert.equal(crc, pageKernels.crc32c(0, Buffer.concat([head, ...pages]), true));
 });
 
@@ -88,7 +89,7 @@ test('a mapped region is the same memory as the region it was made from', () => 
   });
   fillRegion(region, 7, 4);
   assert.deepEqual(digestPages(twin, 0, 32), digestPages(region, 32, 32));
-  const zero = pageKernels.digestPage(Buffer.alloc(PAGE_BYTES), true);
+  const zero = pageKernels.crcOfPage(Buffer.alloc(PAGE_BYTES), true);
   const view = new DataView(digestPages(region, 0, 64).buffer);
   for (let page = 0; page < 64; page += 1) {
     assert.equal(view.getBigUint64(page * 8, true) === zero, page % 4 === 0, `page ${page}`);

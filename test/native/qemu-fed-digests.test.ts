@@ -1,24 +1,32 @@
-/** The digests by which a guest that moved within QEMU's stream is compared. A socket stands for QEMU. */
+/** What a waiting QEMU is fed, and the digests by which that is compared. A socket stands for QEMU. */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { mkdtempSync, rmSync, writeSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
+import fc from 'fast-check';
 import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
 import { createPageSet, createRegion, digestPages } from '../../src/native.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
+import type { BulkLink } from '../../src/ports/transport.ts';
 import { pagesTransferId, stagingBytes } from '../../src/protocols/qemu/staging.ts';
-import { pairUp } from '../transports/bulk-pair.ts';
+import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
+import { changed, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 
-const [FED, LATE] = [Buffer.alloc(4096, 'A'), Buffer.alloc(4096, 'B')];
-/** Frames of `native/qemu/control_stream.h`: a RAM block of one page, and the end of RAM. */
+const [FED, LATE] = [randomBytes(PAGE_BYTES), randomBytes(PAGE_BYTES)];
+/** A frame of `native/qemu/control_stream.h`: one RAM block of one page. */
 const LAYOUT = [1, 0, 0, 0, 18, ...[0, 0, 0, 2], ...[0, 0, 0, 1], 1, 65, 0, 0, 0, 0, 0, 0, 0x10, 0];
-const RAM_ENDED = [4, 0, 0, 0, 0];
 
-test('a page that lands in staging after QEMU has loaded does not change the digests', async (t) => {
+function ramEndsAt(sequence: number): Uint8Array {
+  return Uint8Array.of(...LAYOUT, 4, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, sequence);
+}
+
+/** A feeder for a guest of one page. `events` tells of `waits` whenever the feeder finds that pages are missing. */
+async function openFeeder(t: TestContext) {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-fed-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const qemuPath = join(folder, 'in');
@@ -28,42 +36,117 @@ test('a page that lands in staging after QEMU has loaded does not change the dig
 
   const pair = await pairUp({ streams: 1 });
   t.after(() => pair.close());
-  const link = {
-    receivePages: pair.target.receivePages.bind(pair.target),
-    receiveBytes: () => ({ close: () => {} }),
+  pair.source.setCodecPolicy({ kind: 'adaptive' });
+  const events = new EventEmitter();
+  const receivePages: BulkLink['receivePages'] = (options, listener) => {
+    const receiver = pair.target.receivePages(options, listener);
+    const hasLanded = (sequence: number) => {
+      const answer = receiver.hasLanded?.(sequence) ?? false;
+      if (!answer) events.emit('waits');
+      return answer;
+    };
+    return { ...receiver, hasLanded };
   };
-  const description = { memoryBytes: 4096 };
-  const incoming = { link, transferId: 7, epoch: 1, description, onReturn: () => {} };
+  const link = { receivePages, receiveBytes: () => ({ close: () => {} }) };
+  const name = { epoch: 1, digestKey: DIGEST_KEY };
+  const description = { memoryBytes: PAGE_BYTES };
+  const incoming = { ...name, link, transferId: 7, description, onReturn: () => {} };
   const feeder = new QemuFeeder({
     incoming: incoming as unknown as IncomingOptions,
+    mayStage: true,
     qemuPath,
     onEvent: (event) => assert.fail(JSON.stringify(event)),
     onLost: () => {},
   });
   t.after(() => feeder.close());
 
-  const region = createRegion({ name: 'source', sizeBytes: stagingBytes(4096) });
+  const region = createRegion({ name: 'source', sizeBytes: stagingBytes(PAGE_BYTES) });
   t.after(() => region.close());
-  const events = new EventEmitter();
-  const transfer = { transferId: pagesTransferId(7), epoch: 1, region };
-  const sender = pair.source.sendPages(transfer, (event) =>
-    event.type === 'failed' ? events.emit('error', event.error) : events.emit(event.type),
+  const sender = pair.source.sendPages(
+    { ...name, transferId: pagesTransferId(7), region },
+    (event) =>
+      event.type === 'failed' ? events.emit('error', event.error) : events.emit(event.type),
   );
   t.after(() => sender.close());
-  /** Answers the page's digest once the page is in staging. */
-  const land = async (content: Buffer): Promise<Uint8Array> => {
-    writeSync(region.fd, content, 0, 4096, 0);
-    const pages = createPageSet(stagingBytes(4096) / 4096);
+  const digestOf = (content: Buffer): Buffer => {
+    writeSync(region.fd, content, 0, PAGE_BYTES, 0);
+    return Buffer.from(digestPages(region, 0, 1, null, DIGEST_KEY));
+  };
+  /** Answers the sequence of the page's chunk, once the page is in staging. */
+  const land = async (content: Buffer): Promise<number> => {
+    writeSync(region.fd, content, 0, PAGE_BYTES, 0);
+    const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
     pages.add(0);
     sender.send(pages);
     await once(events, 'batchAcked');
-    return new Uint8Array(digestPages(region, 0, 1));
+    return sender.lastSequence?.() ?? assert.fail('no page waits');
   };
+  const sendStream = (bytes: Uint8Array): void => {
+    const source = connect(`${qemuPath}.c`).end(bytes);
+    t.after(() => source.destroy());
+  };
+  const fedDigest = () => feeder.fedDigests()?.(0, 1);
+  return { loaded, events, land, sendStream, digestOf, fedDigest };
+}
 
-  const ofFed = await land(FED);
-  const source = connect(`${qemuPath}.c`).end(Uint8Array.of(...LAYOUT, ...RAM_ENDED));
-  t.after(() => source.destroy());
+test('a page that lands in staging after QEMU has loaded does not change the digests', async (t) => {
+  const { loaded, land, sendStream, digestOf, fedDigest } = await openFeeder(t);
+  sendStream(ramEndsAt(await land(FED)));
   assert.ok((await loaded).includes(FED), 'QEMU got the page');
   await land(LATE);
-  assert.deepEqual(feeder.landedDigests(1)?.(0, 1), ofFed);
+  assert.deepEqual(fedDigest(), digestOf(FED));
 });
+
+test('devices that overtake the last version of a page wait for it, though it keeps the CRC', async (t) => {
+  await fc.assert(
+    fc.asyncProperty(hiddenChanges, async (change) => {
+      const { loaded, events, land, sendStream, digestOf, fedDigest } = await openFeeder(t);
+      const last = changed(FED, change);
+      sendStream(ramEndsAt((await land(FED)) + 1));
+      await Promise.race([once(events, 'waits'), loaded]);
+      await land(last);
+      assert.ok((await loaded).includes(last), 'QEMU got the last version');
+      assert.deepEqual(fedDigest(), digestOf(last));
+    }),
+    { numRuns: 5 },
+  );
+});
+
+/** QEMU's stream for RAM blocks of these sizes in pages. The last block's first page is sent once for each version. */
+function wholeStream(blockPages: readonly number[], versions: readonly Buffer[]): Buffer {
+  const word = (value: number) => Buffer.from(value.toString(16).padStart(16, '0'), 'hex');
+  const text = (name: string) => Buffer.from([name.length, ...Buffer.from(name)]);
+  const [section, endOfRecords] = [Buffer.of(0, 0, 0, 2), word(0x10)];
+  const footer = [endOfRecords, Buffer.of(0x7e), section];
+  const total = blockPages.reduce((sum, pages) => sum + pages * PAGE_BYTES, 0);
+  return Buffer.concat([
+    ...[Buffer.from('QEVM'), Buffer.of(0, 0, 0, 3)],
+    ...[Buffer.of(1), section, text('ram'), Buffer.of(0, 0, 0, 0, 0, 0, 0, 4), word(total + 4)],
+    ...blockPages.flatMap((pages, index) => [text(`block${index}`), word(pages * PAGE_BYTES)]),
+    ...[...footer, Buffer.of(3), section],
+    ...versions.flatMap((page) => [word(8), text(`block${blockPages.length - 1}`), page]),
+    ...footer,
+  ]);
+}
+
+test('a stream that passes through whole is digested on its way, and the RAM is found by its size', async (t) => {
+  const { loaded, sendStream, digestOf, fedDigest } = await openFeeder(t);
+  // Enough versions that some are cut in two by a read.
+  const stream = wholeStream([4, 1], [...Array<Buffer>(200).fill(LATE), FED]);
+  sendStream(stream);
+  assert.ok((await loaded).equals(stream));
+  assert.deepEqual(fedDigest(), digestOf(FED));
+});
+
+for (const [what, stream] of Object.entries({
+  'ends within its RAM': wholeStream([1], [FED]).subarray(0, -1),
+  'has two blocks of the size of the RAM': wholeStream([1, 1], [FED]),
+  'has more RAM than was announced': wholeStream([2 ** 20, 1], [FED]),
+})) {
+  test(`a stream that ${what} passes through, and gives no digests`, async (t) => {
+    const { loaded, sendStream, fedDigest } = await openFeeder(t);
+    sendStream(stream);
+    assert.ok((await loaded).equals(stream));
+    assert.equal(fedDigest(), undefined);
+  });
+}

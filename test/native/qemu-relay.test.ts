@@ -1,7 +1,7 @@
 /** The native ends of a QEMU's stream. The file is long because the source's output is the input of the target's tests. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, readSync, rmSync, writeSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -86,7 +86,7 @@ async function taken(stream: Uint8Array): Promise<Taken> {
     ({ type }) => {
       events.push(type);
       if (type === 'dirty' || type === 'ramEnded') source.takeDirty(pages);
-      if (type === 'ramEnded') source.release();
+      if (type === 'ramEnded') source.release(0);
       if (type === 'failed') ended();
     },
   );
@@ -126,7 +126,7 @@ async function fed(
   const failure = new Promise<never>((_, reject) => {
     failed = reject;
   });
-  const target = openQemuTarget({ staging, listenPath, qemuPath }, (event) => {
+  const target = openQemuTarget({ staging, listenPath, qemuPath, digestKey: null }, (event) => {
     if (event.type === 'failed') failed(new Error(event.message));
     if (event.type === 'ramEnded') target.feed(...chooseLast(), true);
   });
@@ -165,50 +165,6 @@ for (const name of ['q35-return-path.0', 'pc-virtio.0', 'q35-blocks.0']) {
     assert.deepEqual(digests[0], digests[1]);
   });
 }
-
-test('a QEMU gets its last pages once they landed, and then its devices', async () => {
-  const { control, shadow } = await taken(kept('q35-return-path.0'));
-  const undisturbed = await fed(control, shadow);
-  const staging = region();
-  const memory = Buffer.alloc(REGION_BYTES);
-  readSync(shadow.fd, memory, 0, REGION_BYTES, 0);
-  const half = REGION_BYTES / 2;
-  const landing = (async () => {
-    for (const from of [half, 0]) {
-      await delay(30);
-      writeSync(staging.fd, memory, from, half, from);
-    }
-  })();
-  assert.ok((await fed(control, staging)).equals(undisturbed));
-  await landing;
-});
-
-test('a page that came in its last version, then in another one, and late in its last again, goes as that', async () => {
-  const { control, shadow } = await taken(kept('q35-return-path.0'));
-  const before = digestPages(shadow, 0, PAGES);
-  const last = Buffer.alloc(4096);
-  let page = 0;
-  do {
-    page += 1;
-    readSync(shadow.fd, last, 0, 4096, page * 4096);
-  } while (last.every((byte) => byte === 0));
-  const rebuilt = await fed(control, shadow, () => {
-    writeSync(shadow.fd, Buffer.alloc(4096, 7), 0, 4096, page * 4096);
-    setTimeout(() => writeSync(shadow.fd, last, 0, 4096, page * 4096), 50);
-    return everything();
-  });
-  assert.deepEqual(digestPages((await taken(rebuilt)).shadow, 0, PAGES), before);
-});
-
-test('awaited pages that were missed among the last ones go once, however many sections those take', async () => {
-  const { control, shadow } = await taken(kept('q35-return-path.0'));
-  const { pages } = qemuRoundTrip(await fed(control, shadow), 65_536, 'main');
-  assert.ok(pages >= 48);
-  const rebuilt = await fed(control, shadow, () => [pageSet(), everything()[0]]);
-  assert.equal(qemuRoundTrip(rebuilt, 65_536, 'main').pages, pages);
-  const second = await taken(rebuilt);
-  assert.deepEqual(digestPages(second.shadow, 0, PAGES), digestPages(shadow, 0, PAGES));
-});
 
 test('a stream that is not understood passes through byte for byte', async () => {
   const stream = kept('q35-virtio-mem.0');
@@ -249,12 +205,16 @@ test('a control stream that makes no sense is refused before QEMU gets anything 
     frame(1, 0, 0, 0, 2, 0, 0, 0, 1, 1, 65, 0, 0, 0, 0, 0, 0, 0x10, 1),
   ];
   const onePage = frame(1, 0, 0, 0, 2, 0, 0, 0, 1, 1, 65, 0, 0, 0, 0, 0, 0, 0x10, 0);
-  const awaited = [
+  const badEnds = [
     [...onePage, ...frame(4, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0)],
     [...onePage, ...frame(4, 0, 0, 0, 0, 0)],
   ];
-  for (const bytes of [...hostile, ...awaited]) {
-    await assert.rejects(fed(Uint8Array.from(bytes), region()), /frame|layout|awaited/, `${bytes}`);
+  for (const bytes of [...hostile, ...badEnds]) {
+    await assert.rejects(
+      fed(Uint8Array.from(bytes), region()),
+      /frame|layout|end of RAM/,
+      `${bytes}`,
+    );
   }
 });
 
@@ -356,13 +316,16 @@ test('a target that failed with pages in its queue rests until it is closed', as
   const failure = new Promise<void>((resolve) => {
     failed = resolve;
   });
-  const target = openQemuTarget({ staging: region(), listenPath, qemuPath }, ({ type }) => {
-    if (type === 'pages') {
-      target.feed(...everything(), false);
-      source.write(Uint8Array.of(9, 0, 0, 0, 0));
-    }
-    if (type === 'failed') failed();
-  });
+  const target = openQemuTarget(
+    { staging: region(), listenPath, qemuPath, digestKey: null },
+    ({ type }) => {
+      if (type === 'pages') {
+        target.feed(...everything(), false);
+        source.write(Uint8Array.of(9, 0, 0, 0, 0));
+      }
+      if (type === 'failed') failed();
+    },
+  );
   const [qemu] = await connected;
   qemu.on('error', () => {}).pause();
   const source = connect(listenPath);
@@ -424,13 +387,13 @@ for (const when of ['before RAM has ended', 'when RAM has ended'] as const) {
     const replace = (): void => giveQemu(target, secondPath);
     const end = (): void => void carried.end(control.subarray(cut));
     const target = openQemuTarget(
-      { staging: shadow, listenPath, qemuPath: firstPath },
+      { staging: shadow, listenPath, qemuPath: firstPath, digestKey: null },
       ({ type }) => {
         events.push(type);
         if (type === 'pages') target.feed(pageSet(Array(500).keys()), pageSet(), false);
         if (type === 'fed') first.close();
         if (type === 'lost') {
-          assert.ok(target.fed(0, PAGES)?.every((byte) => byte === 0xff));
+          assert.equal(target.fed(1), null);
           target.feed(pageSet([1, 2, 3]), pageSet(), false);
           (isEarly ? replace : end)();
         }
@@ -465,7 +428,7 @@ test('a waiting QEMU that goes away when it may have its devices already is not 
     failed = resolve;
   });
   const target = openQemuTarget(
-    { staging: shadow, listenPath, qemuPath: firstPath },
+    { staging: shadow, listenPath, qemuPath: firstPath, digestKey: null },
     ({ type, message }) => {
       assert.notEqual(type, 'lost');
       if (type === 'ramEnded') first.close();

@@ -36,6 +36,8 @@ describe('disks that move along', () => {
           assert.deepEqual(moved(verify, order).verification, {
             comparedPages: ALL_PAGES,
             differentPages: 0,
+            isKeyed: true,
+            cutShortBy: null,
             complete: true,
             disks: [
               { name: 'vda', isEqual: true },

@@ -20,13 +20,12 @@ const BYTES_PER_SEC = 2 ** 24;
 const NOISE_BYTES = 3 * BYTES_PER_SEC;
 
 /**
- * `stages`: QEMU leaves the stop to dwcp, so that pages of private memory can be staged and compared afterwards.
  * `size`: without KVM, QEMU 7.2 loses writes from its own stream unless its RAM ends within a word of its dirty bitmap.
  */
 const RELEASES = [
-  { words: ['--suite', 'bookworm'], stages: false, size: '262152K' },
-  { words: [], stages: true, size: '256M' },
-  { words: ['--suite', 'sid'], stages: false, size: '256M' },
+  { words: ['--suite', 'bookworm'], size: '262152K' },
+  { words: [], size: '256M' },
+  { words: ['--suite', 'sid'], size: '256M' },
 ];
 const MEMORIES = [
   { memory: 'private', backend: 'memory-backend-ram', road: 'stream' },
@@ -39,7 +38,7 @@ const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin'
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 
-for (const { words, stages, size } of RELEASES) {
+for (const { words, size } of RELEASES) {
   const found = execFileSync('node', ['scripts/qemu.mjs', ...words], { encoding: 'utf8' });
   const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
   for (const { memory, backend, road } of MEMORIES) {
@@ -49,7 +48,7 @@ for (const { words, stages, size } of RELEASES) {
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
         assert.equal(receipt.memory, road, receipt.memoryReason ?? '');
-        assert.equal(receipt.verified, road === 'direct' || stages ? true : null);
+        assert.equal(receipt.verified, true);
         assert.ok(longestGapMs <= MAX_DOWNTIME_MS, stop);
       });
     }

@@ -8,7 +8,7 @@ import {
   type NativeRegion,
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
-import { type Pair, type PairOptions, pairUp, until } from '../transports/bulk-pair.ts';
+import { DIGEST_KEY, type Pair, type PairOptions, pairUp, until } from '../transports/bulk-pair.ts';
 import { PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
 
 const PAGE_BYTES = 4096;
@@ -34,13 +34,19 @@ export class DirectTransfer {
       fillRegion(this.to, 2, 0);
     }
     const name = { transferId: 42, epoch: 1, isDirect: true };
-    this.receiver = pair.target.receivePages({ ...name, region: this.to }, (event) => {
-      this.#failed(event.error);
-    });
-    this.sender = pair.source.sendPages({ ...name, region: this.from }, (event) => {
-      if (event.type === 'failed') this.#failed(event.error);
-      else this.#acked?.(event.counters);
-    });
+    this.receiver = pair.target.receivePages(
+      { ...name, digestKey: DIGEST_KEY, region: this.to },
+      (event) => {
+        this.#failed(event.error);
+      },
+    );
+    this.sender = pair.source.sendPages(
+      { ...name, digestKey: DIGEST_KEY, region: this.from },
+      (event) => {
+        if (event.type === 'failed') this.#failed(event.error);
+        else this.#acked?.(event.counters);
+      },
+    );
   }
 
   /** Sends everything, or the first pages. */
@@ -58,7 +64,8 @@ export class DirectTransfer {
   assertEqual(pages: number = this.from.sizeBytes / PAGE_BYTES): void {
     const source = Buffer.from(digestPages(this.from, 0, pages));
     assert.ok(source.equals(digestPages(this.to, 0, pages)), 'memory differs');
-    assert.ok(source.equals(this.receiver.digests(0, pages)), 'digests differ');
+    const keyed = Buffer.from(digestPages(this.from, 0, pages, null, DIGEST_KEY));
+    assert.ok(keyed.equals(this.receiver.digests(0, pages)), 'digests differ');
   }
 
   close(): void {

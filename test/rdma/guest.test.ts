@@ -13,7 +13,7 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import type { Completion } from '../../src/util/errors.ts';
-import { MIB, pairUp, until } from '../transports/bulk-pair.ts';
+import { DIGEST_KEY, MIB, pairUp, until } from '../transports/bulk-pair.ts';
 import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
 
 const timeout = 200_000;
@@ -51,7 +51,14 @@ test('a guest that writes is moved from region to region, and runs on once no ca
       dirtyBytesPerSec: 256 * 1024,
     }).open({ dataDir });
     const onFailure = (error: Error): void => assert.fail(error);
-    const name = { transferId: 7, epoch: 2, migrationId: 'm1', onWritten: () => {}, onFailure };
+    const name = {
+      transferId: 7,
+      epoch: 2,
+      digestKey: DIGEST_KEY,
+      migrationId: 'm1',
+      onWritten: () => {},
+      onFailure,
+    };
     const { description } = guest;
     const incoming = await ask<IncomingGuest>((done) => {
       const options = { ...name, link: pair.target, description, onReturn: () => {} };

@@ -190,7 +190,7 @@ describe('bulk streams', () => {
       const sender = sending.sendPages({ ...name, region: new SimRegion(source) }, (event) => {
         assert.equal(event.type, 'batchAcked');
         acked += 1;
-        assert.deepEqual(receiver.digests(0, 200), source.digests(0, 200));
+        assert.deepEqual(receiver.digests(0, 200), source.digests(0, 200, null));
       });
       const all = new SimPageSet(200);
       all.addAll();

@@ -25,7 +25,7 @@ const SIM_MEMORY: Pick<Ground, 'region' | 'pageSet' | 'digests'> = {
     return new SimRegion(memory);
   },
   pageSet: (count) => new SimPageSet(count),
-  digests: (region, count) => (region as SimRegion).memory.digests(0, count),
+  digests: (region, count) => (region as SimRegion).memory.digests(0, count, null),
 };
 
 /** Simulated time goes on for as long as a test waits. */

@@ -12,7 +12,7 @@ import {
 } from '../../src/native.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
-import { assertEqualMemory, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
+import { assertEqualMemory, DIGEST_KEY, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
 const POLICIES: readonly CodecPolicy[] = [
@@ -244,7 +244,7 @@ class World {
   ) {
     this.pair = pair;
     pair.source.setCodecPolicy(policy);
-    const name = { transferId: 9, epoch: 1 };
+    const name = { transferId: 9, epoch: 1, digestKey: DIGEST_KEY };
     let settle = { done: (_: PageSendCounters) => {}, fail: (_: Error) => {} };
     this.#receiver = pair.target.receivePages({ ...name, region: this.#to }, ({ error }) =>
       settle.fail(error),
@@ -275,7 +275,8 @@ class World {
     const counters = await this.#send(pages);
     const expected = Buffer.from(digestPages(this.#from, 0, 2048));
     assert.ok(expected.equals(digestPages(this.#to, 0, 2048)), 'memory differs');
-    assert.ok(expected.equals(this.#receiver.digests(0, 2048)), 'digests differ');
+    const keyed = Buffer.from(digestPages(this.#from, 0, 2048, null, DIGEST_KEY));
+    assert.ok(keyed.equals(this.#receiver.digests(0, 2048)), 'digests differ');
     return counters;
   }
 

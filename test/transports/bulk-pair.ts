@@ -23,6 +23,7 @@ import type { DwcpError } from '../../src/util/errors.ts';
 
 export const MIB: number = 2 ** 20;
 const PAGE_BYTES = 4096;
+export const DIGEST_KEY = '000102030405060708090a0b0c0d0e0f';
 
 /** Where the two hosts live: what their memory is, and which time counts. */
 export interface Ground {

@@ -40,7 +40,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 3, 2);
   const fd = openSync(path, 'r+');
-  const to = new DiskImage(sizeBytes, fd).landing();
+  const to = new DiskImage(sizeBytes, null, fd).landing();
   const failures: DwcpError[] = [];
   const receiver = pair.target.receivePages({ ...NAME, region: to }, (e) => failures.push(e.error));
   let isAcked = false;
@@ -54,7 +54,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   assert.deepEqual(failures, []);
   const sent = Buffer.from(digestPages(from, 0, PAGES));
   assert.ok(sent.equals(receiver.digests(0, PAGES)), 'what landed is what was sent');
-  const image = new DiskImage(sizeBytes, fd);
+  const image = new DiskImage(sizeBytes, null, fd);
   await image.scan(0, PAGES);
   const found = image.digests(0, PAGES - 1);
   assert.ok(sent.subarray(0, (PAGES - 1) * 8).equals(found), 'the file holds what landed');
@@ -68,7 +68,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
 
 test('a full disk fails the transfer, and nothing of it is acknowledged', async () => {
   const fd = openSync('/dev/full', 'r+');
-  const image = new DiskImage(4 * MIB, fd);
+  const image = new DiskImage(4 * MIB, null, fd);
   const to = image.landing();
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 4, 0);
@@ -94,7 +94,7 @@ test('nothing lands in an image that was closed, though its transfer is still op
   const path = join(folder, 'closed');
   writeFileSync(path, '');
   const fd = openSync(path, 'r+');
-  const image = new DiskImage(4 * MIB, fd);
+  const image = new DiskImage(4 * MIB, null, fd);
   closeSync(fd);
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 5, 0);

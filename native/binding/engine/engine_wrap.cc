@@ -14,7 +14,7 @@
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
 #include "binding/disk_binding.h"
-#include "binding/memory/digest_buffer.h"
+#include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "disk/link_contents.h"
@@ -136,6 +136,8 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
+                      InstanceMethod<&EngineWrap::LastSequence>("lastSequence"),
+                      InstanceMethod<&EngineWrap::HasLanded>("hasLanded"),
                       InstanceMethod<&EngineWrap::Digests>("digests"),
                       InstanceMethod<&EngineWrap::TakeLanded>("takeLanded"),
                       InstanceMethod<&EngineWrap::CloseTransfer>("closeTransfer"),
@@ -423,12 +425,13 @@ void EngineWrap::CloseLink(const Napi::CallbackInfo& info) {
 
 Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
   std::shared_ptr<Region> region = RegionWrap::From(info[3]).region();
+  PageDigester digester = DigesterOf(info[6]);
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return HandleOrErrno(info.Env(), -EBADF);
   const int handle = engine_->NextHandle();
   auto sender = std::make_unique<PageSender>(link, handle, Name(info, 1), link->window_bytes(),
-                                             std::move(region));
+                                             std::move(region), std::move(digester));
   const std::string profile = info[4].As<Napi::String>();
   if (profile == "v1") {
     sender->UsePolicy({CodecPolicy::Kind::kFixed, {Codec::kZstd, 3}, 0});
@@ -441,12 +444,13 @@ Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
 
 Napi::Value EngineWrap::ReceivePages(const Napi::CallbackInfo& info) {
   std::shared_ptr<Region> region = RegionWrap::From(info[3]).pages();
+  PageDigester digester = DigesterOf(info[5]);
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return HandleOrErrno(info.Env(), -EBADF);
   const int handle = engine_->NextHandle();
   auto receiver = std::make_unique<PageReceiver>(link, handle, Name(info, 1), link->window_bytes(),
-                                                 std::move(region));
+                                                 std::move(region), std::move(digester));
   if (info[4].As<Napi::Boolean>()) receiver->TakeWrites();
   const bool added = link->AddReceiver(std::move(receiver));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
@@ -536,13 +540,34 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
   return out;
 }
 
+// Null while pages wait to be put into chunks, and once the transfer is closed.
+Napi::Value EngineWrap::LastSequence(const Napi::CallbackInfo& info) {
+  Engine::Look look(engine_.get());
+  const auto* sender = dynamic_cast<PageSender*>(engine_->sender(Int(info, 0)));
+  const auto seq = sender == nullptr ? std::nullopt : sender->LastSequence();
+  return seq ? Napi::Number::New(info.Env(), static_cast<double>(*seq)) : info.Env().Null();
+}
+
+// (transfer, sequence) -> null once the transfer is closed
+Napi::Value EngineWrap::HasLanded(const Napi::CallbackInfo& info) {
+  Engine::Look look(engine_.get());
+  const auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
+  if (receiver == nullptr) return info.Env().Null();
+  return Napi::Boolean::New(info.Env(), receiver->HasLanded(Wide(info, 1)));
+}
+
 Napi::Value EngineWrap::Digests(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
   if (receiver == nullptr) return info.Env().Null();
   const PageDigests& all = receiver->digests();
-  return DigestBuffer(info.Env(), all.size(), Wide(info, 1), Wide(info, 2),
-                      [&all](auto... range) { all.Copy(range...); });
+  const uint64_t first = Wide(info, 1), count = Wide(info, 2);
+  if (first > all.size() || count > all.size() - first) {
+    throw Napi::RangeError::New(info.Env(), "pages outside of the region");
+  }
+  auto out = Napi::Buffer<PageDigest>::New(info.Env(), count);
+  all.Copy(first, count, out.Data());
+  return out;
 }
 
 // (transfer, into: PageSet) -> whether the transfer is open

@@ -3,6 +3,7 @@
 #include <cstring>
 #include <string>
 
+#include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/memory/tracker_wrap.h"
@@ -81,7 +82,7 @@ void AddFileHoles(const Napi::CallbackInfo& info) {
   });
 }
 
-// digestPages(region, firstPage, pageCount, holes or null)
+// digestPages(region, firstPage, pageCount, holes or null, key or null)
 Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
   const PageRange range(info, *region);
@@ -92,24 +93,25 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   if (holes != nullptr && holes->page_count() != region->page_count()) {
     throw Napi::RangeError::New(info.Env(), "holes of another region");
   }
-  alignas(64) static constexpr uint8_t kZeros[kPageBytes] = {};
-  const PageDigest of_zeros = DigestPage(kZeros);
+  const PageDigester digester = DigesterOf(info[4]);
   for (size_t i = 0; i < count; i++) {
     const bool is_hole = holes != nullptr && holes->Has(first + i);
-    const PageDigest digest = is_hole ? of_zeros : DigestPage(region->page(first + i));
+    const PageDigest digest =
+        is_hole ? digester.of_zeros() : digester.Digest(region->page(first + i));
     std::memcpy(digests.Data() + i * sizeof digest, &digest, sizeof digest);
   }
   return digests;
 }
 
-// digestProcessPages(pid, address, pageCount)
+// digestProcessPages(pid, address, pageCount, key or null)
 Napi::Value DigestPagesOfProcess(const Napi::CallbackInfo& info) {
   bool lossless = false;
   const pid_t pid = info[0].As<Napi::Number>();
   const uint64_t address = info[1].As<Napi::BigInt>().Uint64Value(&lossless);
   const uint32_t count = info[2].As<Napi::Number>();
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    const std::vector<PageDigest> digests = DigestProcessPages(pid, address, count);
+    const std::vector<PageDigest> digests =
+        DigestProcessPages(DigesterOf(info[3]), pid, address, count);
     return Napi::Buffer<PageDigest>::Copy(info.Env(), digests.data(), digests.size());
   });
 }
@@ -230,13 +232,22 @@ Napi::Value KernelCrc32c(const Napi::CallbackInfo& info) {
   return Napi::Number::New(info.Env(), run(crc, bytes.Data(), bytes.ByteLength()));
 }
 
+// digestPage(page, scalar, key): without the last argument, under one random key for this process.
 Napi::Value KernelDigestPage(const Napi::CallbackInfo& info) {
-  const auto run = WantsScalar(info[1]) ? scalar::DigestPage : DigestPage;
+  static const PageDigester kOwn = PageDigester::Random();
+  const PageDigester digester = info[2].IsUndefined() ? kOwn : DigesterOf(info[2]);
+  const uint8_t* page = PageArgument(info, 0).Data();
+  return Napi::BigInt::New(
+      info.Env(), WantsScalar(info[1]) ? digester.DigestScalar(page) : digester.Digest(page));
+}
+
+Napi::Value KernelCrcOfPage(const Napi::CallbackInfo& info) {
+  const auto run = WantsScalar(info[1]) ? scalar::CrcOfPage : CrcOfPage;
   return Napi::BigInt::New(info.Env(), run(PageArgument(info, 0).Data()));
 }
 
 Napi::Value KernelCopyPage(const Napi::CallbackInfo& info) {
-  const auto run = WantsScalar(info[2]) ? scalar::CopyPageWithDigest : CopyPageWithDigest;
+  const auto run = WantsScalar(info[2]) ? scalar::CopyPageWithCrc : CopyPageWithCrc;
   return Napi::BigInt::New(info.Env(),
                            run(PageArgument(info, 0).Data(), PageArgument(info, 1).Data()));
 }
@@ -248,9 +259,9 @@ Napi::Value KernelIsZeroPage(const Napi::CallbackInfo& info) {
 
 Napi::Value KernelAppendPage(const Napi::CallbackInfo& info) {
   bool lossless = false;
-  const uint64_t digest = info[1].As<Napi::BigInt>().Uint64Value(&lossless);
+  const PageCrc page_crc = info[1].As<Napi::BigInt>().Uint64Value(&lossless);
   return Napi::Number::New(info.Env(),
-                           Crc32cAppendPage(info[0].As<Napi::Number>().Uint32Value(), digest));
+                           Crc32cAppendPage(info[0].As<Napi::Number>().Uint32Value(), page_crc));
 }
 
 }  // namespace
@@ -275,6 +286,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   kernels.Set("name", Napi::String::New(env, KernelName()));
   kernels.Set("crc32c", Napi::Function::New<KernelCrc32c>(env));
   kernels.Set("digestPage", Napi::Function::New<KernelDigestPage>(env));
+  kernels.Set("crcOfPage", Napi::Function::New<KernelCrcOfPage>(env));
   kernels.Set("copyPage", Napi::Function::New<KernelCopyPage>(env));
   kernels.Set("isZeroPage", Napi::Function::New<KernelIsZeroPage>(env));
   kernels.Set("appendPage", Napi::Function::New<KernelAppendPage>(env));

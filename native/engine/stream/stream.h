@@ -106,8 +106,8 @@ class Stream final : public Pollable {
   bool OnHeardFrame();
   bool OnContentFrame();
   bool IsPlainChunk(Buffer* buffer) const;
-  bool CheckChunk(Buffer* buffer, PageDigest* digests) const;
-  bool OpenChunk(Buffer* buffer, PageDigest* digests);
+  bool CheckChunk(Buffer* buffer) const;
+  bool OpenChunk(Buffer* buffer);
   bool OnChunk();
   bool Refuse(const char* what);
   bool Forged();

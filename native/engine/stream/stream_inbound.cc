@@ -35,32 +35,17 @@ bool Stream::IsPlainChunk(Buffer* buffer) const {
   return frame_.type == FrameType::kChunkPages && IsPlain(frame_, buffer->map());
 }
 
-// Outside. The digests are those of the pages of a plain chunk.
-bool Stream::CheckChunk(Buffer* buffer, PageDigest* digests) const {
+// Outside.
+bool Stream::CheckChunk(Buffer* buffer) const {
   const uint32_t start = Crc32c(HeaderCrc(header_), buffer->map(), frame_.map_entries * size_t{8});
-  if (!IsPlainChunk(buffer)) {
-    return Crc32c(start, buffer->payload, frame_.encoded_bytes) == frame_.tag;
-  }
-  uint32_t pages_crc = start;
-  const size_t pages = frame_.encoded_bytes / kPageBytes;
-  for (size_t i = 0; i < pages; i++) {
-    digests[i] = DigestPage(buffer->payload + i * kPageBytes);
-    pages_crc = Crc32cAppendPage(pages_crc, digests[i]);
-  }
-  return pages_crc == frame_.tag;
+  return Crc32c(start, buffer->payload, frame_.encoded_bytes) == frame_.tag;
 }
 
 // The same for one that is sealed.
-bool Stream::OpenChunk(Buffer* buffer, PageDigest* digests) {
+bool Stream::OpenChunk(Buffer* buffer) {
   const SealPart body[2] = {{buffer->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
                             {buffer->payload, frame_.encoded_bytes}};
-  if (!keys_->opener.Open(buffer->nonce, {header_, kHeaderBytes}, body, 2, buffer->seal_tag)) {
-    return false;
-  }
-  if (!IsPlainChunk(buffer)) return true;
-  const size_t pages = frame_.encoded_bytes / kPageBytes;
-  for (size_t i = 0; i < pages; i++) digests[i] = DigestPage(buffer->payload + i * kPageBytes);
-  return true;
+  return keys_->opener.Open(buffer->nonce, {header_, kHeaderBytes}, body, 2, buffer->seal_tag);
 }
 
 bool Stream::OnRefusedFrame() {
@@ -98,11 +83,10 @@ bool Stream::OnChunk() {
   Buffer* buffer = rx_;
   rx_ = nullptr;
   LinkCounters& counters = link_->counters();
-  PageDigest* digests = loop()->digests();
   const bool sealed = frame_.sealed();
   const bool holds = [&] {
     Engine::Outside outside(engine_);
-    return sealed ? OpenChunk(buffer, digests) : CheckChunk(buffer, digests);
+    return sealed ? OpenChunk(buffer) : CheckChunk(buffer);
   }();
   BufferPool& pool = link_->pool();
   if (!holds) {
@@ -133,7 +117,7 @@ bool Stream::OnChunk() {
     pool.Give(buffer);
     return Replayed();
   }
-  Landing landing{digests, nullptr, &loop()->decoder()};
+  Landing landing{nullptr, &loop()->decoder()};
   if (frame_.type == FrameType::kChunkPages && !IsPlainChunk(buffer)) {
     {
       Engine::Outside outside(engine_);

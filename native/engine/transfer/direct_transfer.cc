@@ -65,7 +65,7 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
       if (zero) {
         built.zero++;
       } else {
-        const PageDigest digest = DigestPage(region_->page(page));
+        const PageDigest digest = digester_.Digest(region_->page(page));
         std::memcpy(buffer->payload + built.whole * kDirectRecordBytes, &digest, sizeof digest);
         built.whole++;
       }
@@ -96,7 +96,7 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
   DWCP_CHECK(header.type == FrameType::kChunkDirect, "only a doorbell is turned into a copy");
-  PageDigest* digests = stream->loop()->digests();
+  PageCrc* page_crcs = stream->loop()->page_crcs();
   batches_.DirectEnded();
   buffer->direct.reset();
   link_->counters().region_copied_bytes += header.raw_bytes;
@@ -109,14 +109,14 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
       if (entry.zero()) continue;
       for (uint64_t page = entry.first_page; page < entry.first_page + uint64_t{entry.count()};
            page++, copied++) {
-        digests[copied] =
-            CopyPageWithDigest(buffer->payload + copied * kPageBytes, region_->page(page));
+        page_crcs[copied] =
+            CopyPageWithCrc(buffer->payload + copied * kPageBytes, region_->page(page));
       }
     }
   }
   // The sizes change under the lock: a late acknowledgement of this chunk reads them.
   buffer->payload_bytes = header.raw_bytes;
-  Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, digests, nullptr);
+  Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs, nullptr);
 }
 
 // Registering memory that nobody touched yet brings all of it in, which takes its time.
@@ -187,11 +187,12 @@ uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
   for (uint64_t page = first; page < end; page++) {
     PageDigest told;
     std::memcpy(&told, records + (page - first) * kDirectRecordBytes, sizeof told);
-    const PageDigest found = DigestPage(region_->page(page));
+    const PageDigest found = digester_.Digest(region_->page(page));
     digests_.Set(page, found);
-    if (found == told && core_.AdmitPage(page, seq)) {
+    if (found == told && Admit(page, seq)) {
       admitted++;
     } else {
+      owed_.Refused(page, seq);
       missing->push_back(static_cast<uint32_t>(page));
     }
   }

@@ -40,45 +40,59 @@ std::mutex& PageReceiver::StripeOfRun(uint64_t first, uint64_t end) {
   return StripeOf(first);
 }
 
+bool PageReceiver::Admit(uint64_t page, uint64_t seq) {
+  if (!core_.AdmitPage(page, seq)) return false;
+  owed_.Landed(page, seq);
+  return true;
+}
+
 uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero,
-                               const uint8_t* source, const PageDigest* digests) {
-  static const PageDigest zero_digest = [] {
-    alignas(64) const uint8_t zeros[kPageBytes] = {};
-    return DigestPage(zeros);
-  }();
+                               const uint8_t* source) {
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   for (uint64_t page = first; page < end; page++) {
-    if (!core_.AdmitPage(page, seq)) continue;
+    if (!Admit(page, seq)) continue;
     admitted++;
     if (zero) {
       region_->Clear(page);
-      digests_.Set(page, zero_digest);
+      digests_.Set(page, digester_.of_zeros());
       continue;
     }
     const uint8_t* bytes = source + (page - first) * kPageBytes;
-    digests_.Set(page, digests != nullptr ? digests[page - first] : DigestPage(bytes));
+    digests_.Set(page, digester_.Digest(bytes));
     region_->Write(page, bytes);
-    if (link_->source() != nullptr) link_->source()->Landed(bytes, digests_[page]);
   }
   return admitted;
 }
 
+PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built,
+                                             PageDigest digest) {
+  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
+  if (built == nullptr) {
+    owed_.Refused(page, seq);
+    return Landed::kMissing;
+  }
+  Admit(page, seq);
+  region_->Write(page, built);
+  digests_.Set(page, digest);
+  return Landed::kHere;
+}
+
 // The base is the landed page, still in the region. The result is built aside and checked, so
 // that nothing but the page that the sender has is ever written.
+//
+// A sender bases a delta on the last acknowledged version, and that version is here unless it was
+// refused. This rule alone protects an unkeyed transfer, whose digests prove nothing.
 PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta,
                                              uint8_t* built) {
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
-  if (digests_[page] != delta.base) return Landed::kMissing;
-  region_->Read(page, built);
-  if (DigestPage(built) != delta.base) return Landed::kMissing;
-  ApplyDelta(built, delta.runs, delta.bytes);
-  if (DigestPage(built) != delta.result) return Landed::kMissing;
-  core_.AdmitPage(page, seq);
-  region_->Write(page, built);
-  digests_.Set(page, delta.result);
-  return Landed::kHere;
+  bool is_built = !owed_.Has(page) && digests_[page] == delta.base;
+  if (is_built) {
+    region_->Read(page, built);
+    ApplyDelta(built, delta.runs, delta.bytes);
+    is_built = digester_.Digest(built) == delta.result;
+  }
+  return LandBuilt(seq, page, is_built ? built : nullptr, delta.result);
 }
 
 PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const uint8_t* record,
@@ -86,33 +100,24 @@ PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const 
   ContentHash hash;
   std::memcpy(hash.data(), record, hash.size());
   const bool has = link_->source() != nullptr && link_->source()->Read(hash, built);
+  const PageDigest digest = has ? digester_.Digest(built) : kNeverLanded;
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
-  if (!has) return Landed::kMissing;
-  core_.AdmitPage(page, seq);
-  region_->Write(page, built);
-  digests_.Set(page, DigestPage(built));
-  return Landed::kHere;
+  return LandBuilt(seq, page, has ? built : nullptr, digest);
 }
 
 // The other page is read as it stands, whatever is on its way to it, and checked to be the one
-// that was meant.
+// that was meant. A CRC cannot show that, so an unkeyed transfer refuses every copy.
 PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy,
                                             uint8_t* built) {
-  bool has = copy.page < region_->page_count();
+  bool has = digester_.keyed() && copy.page < region_->page_count();
   if (has) {
     std::lock_guard<std::mutex> lock(StripeOf(copy.page));
     has = digests_[copy.page] == copy.digest;
     if (has) region_->Read(copy.page, built);
   }
-  has = has && DigestPage(built) == copy.digest;
+  has = has && digester_.Digest(built) == copy.digest;
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
-  if (!has) return Landed::kMissing;
-  core_.AdmitPage(page, seq);
-  region_->Write(page, built);
-  digests_.Set(page, copy.digest);
-  return Landed::kHere;
+  return LandBuilt(seq, page, has ? built : nullptr, copy.digest);
 }
 
 bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) {
@@ -131,7 +136,6 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
     const uint8_t* source = is_plain ? buffer->payload : landing.records;
     const uint8_t* const source_end =
         source + (is_direct ? header.encoded_bytes : header.raw_bytes);
-    const PageDigest* digests = is_plain ? landing.digests : nullptr;
     for (uint32_t i = 0; i < header.map_entries; i++) {
       const MapEntry entry = buffer->map()[i];
       const uint64_t end = entry.first_page + uint64_t{entry.count()};
@@ -167,11 +171,8 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
         }
         DWCP_CHECK(entry.zero() || source + (next - first) * kPageBytes <= source_end,
                    "pages come from within their chunk");
-        admitted += LandRun(header.seq, first, next, entry.zero(), source, digests);
-        if (!entry.zero()) {
-          source += (next - first) * kPageBytes;
-          if (digests != nullptr) digests += next - first;
-        }
+        admitted += LandRun(header.seq, first, next, entry.zero(), source);
+        if (!entry.zero()) source += (next - first) * kPageBytes;
         first = next;
       }
     }

@@ -26,9 +26,10 @@ constexpr uint8_t kRandomChunks = 4;
 }  // namespace
 
 PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
-                       std::shared_ptr<Region> region)
+                       std::shared_ptr<Region> region, PageDigester digester)
     : Sender(link, handle, name, window_bytes),
       region_(std::move(region)),
+      digester_(std::move(digester)),
       batches_(region_->page_count()) {}
 
 bool PageSender::Send(const PageSet& pages) {
@@ -43,6 +44,11 @@ bool PageSender::Send(const PageSet& pages) {
   Advanced();
   link_->Kick();
   return true;
+}
+
+std::optional<uint64_t> PageSender::LastSequence() const {
+  if (!batches_.all_in_chunks()) return std::nullopt;
+  return core_.next() - 1;
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {
@@ -98,7 +104,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   // More than one chunk may be admissible: another thread may build the next meanwhile.
   link_->KickOne();
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
-  PageDigest* digests = stream->loop()->digests();
+  PageCrc* page_crcs = stream->loop()->page_crcs();
   DWCP_CHECK(chunk_bytes <= buffer->capacity, "staging holds the pages of a chunk");
   EncodedPages built;
   uint64_t page = share.first;
@@ -118,7 +124,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
         unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
-        digests[built.whole++] = CopyPageWithDigest(copy, region_->page(page));
+        page_crcs[built.whole++] = CopyPageWithCrc(copy, region_->page(page));
         if (sent) sent->Note(page, copy);
         map.Add(page, false);
       }
@@ -126,7 +132,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     }
     buffer->payload_bytes = buffer->raw_bytes = built.whole * kPageBytes;
     buffer->page_count = built.pages() + unchanged;
-    Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, digests, link_->keys());
+    Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, page_crcs, link_->keys());
   }
   core_.Built(seq, buffer->frame_bytes());
   link_->counters().region_copied_bytes += buffer->raw_bytes;
@@ -167,10 +173,11 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   CodecChooser& chooser = this->chooser();
   // The size is read once, because the link may be tuned while this chunk is built.
   const uint32_t chunk_bytes = NextChunkBytes();
-  const uint64_t baseline_bytes = chooser.policy().baseline_bytes;
+  // An unkeyed receiver would check deltas and copies by CRC, so it gets none.
+  const uint64_t baseline_bytes = digester_.keyed() ? chooser.policy().baseline_bytes : 0;
   if (baseline_bytes == 0) baselines_.reset();
   if (baseline_bytes > 0 && baselines_ == nullptr) {
-    baselines_ = std::make_shared<Baselines>(region_, baseline_bytes);
+    baselines_ = std::make_shared<Baselines>(region_, baseline_bytes, digester_);
     region_->SetKeeper(baselines_);
   }
   const std::shared_ptr<Baselines> baselines = baselines_;

@@ -90,7 +90,7 @@ void Sender::Drop() {
 }
 
 void Sender::Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries,
-                  uint32_t flags, const PageDigest* digests,
+                  uint32_t flags, const PageCrc* page_crcs,
                   const std::shared_ptr<LinkKeys>& keys) const {
   DWCP_CHECK(map_entries <= kMapEntriesMax && buffer->payload_bytes <= buffer->capacity,
              "a chunk fits its buffer");
@@ -112,11 +112,11 @@ void Sender::Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_ent
   }
   uint32_t crc = HeaderCrc(buffer->header());
   crc = Crc32c(crc, buffer->map(), map_entries * 8);
-  if (digests == nullptr) {
+  if (page_crcs == nullptr) {
     crc = Crc32c(crc, buffer->payload, buffer->payload_bytes);
   } else {
     const size_t pages = buffer->payload_bytes / kPageBytes;
-    for (size_t i = 0; i < pages; i++) crc = Crc32cAppendPage(crc, digests[i]);
+    for (size_t i = 0; i < pages; i++) crc = Crc32cAppendPage(crc, page_crcs[i]);
   }
   PatchTag(buffer->header(), crc);
 }

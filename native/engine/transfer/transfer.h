@@ -4,6 +4,7 @@
 #include <deque>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,6 +12,7 @@
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
 #include "core/link_core.h"
+#include "core/owed_pages.h"
 #include "core/page_batches.h"
 #include "core/refusal_log.h"
 #include "crypto/link_keys.h"
@@ -38,9 +40,8 @@ struct ReceiveCounters {
   uint64_t refused_pages = 0;
 };
 
-// A verified chunk as it is landed: the digests of its pages where it is plain, else its records.
+// A verified chunk as it is landed. A plain chunk has no records.
 struct Landing {
-  const PageDigest* digests = nullptr;
   const uint8_t* records = nullptr;
   PageDecoder* decoder = nullptr;
 };
@@ -100,10 +101,10 @@ class Sender {
   bool HasRoom() const;
   // From here on the buffer is chunk `seq`, kept until acknowledged.
   void Keep(uint64_t seq, Buffer* buffer);
-  // Header, map and tag around the payload from Build. `digests` are the page digests of a plain
-  // chunk, or null.
+  // Header, map and tag around the payload from Build. `page_crcs` are those of a plain chunk's
+  // pages, or null.
   void Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries, uint32_t flags,
-            const PageDigest* digests, const std::shared_ptr<LinkKeys>& keys) const;
+            const PageCrc* page_crcs, const std::shared_ptr<LinkKeys>& keys) const;
 
   Link* link_;
   int handle_;
@@ -121,7 +122,7 @@ class Sender {
 class PageSender final : public Sender {
  public:
   PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
-             std::shared_ptr<Region> region);
+             std::shared_ptr<Region> region, PageDigester digester);
   // From the first chunk on: its own policy instead of the link's, and no known contents.
   void UsePolicy(const CodecPolicy& policy);
   // Lets a card read the pages in place. The call must precede the first write protection,
@@ -129,6 +130,8 @@ class PageSender final : public Sender {
   void Pin();
   // False when too many batches wait.
   bool Send(const PageSet& pages);
+  // The sequence up to which chunks name every page that was queued. Empty while some wait.
+  std::optional<uint64_t> LastSequence() const;
   void Fail(const std::string& code, const std::string& message) override;
   SendCounters counters() const override;
   uint64_t page_count() const { return region_->page_count(); }
@@ -157,6 +160,7 @@ class PageSender final : public Sender {
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
+  const PageDigester digester_;
   uint64_t content_since_us_ = 0;  // asked for the first time
   bool content_settled_ = false;
   PageBatches batches_;
@@ -221,10 +225,12 @@ class Receiver {
 class PageReceiver final : public Receiver {
  public:
   PageReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes,
-               std::shared_ptr<Region> region)
+               std::shared_ptr<Region> region, PageDigester digester)
       : Receiver(link, handle, name, window_bytes, region->page_count()),
         region_(std::move(region)),
+        digester_(std::move(digester)),
         digests_(region_->page_count()),
+        owed_(region_->page_count()),
         news_(region_->page_count()) {}
   bool takes_pages() const override { return true; }
   // Cards may write pages into their places, where the link and the device allow it.
@@ -238,6 +244,8 @@ class PageReceiver final : public Receiver {
   const PageDigests& digests() const { return digests_; }
   // Adds to `pages` those that came since the last time, be it that an older version did.
   void TakeLanded(PageSet* pages);
+  // Every chunk up to `seq` has landed, and every refused page has come again.
+  bool HasLanded(uint64_t seq) const { return core_.cumulative() >= seq && owed_.empty(); }
 
  private:
   // Chunks land on several threads. A thread holds a page's stripe from the version check to the
@@ -246,20 +254,25 @@ class PageReceiver final : public Receiver {
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
+  // Under the page's stripe. False for a stale version; otherwise the caller writes the page.
+  bool Admit(uint64_t page, uint64_t seq);
   // The pages of one entry within one stripe. Returns how many were admitted.
-  uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source,
-                   const PageDigest* digests);
+  uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
   // LandRun for pages that a card wrote in place. Pages that fail the check go into `missing`.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);
 
   enum class Landed { kHere, kStale, kMissing };
+  // Under the page's stripe. `built` is the page, or null when this host lacks what a record names.
+  Landed LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built, PageDigest digest);
   Landed LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta, uint8_t* built);
   Landed LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
   Landed LandKnown(uint64_t seq, uint64_t page, const uint8_t* record, uint8_t* built);
 
   std::shared_ptr<Region> region_;
+  const PageDigester digester_;
   PageDigests digests_;
+  OwedPages owed_;
   PageSet news_;
   std::array<std::mutex, kStripes> stripes_;
   bool takes_writes_ = false;

@@ -1,5 +1,6 @@
 #include "memory/tracking/dirty_tracker.h"
 
+#include "memory/page_digester.h"
 #include "memory/page_table.h"
 #include "memory/tracking/written_pages.h"
 
@@ -39,7 +40,7 @@ class RehashTracker : public DirtyTracker {
   uint64_t Scan(PageSet* into) override {
     uint64_t changed = 0;
     for (uint64_t page = 0; page < region_->page_count(); ++page) {
-      const PageDigest digest = DigestPage(region_->page(page));
+      const PageDigest digest = digester_.Digest(region_->page(page));
       if (!is_first_ && digest == digests_[page]) continue;
       digests_[page] = digest;
       into->Add(page);
@@ -51,6 +52,7 @@ class RehashTracker : public DirtyTracker {
 
  private:
   std::shared_ptr<Region> region_;
+  const PageDigester digester_ = PageDigester::Random();
   PageTable<PageDigest> digests_;
   bool is_first_ = true;
 };

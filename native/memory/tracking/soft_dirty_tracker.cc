@@ -14,6 +14,7 @@
 #include <string>
 #include <system_error>
 
+#include "memory/page_digester.h"
 #include "memory/page_table.h"
 #include "memory/tracking/dirty_tracker.h"
 #include "memory/tracking/process_hold.h"
@@ -113,7 +114,7 @@ class SoftDirtyTracker : public DirtyTracker {
   void CompareUnmapped(PageSet* written) {
     const uint64_t pages = region_->page_count();
     for (uint64_t page = unmapped_.Next(0); page < pages; page = unmapped_.Next(page + 1)) {
-      const PageDigest digest = DigestPage(region_->page(page));
+      const PageDigest digest = digester_.Digest(region_->page(page));
       if (!hashed_.Has(page) || digest != digests_[page]) written->Add(page);
       digests_[page] = digest;
     }
@@ -130,6 +131,7 @@ class SoftDirtyTracker : public DirtyTracker {
   PageSet unmapped_;
   // The pages whose digests date from the last scan.
   PageSet hashed_;
+  const PageDigester digester_ = PageDigester::Random();
   PageTable<PageDigest> digests_;
   bool is_first_ = true;
 };

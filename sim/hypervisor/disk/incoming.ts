@@ -31,7 +31,7 @@ export class DiskIncoming extends QemuIncoming {
 
   override loaded(done: Completion<void>): void {
     this.closeImage();
-    this.#landed = this.#image.digests(0, this.#image.pageCount);
+    this.#landed = this.#image.digests(0, this.#image.pageCount, this.digestKey);
     super.loaded((loaded) => {
       if (!loaded.ok) return done(loaded);
       this.guest.guests.answer(done, () => succeeded(this.#image.flush()), FLUSH_US);

@@ -52,7 +52,7 @@ export class DiskOutgoing extends QemuOutgoing {
     const { process, guests } = this.#guest;
     const block = firstPage - process.memory.pageCount;
     if (block < 0) return super.digests(firstPage, pageCount, done);
-    guests.answer(done, () => succeeded(this.#image.digests(block, pageCount)));
+    guests.answer(done, () => succeeded(this.#image.digests(block, pageCount, this.digestKey)));
   }
 
   override abort(done: Completion<void>): void {

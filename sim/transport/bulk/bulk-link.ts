@@ -258,10 +258,16 @@ export class SimBulkLink implements BulkLink {
   }
 
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver {
-    const { region } = options;
+    const { region, digestKey = null } = options;
     assert(region instanceof SimRegion, 'a region of this simulation');
     this.#mayOpen(this.#receivers.length);
-    const receiver = new PageReceiving(this.#transferHost, nameOf(options), region, listener);
+    const receiver = new PageReceiving(
+      this.#transferHost,
+      nameOf(options),
+      region,
+      digestKey,
+      listener,
+    );
     return this.#opened(receiver);
   }
 

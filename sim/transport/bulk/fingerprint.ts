@@ -12,7 +12,7 @@ const PRIME = 2n ** 53n - 111n;
 /** Returns a safe integer. */
 export function fingerprintOf(words: Uint32Array): number {
   const page = new Uint8Array(words.buffer, words.byteOffset, words.byteLength);
-  return Number(pageKernels.digestPage(page, false) % PRIME);
+  return Number(pageKernels.crcOfPage(page, false) % PRIME);
 }
 
 /** A view of `bytes` as words. Offset and length must be multiples of 4. */

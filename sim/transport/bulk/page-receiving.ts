@@ -1,6 +1,6 @@
 /** Lands or refuses the received pages of a region. */
 import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
-import { PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
+import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
 import type {
   PageReceiveCounters,
   PageReceiver,
@@ -25,6 +25,7 @@ export class PageReceiving implements Receiving, PageReceiver {
   readonly #host: TransferHost;
   readonly #region: SimRegion;
   readonly #core: LinkReceiveCore;
+  readonly #digestKey: DigestKey;
   readonly #digests: Uint8Array;
   readonly #news: SimPageSet;
   readonly refusals: RefusalLog = new RefusalLog();
@@ -38,11 +39,13 @@ export class PageReceiving implements Receiving, PageReceiver {
     host: TransferHost,
     name: ChunkName,
     region: SimRegion,
+    digestKey: DigestKey,
     listener: (event: ReceiveEvent) => void,
   ) {
     this.name = name;
     this.#host = host;
     this.#region = region;
+    this.#digestKey = digestKey;
     this.#listener = listener;
     const { pageCount } = region.memory;
     this.#core = new LinkReceiveCore(host.windowBytes, pageCount);
@@ -120,7 +123,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     const { memory } = this.#region;
     memory.land(page, bytes);
     this.#news.add(page);
-    memory.digest(page, this.#digests, page * PAGE_DIGEST_BYTES);
+    memory.digest(page, this.#digestKey, this.#digests, page * PAGE_DIGEST_BYTES);
     for (const observer of this.#host.observers) observer.landed(this.name, seq, page, content);
   }
 

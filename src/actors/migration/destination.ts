@@ -5,12 +5,10 @@ import type {
   Guest,
   GuestReference,
   GuestState,
-  Hypervisor,
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import {
-  type DestinationBeginning,
   type DestinationEffect,
   type DestinationInput,
   DestinationMachine,
@@ -24,6 +22,7 @@ import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import type { DestinationSessionOptions } from './destination-options.ts';
 import { resumeLeft } from './left-guest.ts';
 import { OpenEnd } from './open-end.ts';
 import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
@@ -31,31 +30,11 @@ import {
   type LinkNews,
   MigrationShell,
   type SessionCommand,
-  type SessionLink,
-  type SessionParts,
   type SessionStatus,
   tooLate,
 } from './shell.ts';
 import { descriptionOf } from './terms.ts';
 import { sessionPath } from './wire.ts';
-
-export interface DestinationSpec {
-  readonly migrationId: string;
-  readonly from: string;
-  readonly begin: DestinationBeginning;
-  /** The living guest, whole or partial, that an earlier agent process left. */
-  readonly arrived: Guest | null;
-}
-
-export interface DestinationSessionOptions extends DestinationSpec, SessionParts {
-  readonly to: string;
-  readonly hypervisor: Hypervisor | null;
-  readonly link: SessionLink | null;
-  readonly publish: (status: SessionStatus) => void;
-  /** The guest belongs here from now on. */
-  readonly received: (guest: Guest, epoch: number, state: GuestState) => void;
-  readonly finished: Completion<DestinationResult>;
-}
 
 export type DestinationMessage =
   | SessionCommand
@@ -292,12 +271,13 @@ export class DestinationSession {
     );
     const link = this.#shell.link;
     if (link === null) return null;
-    const { migrationId, transferId, epoch, verify } = terms;
+    const { migrationId, transferId, epoch, verify, digestKey = null } = terms;
     return {
       migrationId,
       transferId,
       epoch,
       verify,
+      digestKey,
       link: link.bulk,
       description: descriptionOf(terms),
       mayPostcopy: terms.allowPostcopy,
@@ -339,7 +319,10 @@ export class DestinationSession {
     if (this.#incoming !== null) return this.#incoming.digests(firstPage, pageCount, done);
     done(
       failed(
-        new DwcpError('ERR_DWCP_VERIFY_FAILED', 'what landed was noted by an earlier process'),
+        new DwcpError(
+          'ERR_DWCP_CLOSED',
+          `the agent of ${this.#options.to} restarted and lost its page digests`,
+        ),
       ),
     );
   }

@@ -1,4 +1,5 @@
-/** Names migrations, and their attempts. */
+/** Draws the names and keys of migrations, and names their attempts. */
+import { DIGEST_KEY_BYTES } from '../../ports/memory.ts';
 import type { Random } from '../../ports/random.ts';
 
 export interface MigrationIds {
@@ -8,8 +9,17 @@ export interface MigrationIds {
 }
 
 export function newMigrationId(random: Random): MigrationIds {
-  const hex = [...random.bytes(6)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
+  const hex = randomHex(random, 6);
   return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
+}
+
+/** A fresh key for each migration leaves a guest no way to prepare pages with equal digests. */
+export function newDigestKey(random: Random): string {
+  return randomHex(random, DIGEST_KEY_BYTES);
+}
+
+function randomHex(random: Random, byteCount: number): string {
+  return [...random.bytes(byteCount)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
 /**

@@ -9,12 +9,8 @@ import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
-import {
-  type DestinationMessage,
-  DestinationSession,
-  type DestinationSessionOptions,
-  type DestinationSpec,
-} from './destination.ts';
+import { type DestinationMessage, DestinationSession } from './destination.ts';
+import type { DestinationSessionOptions, DestinationSpec } from './destination-options.ts';
 import { askedId } from './new-id.ts';
 import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
 import { type SourceMessage, SourceSession } from './source.ts';

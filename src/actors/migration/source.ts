@@ -4,7 +4,6 @@ import type { dwcp } from '#wire';
 import type {
   Guest,
   GuestDescription,
-  IncomingEndpoint,
   OutgoingMigration,
   RoundReport,
 } from '../../ports/hypervisor.ts';
@@ -173,7 +172,7 @@ export class SourceSession {
       context.completion((outcome) => toInput({ type: 'done', operation, outcome }));
     switch (effect.type) {
       case 'openOutgoing':
-        return this.#open(effect.endpoint, context);
+        return this.#open(effect, context);
       case 'round': {
         const reported = context.completion<RoundReport>((outcome) => ({
           type: 'measured',
@@ -241,7 +240,7 @@ export class SourceSession {
     }
   }
 
-  #open(endpoint: IncomingEndpoint, context: Context): void {
+  #open({ endpoint, digestKey }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
     const { guest, terms, asked } = this.#options;
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
@@ -267,6 +266,7 @@ export class SourceSession {
       comparesAfter: terms.verify === 'after' && !mayCompareBefore(this.#options),
       profile: asked?.profile ?? 'v3',
       endpoint,
+      digestKey,
       disks,
       launch,
       link: link.bulk,

@@ -6,7 +6,7 @@
 import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import { DIGEST_KEY_BYTES, PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import { foldDigests, unfoldDigests } from '../../protocols/migration/equal-digests.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
@@ -54,9 +54,10 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { prepareRequest: encodeTerms(message.terms) };
     }
     case 'prepareReply': {
-      const { outcome } = message;
+      const { outcome, usesDigestKey = false } = message;
       if (outcome.ok) {
-        return { prepareReply: { migrationId, endpointJson: JSON.stringify(outcome.value) } };
+        const endpointJson = JSON.stringify(outcome.value);
+        return { prepareReply: { migrationId, endpointJson, usesDigestKey } };
       }
       const { code, message: text, hint } = outcome.error;
       return {
@@ -242,8 +243,14 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
     resumeGraceMs: resumeGrace(request.resumeGraceMs),
     verify,
     allowPostcopy: request.allowPostcopy ?? false,
+    ...(request.digestKey ? { digestKey: decodeDigestKey(request.digestKey) } : {}),
     ...(request.disks?.length ? { disks: decodeDisks(request.disks) } : {}),
   };
+}
+
+function decodeDigestKey(hex: string): string {
+  check(hex.length === 2 * DIGEST_KEY_BYTES && /^[0-9a-f]+$/.test(hex), 'a bad digest key');
+  return hex;
 }
 
 function decodeDisks(disks: readonly dwcp.IMovedDisk[]): readonly DiskDescription[] {
@@ -267,7 +274,8 @@ function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
     return { type: 'prepareReply', outcome: failed(error) };
   }
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
-  return { type: 'prepareReply', outcome: succeeded(endpoint) };
+  const keyed = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
+  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed };
 }
 
 function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {

@@ -3,7 +3,7 @@ import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
-import { askedId } from '../migration/new-id.ts';
+import { askedId, newDigestKey } from '../migration/new-id.ts';
 import type { MoveQueue } from '../migration/queue.ts';
 import type { SessionTable } from '../migration/sessions.ts';
 import { nothingToClaim, tooLate } from '../migration/shell.ts';
@@ -71,7 +71,7 @@ export class Operations {
     const name = { migrationId: begun.id, transferId: command.transferId, epoch: epoch + 1 };
     const agreed = termsOf(name, described.value, options, this.#parts.options);
     if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
-    const terms = agreed.value;
+    const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
     links.willSend(to, bytesOf(terms));
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
     const { reference } = guest;

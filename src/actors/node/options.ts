@@ -1,5 +1,6 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { CpuBudget } from './governor.ts';
@@ -10,6 +11,7 @@ export interface NodeActorOptions {
   readonly id: string;
   readonly hypervisors: Hypervisors;
   readonly storage: Storage;
+  readonly random: Random;
   readonly ownership: Ownership;
   readonly recovery: Recovery;
   readonly maxConcurrentMigrations: number;

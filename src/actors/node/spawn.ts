@@ -248,7 +248,7 @@ function joinGroup(
 function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, cpuUsedUs }: SpawnNodeParts,
+  { hypervisors, storage, random, cpuUsedUs }: SpawnNodeParts,
   view: NodeView,
   recovery: Recovery,
   ownership: Ownership,
@@ -260,6 +260,7 @@ function spawnActor(
       id,
       hypervisors,
       storage,
+      random,
       recovery,
       ownership,
       maxConcurrentMigrations,

@@ -7,7 +7,7 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
-import { PAGE_DIGEST_BYTES, type Region } from '../../ports/memory.ts';
+import { type DigestKey, PAGE_DIGEST_BYTES, type Region } from '../../ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -31,6 +31,7 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #closeReceiver: () => void;
   readonly #region: Region;
   readonly #host: PageHost;
+  readonly #digestKey: DigestKey;
   readonly #hasBefore: boolean;
   /** Digests of the memory before anything landed over this link, by each block's first page. */
   readonly #before = new Map<number, Uint8Array>();
@@ -42,10 +43,12 @@ export class MemoryIncoming implements IncomingGuest {
     this.#host = process.host;
     const region = process.map();
     this.#region = region;
+    const { link, transferId, epoch, digestKey } = options;
+    this.#digestKey = digestKey;
     this.#hasBefore = options.isResumed;
     let isOpen = true;
-    this.#receiver = options.link.receivePages(
-      { transferId: options.transferId, epoch: options.epoch, region, isDirect: true },
+    this.#receiver = link.receivePages(
+      { transferId, epoch, digestKey, region, isDirect: true },
       (event) => {
         if (!this.#isResumed && isOpen) options.onFailure(event.error);
       },
@@ -88,7 +91,8 @@ export class MemoryIncoming implements IncomingGuest {
     const hashed = attempt(() => {
       const region = this.#region;
       if (this.#hasBefore) {
-        this.#before.set(firstPage, this.#host.digestPages(region, firstPage, pageCount, null));
+        const digests = this.#host.digestPages(region, firstPage, pageCount, null, this.#digestKey);
+        this.#before.set(firstPage, digests);
       }
       return this.#host.hashPages({ region, firstPage, key }, pageCount);
     });
@@ -108,7 +112,7 @@ export class MemoryIncoming implements IncomingGuest {
       return succeeded(digests);
     } catch (cause) {
       return failed(
-        new DwcpError('ERR_DWCP_VERIFY_FAILED', 'the notes of what landed went with the link', {
+        new DwcpError('ERR_DWCP_CLOSED', 'the link broke, and the page digests were lost with it', {
           hint: 'The guest runs here; only the comparison is missing.',
           cause,
         }),

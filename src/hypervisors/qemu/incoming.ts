@@ -18,10 +18,11 @@ import { stagingBytes } from '../../protocols/qemu/staging.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import { attempt } from '../page-rounds.ts';
-import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from './carrier.ts';
+import { WINDOW_BYTES } from './carrier.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import { type RamFile, twinRam } from './direct/ram-files.ts';
+import { isTouchedBy } from './direct/touched-pages.ts';
 import { KeptDisks } from './disks/kept-disks.ts';
 import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
@@ -51,6 +52,7 @@ export interface IncomingParts {
   readonly waiting: WaitingQemu;
   /** Kills the current twin and starts a replacement. */
   readonly waitAgain: () => Promise<WaitingQemu>;
+  /** There is room to stage the guest's memory outside of QEMU. */
   readonly byPages: boolean;
   /** The RAM that the twin and all its replacements inherit. `QemuIncoming` closes the RAM. */
   readonly ram: OwnRam;
@@ -65,6 +67,7 @@ export class QemuIncoming implements IncomingGuest {
   #files: readonly RamFile[];
   readonly #waitAgain: () => Promise<WaitingQemu>;
   readonly #options: IncomingOptions;
+  /** Null on the direct path. */
   readonly #feeder: QemuFeeder | null;
   /** The twin's RAM on the direct road, else null. */
   readonly #arriving: ArrivingMemory | null;
@@ -88,7 +91,6 @@ export class QemuIncoming implements IncomingGuest {
   /** Never rejects. */
   #replacing: Promise<void> | null = null;
 
-  /** `byPages`: there is room to stage the guest's memory outside of QEMU. */
   constructor({ waiting, waitAgain, byPages, ram, options }: IncomingParts) {
     const { guest, qmp, qemuPath } = waiting;
     this.#guest = guest;
@@ -97,28 +99,36 @@ export class QemuIncoming implements IncomingGuest {
     this.#waitAgain = waitAgain;
     this.#options = options;
     this.#ram = ram;
-    this.#listen(guest);
     const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
     const onLost = (): void => this.#died();
     const files = (): readonly RamFile[] => this.#files;
-    this.#arriving = waiting.ram === null ? null : new ArrivingMemory(twinRam(files), options);
+    const isTouchedByQemu = (page: number): boolean =>
+      isTouchedBy(this.reference.pid, this.#files, page);
+    this.#arriving =
+      waiting.ram === null
+        ? null
+        : new ArrivingMemory({ ...twinRam(files), isTouchedByQemu }, options);
+    // A source of an older release names its last pages by CRC, which cannot show that they have landed.
+    const mayStage = byPages && options.digestKey !== null;
     this.keepsPages = this.#arriving !== null && ram.isKept;
     this.#keptDisks = KeptDisks.offer(options);
     this.endpoint = {
       keptDisks: this.#keptDisks.secrets,
       ...(ram.isTakenOver && this.#arriving?.wasEmpty === false ? { holdsPages: true } : {}),
       ...(this.#arriving === null ? {} : { memory: 'direct', isEmpty: this.#arriving.wasEmpty }),
-      ...(byPages ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
+      ...(mayStage ? { stagingBytes: stagingBytes(guest.description.memoryBytes) } : {}),
     };
     try {
-      this.#feeder = byPages
-        ? new QemuFeeder({ incoming: options, qemuPath, onEvent, onLost })
-        : null;
+      this.#feeder =
+        this.#arriving === null
+          ? new QemuFeeder({ incoming: options, mayStage, qemuPath, onEvent, onLost })
+          : null;
       this.#receiver = this.#feeder === null ? this.#receive(qemuPath) : null;
     } catch (error) {
       this.#close();
       throw error;
     }
+    this.#listen(guest);
   }
 
   /** The connection to the current twin. A replacement has a new connection. */
@@ -135,12 +145,11 @@ export class QemuIncoming implements IncomingGuest {
     guest.onExit(() => this.#died());
   }
 
-  /** Pipes the unparsed stream into QEMU. */
+  /** Pipes the devices of a direct migration into QEMU. */
   #receive(connectPath: string): ByteReceiver {
-    const { link, transferId, epoch, mayPostcopy = false } = this.#options;
-    const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
+    const { link, transferId, epoch } = this.#options;
     const receiver: ByteReceiver = link.receiveBytes(
-      { transferId, epoch, connectPath, windowBytes },
+      { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
       (event) => {
         // Events from the receiver of a replaced twin are stale.
         if (this.#receiver === receiver) this.#carried(event);
@@ -164,8 +173,11 @@ export class QemuIncoming implements IncomingGuest {
     complete(async () => {
       if (this.#isResumed) return this.#landedDigests(firstPage, pageCount);
       if (this.#arriving !== null) return this.#arriving.digests(firstPage, pageCount);
+      const fed = this.#feeder?.fedDigests() ?? null;
+      if (fed !== null) return fed(firstPage, pageCount);
+      // The stream was not understood, so only QEMU's memory can tell what arrived.
       this.#memory ??= openRamDigests(this.reference.pid, this.#guest.description.memoryBytes);
-      return this.#memory.read(firstPage, pageCount);
+      return this.#memory.read(firstPage, pageCount, this.#options.digestKey);
     }, done);
   }
 
@@ -237,18 +249,14 @@ export class QemuIncoming implements IncomingGuest {
   #keepLanded(): void {
     this.#isResumed = true;
     if (this.#options.verify !== 'after') return;
-    const { memoryBytes } = this.#guest.description;
-    this.#landed =
-      this.#arriving?.landedDigests() ??
-      this.#feeder?.landedDigests(memoryBytes / PAGE_BYTES) ??
-      null;
+    this.#landed = this.#arriving?.landedDigests() ?? this.#feeder?.fedDigests() ?? null;
   }
 
   #landedDigests(firstPage: number, pageCount: number): Uint8Array {
     const landed = this.#landed;
     if (landed === null) {
-      const what = 'the stream passed as it is, and what landed is the memory of a guest that runs';
-      throw new DwcpError('ERR_DWCP_VERIFY_FAILED', what, {
+      const what = "dwcp could not read the pages in QEMU's migration stream";
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
         hint: 'The guest runs here; only the comparison is missing. --verify strict compares before.',
       });
     }

@@ -1,6 +1,7 @@
 /** The RAM of a guest that moves within QEMU's stream, opened for the comparison page by page. */
 import { closeSync, constants, openSync } from 'node:fs';
 import { digestPages, digestProcessPages, mapRegion } from '../../native.ts';
+import type { DigestKey } from '../../ports/memory.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestError } from '../../util/promised.ts';
 import { textOf } from './find-process.ts';
@@ -8,7 +9,7 @@ import { PAGE_BYTES, sharedFiles } from './memory.ts';
 
 export interface RamDigests {
   /** `PAGE_DIGEST_BYTES` for each page, of the memory as it is now. */
-  read(firstPage: number, pageCount: number): Uint8Array;
+  read(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
   close(): void;
 }
 
@@ -29,7 +30,7 @@ function ofSharedFile(path: string, sizeBytes: number): RamDigests {
   try {
     const region = mapRegion({ fd, sizeBytes, offsetBytes: 0 });
     return {
-      read: (firstPage, pageCount) => digestPages(region, firstPage, pageCount),
+      read: (firstPage, pageCount, key) => digestPages(region, firstPage, pageCount, null, key),
       close: () => region.close(),
     };
   } finally {
@@ -38,10 +39,10 @@ function ofSharedFile(path: string, sizeBytes: number): RamDigests {
 }
 
 function ofPrivateMemory(pid: number, address: bigint): RamDigests {
-  const read = (firstPage: number, pageCount: number): Uint8Array =>
-    digestProcessPages(pid, address + BigInt(firstPage * PAGE_BYTES), pageCount);
+  const read = (firstPage: number, pageCount: number, key: DigestKey): Uint8Array =>
+    digestProcessPages(pid, address + BigInt(firstPage * PAGE_BYTES), pageCount, key);
   try {
-    read(0, 1);
+    read(0, 1, null);
   } catch (error) {
     throw notComparable(pid, guestError(error).message);
   }

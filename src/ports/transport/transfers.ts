@@ -1,6 +1,6 @@
 /** The transfers on a bulk link: pages of a region, or bytes of a local socket. */
 import type { DwcpError } from '../../util/errors.ts';
-import type { PageSet, Region } from '../memory.ts';
+import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 
 /** (transferId, epoch, sequence) names a chunk. `transferId` is a safe integer, unique per pair of hosts. */
@@ -14,6 +14,8 @@ export interface PageSendOptions extends TransferName {
   /** RDMA cards may read the region in place. `sendPages` pins the region, so write protection must come later. */
   readonly isDirect?: boolean;
   readonly profile?: TransferProfile;
+  /** Must be the receiver's. Without a key, no page goes as a delta or as a copy of another page. */
+  readonly digestKey?: DigestKey;
 }
 
 export interface PageSender {
@@ -22,6 +24,8 @@ export interface PageSender {
    * Answered by one `batchAcked` once every one of them was verified and landed by the peer.
    */
   send(pages: PageSet): void;
+  /** The chunk up to which every queued page is on its way, for {@link PageReceiver.hasLanded}. Null while pages wait. */
+  lastSequence?(): number | null;
   counters(): PageSendCounters;
   close(): void;
 }
@@ -59,6 +63,8 @@ export interface PageReceiveOptions extends TransferName {
   readonly region: Region;
   /** The peer's RDMA cards may write into the region, which is pinned. No page may be read before `revoke`. */
   readonly isDirect?: boolean;
+  /** Must be the sender's. */
+  readonly digestKey?: DigestKey;
 }
 
 export interface PageReceiver {
@@ -66,6 +72,8 @@ export interface PageReceiver {
   digests(firstPage: number, pageCount: number): Uint8Array;
   /** Adds the pages that landed since the last call. A page that is still landing appears in a later call. */
   takeLanded(into: PageSet): void;
+  /** Whether every chunk up to `sequence` has landed, and every refused page has come again. Absent in models. */
+  hasLanded?(sequence: number): boolean;
   /**
    * Ends the RDMA writes of the peer. Must precede running the guest or tracking its writes. Returns false when a
    * device refused to drop its key.

@@ -190,7 +190,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
   const { to } = state.options;
   switch (message.type) {
     case 'prepareReply':
-      return prepared(state, message.outcome);
+      return prepared(state, message);
     case 'heldPages':
       return heldPages(state, message);
     case 'loaded':

@@ -48,13 +48,20 @@ export interface MigrationTerms {
   readonly verify: VerifyMode;
   /** Both QEMUs get ready for post-copy, which the source may take as the last step. */
   readonly allowPostcopy: boolean;
+  /** The key of page digests, drawn for this migration. Absent when the source is of an older release. */
+  readonly digestKey?: string;
   /** The disks that move with the guest; absent: none. */
   readonly disks?: readonly DiskDescription[];
 }
 
 export type MigrationMessage =
   | { readonly type: 'prepareRequest'; readonly terms: MigrationTerms }
-  | { readonly type: 'prepareReply'; readonly outcome: Outcome<IncomingEndpoint> }
+  | {
+      readonly type: 'prepareReply';
+      readonly outcome: Outcome<IncomingEndpoint>;
+      /** The destination digests pages under the key of the terms. An older release ignores the key. */
+      readonly usesDigestKey?: true;
+    }
   | {
       readonly type: 'roundDone';
       readonly round: number;
@@ -218,6 +225,11 @@ export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
 /** Whether the pages that arrived outlive the agents, too; else all pages are sent anew. */
 export function isRegainable(terms: MigrationTerms): boolean {
   return ABILITIES[terms.guestKind].regain && outlivesAgents(terms);
+}
+
+/** What the log says about a peer that knows no keyed digests. */
+export function olderPeer(host: string): string {
+  return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
 }
 
 export function recordKey(kind: MigrationRecord['kind'], id: string): string {

@@ -71,7 +71,7 @@ export function landChunk(
   const part = `${path}.${transferId}`;
   const landed = withFile(part, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
-    const image = new DiskImage(paddedBytes(chunk), file.fd);
+    const image = new DiskImage(paddedBytes(chunk), null, file.fd);
     const region = image.landing();
     const carried = carriage.carry(region, () => {
       const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>

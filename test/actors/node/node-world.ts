@@ -12,6 +12,7 @@ import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 import { systemClock } from '../../../src/system/clock.ts';
+import { systemRandom } from '../../../src/system/random.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
 import { promised } from '../../../src/util/promised.ts';
 import { MemoryStorage } from '../../storage/memory-storage.ts';
@@ -62,6 +63,7 @@ export async function startTestNode(
       id,
       hypervisors,
       storage,
+      random: systemRandom(),
       recovery,
       maxConcurrentMigrations,
       view,

@@ -76,6 +76,7 @@ export class MigrationWorld {
       resumeGraceMs: 300_000,
       verify: options.verify,
       allowPostcopy: options.postcopy ?? false,
+      digestKey: '0'.repeat(32),
       ...(options.disks === undefined ? {} : { disks: options.disks }),
     };
     this.stream = new PostcopyStream(this.guest, (what, run) =>

@@ -1,11 +1,11 @@
 /** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
-import type { PageSet } from '../../../ports/memory.ts';
+import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../page-rounds.ts';
-import { digestsIn, type LandedDigests, NEVER, zerosIfNever } from '../landed-digests.ts';
+import { digestOfZeros, digestsIn, type LandedDigests, NEVER } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { TwinRam } from './shared-ram.ts';
 
@@ -18,6 +18,7 @@ export class ArrivingMemory {
   /** The RAM was untouched, so the source may skip the pages that its guest never touched. */
   readonly wasEmpty: boolean;
   readonly #ram: TwinRam;
+  readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
   /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
   #before: BigUint64Array | null = null;
@@ -28,14 +29,15 @@ export class ArrivingMemory {
 
   /** Closes the region in the end, also after a throw. */
   constructor(ram: TwinRam, options: IncomingOptions) {
-    const { link, transferId, epoch, onFailure } = options;
+    const { link, transferId, epoch, digestKey, onFailure } = options;
     const { region } = ram;
     this.#ram = ram;
+    this.#digestKey = digestKey;
     try {
       this.#firstHoles = ram.holes();
       this.wasEmpty = this.#firstHoles.size() === this.#firstHoles.pageCount;
       this.#receiver = link.receivePages(
-        { transferId: pagesTransferId(transferId), epoch, region, isDirect: true },
+        { transferId: pagesTransferId(transferId), epoch, digestKey, region, isDirect: true },
         (event) => {
           if (!this.#isClosed) onFailure(event.error);
         },
@@ -51,7 +53,8 @@ export class ArrivingMemory {
     const { host, region } = this.#ram;
     const holes = this.#firstHoles;
     this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
-    this.#before.set(digestsIn(host.digestPages(region, firstPage, pageCount, holes)), firstPage);
+    const digests = host.digestPages(region, firstPage, pageCount, holes, this.#digestKey);
+    this.#before.set(digestsIn(digests), firstPage);
     return host.hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
@@ -67,10 +70,23 @@ export class ArrivingMemory {
     });
   }
 
-  /** Digests of the RAM itself, valid once the twin has loaded and until the guest runs. */
+  /**
+   * Digests of the RAM itself, valid once QEMU has loaded and until the guest runs. Loading the devices writes to RAM:
+   * KVM renews the wall clock of kvmclock, and vmgenid its identifier. So a page that QEMU has touched counts as it
+   * landed. Every other page counts as it is now, which also exposes a write by another process.
+   */
   digests(firstPage: number, pageCount: number): Uint8Array {
-    this.#lastHoles ??= this.#ram.holes();
-    return this.#ram.host.digestPages(this.#ram.region, firstPage, pageCount, this.#lastHoles);
+    const { host, region, holes, isTouchedByQemu } = this.#ram;
+    this.#lastHoles ??= holes();
+    const found = host.digestPages(region, firstPage, pageCount, this.#lastHoles, this.#digestKey);
+    const landed = this.#withEarlierPages(this.#receiver.digests(firstPage, pageCount), firstPage);
+    const asLanded = digestsIn(landed);
+    const judged = digestsIn(found).map((digest, at) =>
+      digest !== asLanded[at] && isTouchedByQemu?.(firstPage + at)
+        ? (asLanded[at] ?? NEVER)
+        : digest,
+    );
+    return new Uint8Array(judged.buffer);
   }
 
   /**
@@ -83,12 +99,19 @@ export class ArrivingMemory {
     );
     return (firstPage, pageCount) => {
       if (!landed.ok) throw landed.error;
-      const block = digestsIn(landed.value).slice(firstPage, firstPage + pageCount);
-      const before = this.#before?.subarray(firstPage);
-      const orBefore = (digest: bigint, at: number): bigint =>
-        digest === NEVER ? (before?.[at] ?? NEVER) : digest;
-      return new Uint8Array(block.map(this.wasEmpty ? zerosIfNever : orBefore).buffer);
+      const from = firstPage * PAGE_DIGEST_BYTES;
+      const block = landed.value.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
+      return this.#withEarlierPages(block, firstPage);
     };
+  }
+
+  /** A page that never landed is as it was before: zeros in new RAM, or what an earlier attempt left. */
+  #withEarlierPages(landed: Uint8Array, firstPage: number): Uint8Array {
+    const ofZeros = this.wasEmpty ? digestOfZeros(this.#digestKey) : null;
+    const filled = digestsIn(landed).map((digest, at) =>
+      digest === NEVER ? (ofZeros ?? this.#before?.[firstPage + at] ?? NEVER) : digest,
+    );
+    return new Uint8Array(filled.buffer);
   }
 
   close(): void {

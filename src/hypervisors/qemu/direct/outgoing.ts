@@ -30,11 +30,11 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#qemu = qemu;
     this.#onFailure = options.onFailure;
     this.#onRoundsOver = options.onRoundsOver;
-    const { transferId, epoch, link, profile } = options;
+    const { transferId, epoch, digestKey, link, profile } = options;
     const onFailure = (error: DwcpError): void => this.#stopped(error);
     this.#rounds = new PageRounds(
       { isPeerEmpty: options.endpoint['isEmpty'] === true, ...qemu.memory },
-      { link, epoch, profile, transferId: pagesTransferId(transferId), onFailure },
+      { link, epoch, digestKey, profile, transferId: pagesTransferId(transferId), onFailure },
     );
     try {
       this.#devices = passThrough({

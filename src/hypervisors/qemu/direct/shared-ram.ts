@@ -14,6 +14,8 @@ export interface TwinRam {
   readonly host: PageHost;
   /** Lists the pages that nobody has touched so far. */
   readonly holes: () => PageSet;
+  /** Whether QEMU itself has read or written the page. Absent where loading the devices never writes to RAM. */
+  readonly isTouchedByQemu?: (page: number) => boolean;
   readonly region: RamRegion;
 }
 

@@ -38,9 +38,9 @@ export class DiskReceiver {
     this.#opened = opened;
     this.#onFailure = options.onFailure;
     this.#lane = laneOf(options, index);
-    const { link, transferId, epoch } = this.#lane;
+    const { link, transferId, epoch, digestKey } = this.#lane;
     const region = image.landing();
-    this.#receiver = link.receivePages({ transferId, epoch, region }, ({ error }) =>
+    this.#receiver = link.receivePages({ transferId, epoch, digestKey, region }, ({ error }) =>
       this.#failed(error),
     );
     this.#contents = image.contents(this.#secret);

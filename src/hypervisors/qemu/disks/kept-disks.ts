@@ -96,7 +96,10 @@ function openPlain(file: string): PlainFile | null {
     const fd = openSync(file, constants.O_RDONLY | constants.O_DIRECT | constants.O_NONBLOCK);
     try {
       const pageCount = Math.min(PAGES_MAX, Math.floor(inspectFile(fd).sizeBytes / PAGE_BYTES));
-      return pageCount > 0 ? { image: new DiskImage(pageCount * PAGE_BYTES, fd), pageCount } : null;
+      // Unkeyed digests are enough for an index that only suggests pages.
+      return pageCount > 0
+        ? { image: new DiskImage(pageCount * PAGE_BYTES, null, fd), pageCount }
+        : null;
     } finally {
       closeSync(fd);
     }

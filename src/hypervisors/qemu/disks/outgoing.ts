@@ -54,8 +54,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.comparesBefore = memory.comparesBefore ?? false;
     const disks = senders.map(({ disk }) => disk);
     this.#stretches = stretchesOf({ ...guest.description, disks });
-    const host = { dataDir: dataDirectoryOf(guest.runDirectory), qemu: guest.qemu };
-    const { migrationId, epoch } = options;
+    const { migrationId, epoch, digestKey } = options;
+    const host = { dataDir: dataDirectoryOf(guest.runDirectory), qemu: guest.qemu, digestKey };
     this.#departure = new Departure(host, { vm: guest.reference.name, migrationId, epoch }, disks);
   }
 

@@ -6,6 +6,7 @@ import {
   type NativePageSet,
   type NativeRegion,
 } from '../../../native.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
 import type {
   BulkLink,
   PageSendCounters,
@@ -21,11 +22,15 @@ const BATCHES_MAX = 4;
 /** A transfer on a link. The blocks of a disk go one way under this name, and its survey the other way. */
 export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
   readonly link: BulkLink;
+  readonly digestKey: DigestKey;
 }
 
 /** The lane of the disk at `index`. The index after the last disk carries the cue for surveys. */
-export function laneOf({ link, transferId, epoch, profile = 'v3' }: Lane, index: number): Lane {
-  return { link, transferId: diskTransferId(transferId, index), epoch, profile };
+export function laneOf(
+  { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
+  index: number,
+): Lane {
+  return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
 }
 
 export class PageBatches {

@@ -41,7 +41,7 @@ export async function prepareWithDisks(
     }
     const opened: OpenTarget[] = [];
     for (const target of targets) {
-      const image = await openTarget(host, target);
+      const image = await openTarget({ ...host, digestKey: options.digestKey }, target);
       undo.push(() => image.close());
       opened.push(image);
     }

@@ -72,12 +72,15 @@ export class SurveyReceiver {
   readonly #receiver: PageReceiver;
   #error: DwcpError | null = null;
 
-  constructor({ link, transferId, epoch }: Lane, diskPages: number) {
+  constructor({ link, transferId, epoch, digestKey }: Lane, diskPages: number) {
     this.#hashes = createSparseRegion(surveyPagesOf(diskPages));
     this.#landed = createPageSet(surveyPagesOf(diskPages));
-    this.#receiver = link.receivePages({ transferId, epoch, region: this.#hashes }, ({ error }) => {
-      this.#error ??= error;
-    });
+    this.#receiver = link.receivePages(
+      { transferId, epoch, digestKey, region: this.#hashes },
+      ({ error }) => {
+        this.#error ??= error;
+      },
+    );
   }
 
   /** The bytes of hashes received, excluding framing. */

@@ -1,7 +1,7 @@
 /**
- * The destination's end of a QEMU stream whose pages travel apart: they land in staging, and the waiting
- * QEMU is fed from there (`protocols/qemu/feeding.ts` says when). A stream that its source passes through
- * whole is given to QEMU as it comes.
+ * The destination's end of QEMU's migration stream. Pages that travel apart land in staging, and the waiting QEMU is
+ * fed from there (`protocols/qemu/feeding.ts` says when). A stream that its source passes through whole is given to
+ * QEMU as it comes. Either way each page is digested as QEMU gets it.
  */
 import {
   createPageSet,
@@ -14,21 +14,26 @@ import {
   type QemuTargetEvent,
 } from '../../../native.ts';
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
 import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { holdRoom } from '../../room.ts';
-import { WINDOW_BYTES } from '../carrier.ts';
-import { digestsIn, type LandedDigests } from '../landed-digests.ts';
+import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
+import type { LandedDigests } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** The interval between feeds during the first round, which may take minutes. */
 const LOOK_EVERY_MS = 250;
+/** The wait for the last pages counts as downtime. */
+const LAST_PAGES_POLL_MS = 1;
 
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
+  /** Staging was offered to the source. Otherwise the stream must come whole. */
+  readonly mayStage: boolean;
   /** Where QEMU waits. */
   readonly qemuPath: string;
   readonly onEvent: (event: ByteReceiveEvent) => void;
@@ -54,30 +59,33 @@ export class QemuFeeder {
   /** True while a replacement is pending. A `lost` event then concerns the old QEMU. */
   #awaitsFresh = false;
   #rounds = 0;
+  #fed: Uint8Array | null = null;
   #looks: NodeJS.Timeout | null = null;
   #isClosed = false;
 
   constructor(options: FeederOptions) {
     this.#options = options;
-    const { link, transferId, epoch, description } = options.incoming;
+    const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
+    const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     const sizeBytes = stagingBytes(description.memoryBytes);
     this.#staging = createScratchRegion(sizeBytes);
     this.#news = createPageSet(sizeBytes / PAGE_BYTES);
     const listenPath = `${options.qemuPath}.c`;
     const { qemuPath } = options;
-    this.#target = openQemuTarget({ staging: this.#staging, listenPath, qemuPath }, (event) =>
-      this.#happened(event),
+    this.#target = openQemuTarget(
+      { staging: this.#staging, listenPath, qemuPath, digestKey },
+      (event) => this.#happened(event),
     );
     const fail = (error: DwcpError): void => this.#tell({ type: 'failed', error });
     let pages: PageReceiver | null = null;
     try {
       pages = link.receivePages(
-        { transferId: pagesTransferId(transferId), epoch, region: this.#staging },
+        { transferId: pagesTransferId(transferId), epoch, digestKey, region: this.#staging },
         (event) => fail(event.error),
       );
       this.#pages = pages;
       this.#control = link.receiveBytes(
-        { transferId, epoch, connectPath: listenPath, windowBytes: WINDOW_BYTES },
+        { transferId, epoch, connectPath: listenPath, windowBytes },
         (event) => this.#tell(event),
       );
     } catch (error) {
@@ -87,7 +95,7 @@ export class QemuFeeder {
       this.#staging.close();
       throw error;
     }
-    this.#releaseRoom = holdRoom(sizeBytes);
+    this.#releaseRoom = holdRoom(options.mayStage ? sizeBytes : 0);
   }
 
   /** Sends return-path bytes to the source, framed when pages travel apart. */
@@ -108,18 +116,21 @@ export class QemuFeeder {
   }
 
   /**
-   * A snapshot of the digests of the RAM as QEMU was fed, which outlives `close`. Null when the RAM was not staged.
-   * Staging is no witness: a page that changed and changed back may still be landing there after QEMU has loaded.
+   * A snapshot of the digests of the RAM as QEMU was fed, which outlives `close`. Null before QEMU has all of its RAM,
+   * and when the stream was not understood.
    */
-  landedDigests(pageCount: number): LandedDigests | null {
-    if (this.#feeding === null || (this.#target.counters()?.pages ?? 0) < pageCount) return null;
-    const fed = digestsIn(this.#target.fed(0, pageCount) ?? new Uint8Array(0));
-    return (firstPage, count) => new Uint8Array(fed.slice(firstPage, firstPage + count).buffer);
+  fedDigests(): LandedDigests | null {
+    this.#fed ??= this.#target.fed(this.#options.incoming.description.memoryBytes / PAGE_BYTES);
+    const fed = this.#fed;
+    if (fed === null) return null;
+    return (first, count) =>
+      fed.subarray(first * PAGE_DIGEST_BYTES, (first + count) * PAGE_DIGEST_BYTES);
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#fed = null;
     this.#endLooks();
     this.#control.close();
     this.#pages.close();
@@ -152,6 +163,7 @@ export class QemuFeeder {
       case 'passThrough':
         return this.#isOf('whole');
       case 'pages':
+        if (!this.#options.mayStage) throw badStream('its pages come apart, which nobody offered');
         this.#feeding = new Feeding(() => createPageSet(this.#news.pageCount));
         this.#looks = setInterval(() => this.#whileLinked(() => this.#look()), LOOK_EVERY_MS);
         return this.#isOf('pages');
@@ -177,12 +189,19 @@ export class QemuFeeder {
       case 'ramEnded':
         this.#hasRamEnded = true;
         this.#endLooks();
-        return this.#feed((feeding) => feeding.ramEnded(), true);
-      case 'failed': {
-        const message = `the stream beside QEMU's pages: ${event.message}`;
-        return this.#tell({ type: 'failed', error: new DwcpError('ERR_DWCP_PROTOCOL', message) });
-      }
+        return this.#feedLastPages();
+      case 'failed':
+        throw badStream(event.message);
     }
+  }
+
+  /** The devices can overtake the last pages, which travel on other connections. */
+  #feedLastPages(): void {
+    const lastSequence = this.#target.counters()?.lastSequence ?? 0;
+    if (this.#pages.hasLanded?.(lastSequence)) {
+      return this.#feed((feeding) => feeding.ramEnded(), true);
+    }
+    setTimeout(() => this.#whileLinked(() => this.#feedLastPages()), LAST_PAGES_POLL_MS);
   }
 
   #isOf(form: 'whole' | 'pages'): void {
@@ -236,4 +255,8 @@ export class QemuFeeder {
       }),
     );
   }
+}
+
+function badStream(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PROTOCOL', `the stream beside QEMU's pages: ${what}`);
 }

@@ -135,6 +135,7 @@ class QemuOutgoing implements OutgoingMigration {
   readonly #maxDowntimeMs: number;
   readonly #mayThrottle: boolean;
   readonly #socketPath: string;
+  readonly #digestKey: OutgoingOptions['digestKey'];
   readonly #launch: OutgoingOptions['launch'];
   readonly #onRoundsOver: OutgoingOptions['onRoundsOver'];
   readonly #onFailure: (error: DwcpError) => void;
@@ -164,6 +165,7 @@ class QemuOutgoing implements OutgoingMigration {
     this.#byPages = byPages;
     this.#maxDowntimeMs = options.maxDowntimeMs;
     this.#mayThrottle = options.mayThrottle ?? false;
+    this.#digestKey = options.digestKey;
     this.#launch = options.launch;
     this.#onFailure = options.onFailure;
     this.#onRoundsOver = options.onRoundsOver;
@@ -178,7 +180,7 @@ class QemuOutgoing implements OutgoingMigration {
       onFailure: (error: DwcpError) => this.#failed(error),
     };
     this.#carrier = byPages
-      ? new PageCarrier(carried, guest.description.memoryBytes)
+      ? new PageCarrier(carried, guest.description.memoryBytes, options.digestKey)
       : passThrough(
           options.mayPostcopy ? { ...carried, windowBytes: POSTCOPY_WINDOW_BYTES } : carried,
         );
@@ -294,7 +296,7 @@ class QemuOutgoing implements OutgoingMigration {
     const { memoryBytes } = this.#guest.description;
     complete(async () => {
       this.#memory ??= openRamDigests(pid, memoryBytes);
-      return this.#memory.read(firstPage, pageCount);
+      return this.#memory.read(firstPage, pageCount, this.#digestKey);
     }, done);
   }
 

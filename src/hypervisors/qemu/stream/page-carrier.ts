@@ -11,6 +11,7 @@ import {
   openQemuSource,
   type QemuSourceEvent,
 } from '../../../native.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
 import type { ByteSender, PageSender, SendEvent } from '../../../ports/transport.ts';
 import { Load } from '../../../protocols/qemu/load.ts';
 import { ReturnFrames } from '../../../protocols/qemu/return-frames.ts';
@@ -26,8 +27,8 @@ const BACKLOG_BYTES = 8 * 2 ** 20;
 const BATCHES_MAX = 16;
 /** A smaller batch waits while this many pages are in flight, because pages encode better together. */
 const BATCH_PAGES_MIN = 256;
-/** Device state follows once at most this many pages are unsettled, because each is listed for the destination. */
-const UNSETTLED_PAGES_MAX = 4_096;
+/** The wait for the last pages to leave counts as downtime. */
+const LAST_PAGES_POLL_MS = 1;
 /** The longest wait for a load report. After that the last estimate is used. */
 const SILENT_MS = 2_000;
 
@@ -45,23 +46,25 @@ export class PageCarrier implements Carrier {
   #isWhole = false;
   /** The page count of each batch in flight, oldest first. */
   readonly #batches: number[] = [];
-  /** Pages taken since the last moment with no batch in flight. */
-  #unsettledPages = 0;
+  /** An older destination cannot wait for pages by sequence. */
+  readonly #peerAwaitsPages: boolean;
+  #lastPagesPoll: NodeJS.Timeout | undefined;
   #ramEnded = false;
   #stillZeroPages = 0;
   #onLoadKnown: (() => void) | null = null;
   #onCarried: (() => void) | null = null;
   #isClosed = false;
 
-  constructor(options: CarrierOptions, memoryBytes: number) {
+  constructor(options: CarrierOptions, memoryBytes: number, digestKey: DigestKey) {
     const { link, transferId, epoch, profile, listenPath } = options;
+    this.#peerAwaitsPages = digestKey !== null;
     this.#onWritten = options.onWritten;
     this.#onFailure = options.onFailure;
     const sizeBytes = stagingBytes(memoryBytes);
     this.#shadow = createScratchRegion(sizeBytes);
     this.#dirty = createPageSet(sizeBytes / PAGE_BYTES);
     this.#pages = link.sendPages(
-      { transferId: pagesTransferId(transferId), epoch, profile, region: this.#shadow },
+      { transferId: pagesTransferId(transferId), epoch, digestKey, profile, region: this.#shadow },
       (event) => this.#sent(event),
     );
     const controlPath = `${listenPath}.c`;
@@ -179,10 +182,6 @@ export class PageCarrier implements Carrier {
     if (this.#isClosed) return;
     if (event.type === 'failed') return this.#failed(event.error);
     this.#batches.shift();
-    if (this.#batches.length === 0) {
-      this.#source.settle();
-      this.#unsettledPages = 0;
-    }
     this.#pump();
   }
 
@@ -194,20 +193,32 @@ export class PageCarrier implements Carrier {
     const isWorth = waiting >= BATCH_PAGES_MIN || underWay < BATCH_PAGES_MIN;
     if (waiting > 0 && (isWorth || this.#ramEnded) && this.#batches.length < BATCHES_MAX) {
       this.#dirty.clear();
-      const taken = this.#source.takeDirty(this.#dirty);
-      this.#unsettledPages += taken;
-      this.#batches.push(taken);
+      this.#batches.push(this.#source.takeDirty(this.#dirty));
       this.#pages.send(this.#dirty);
       waiting = 0;
     }
-    if (waiting === 0 && this.#ramEnded && this.#unsettledPages <= UNSETTLED_PAGES_MAX) {
-      this.#ramEnded = false;
-      this.#source.release();
-    }
+    if (waiting === 0 && this.#ramEnded) this.#releaseDevices();
     if (waiting > 0 || this.#batches.length > 0) return;
     const carried = this.#onCarried;
     this.#onCarried = null;
     carried?.();
+  }
+
+  /**
+   * The devices leave as soon as the last chunk of pages has its sequence number, and the destination waits for that
+   * chunk. This saves a round trip of downtime. For an older destination they leave after the last acknowledgement.
+   */
+  #releaseDevices(): void {
+    clearTimeout(this.#lastPagesPoll);
+    const isInFlight = this.#batches.length > 0;
+    if (isInFlight && !this.#peerAwaitsPages) return;
+    const lastSequence = isInFlight ? (this.#pages.lastSequence?.() ?? null) : 0;
+    if (lastSequence === null) {
+      this.#lastPagesPoll = setTimeout(() => this.#pump(), LAST_PAGES_POLL_MS);
+      return;
+    }
+    this.#ramEnded = false;
+    this.#source.release(lastSequence);
   }
 
   #told(): void {

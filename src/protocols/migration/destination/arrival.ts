@@ -1,7 +1,7 @@
 /** From `prepareRequest` until the guest could run here: make room, receive memory, load. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
-import type { Outcome } from '../../../util/errors.ts';
-import { isRegainable, type MigrationTerms, outlivesAgents } from '../types.ts';
+import { type Outcome, succeeded } from '../../../util/errors.ts';
+import { isRegainable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
 import { discardNow, fail } from './discard.ts';
 import { memoryCame } from './postcopy.ts';
@@ -11,6 +11,7 @@ import type { DestinationState } from './state.ts';
 import type { PreparedGuest } from './types.ts';
 
 export function prepare(state: DestinationState, terms: MigrationTerms): void {
+  if (terms.digestKey === undefined) state.note('unkeyed', olderPeer(state.options.from));
   state.enter('preparing', 'making room for the guest');
   state.busy = 'prepareIncoming';
   state.emit({ type: 'prepareIncoming', terms });
@@ -39,7 +40,8 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.enter('receiving', 'receiving memory');
   // The link broke meanwhile. The source will ask again and must get only one reply.
   if (state.isCut) return;
-  state.send({ type: 'prepareReply', outcome: { ok: true, value: outcome.value.endpoint } });
+  const keyed = terms?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
+  state.send({ type: 'prepareReply', outcome: succeeded(outcome.value.endpoint), ...keyed });
 }
 
 /** The incoming guest's process died during the transfer, and a new process took its place. */

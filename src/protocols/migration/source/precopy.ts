@@ -1,13 +1,15 @@
 /** From `prepare` in the log until all memory is at the destination and the guest is stopped. */
-import type {
-  IncomingEndpoint,
-  OutgoingMigration,
-  RoundReport,
-} from '../../../ports/hypervisor.ts';
+import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import type { LadderDecision } from '../ladder.ts';
-import { isRegainable, outlivesAgents, recordKey } from '../types.ts';
+import {
+  isRegainable,
+  type MigrationMessage,
+  olderPeer,
+  outlivesAgents,
+  recordKey,
+} from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
 import { interrupted, isOfLink, limitWait } from './interruption.ts';
@@ -65,16 +67,21 @@ function prepare(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
-export function prepared(state: SourceState, outcome: Outcome<IncomingEndpoint>): void {
+export function prepared(
+  state: SourceState,
+  { outcome, usesDigestKey }: MigrationMessage & { type: 'prepareReply' },
+): void {
   const isExpected = state.phase === 'preparing' || state.phase === 'regaining';
   if (!isExpected || state.isOpen || state.busy !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return abort(state, outcome.error, state.isRegaining);
   if (!state.isRegaining) state.enter('opening', 'the destination is ready');
   state.isPeerHolding = isRegainable(state.options.terms) || outcome.value['holdsPages'] === true;
+  state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
+  if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
   state.busy = 'openOutgoing';
-  state.emit({ type: 'openOutgoing', endpoint: outcome.value });
+  state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey: state.digestKey });
 }
 
 export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | null>): void {
@@ -83,7 +90,9 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyAsked = state.options.asked?.verify !== undefined;
   if (isBefore && mayCompareBefore(state.options)) state.verify = 'strict';
-  state.isBeyondComparison = isBefore && state.verify === 'after' && !isVerifyAsked;
+  // An older destination keeps no digests of a stream that it passes through.
+  const hasNoDigests = isBefore && state.digestKey === null;
+  state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
   // An earlier `written` belonged to another stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);

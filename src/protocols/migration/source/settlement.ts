@@ -2,6 +2,7 @@
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
+import { verdictOf } from '../verdict.ts';
 import { abortNow, forgetFence } from './abort.ts';
 import { guestGoesOn } from './regain.ts';
 import type { SourceState } from './state.ts';
@@ -63,8 +64,10 @@ function verificationOf(state: SourceState): Verification | null {
   if (state.verify === 'off' || state.isPostcopy || state.isBeyondComparison) return null;
   const { comparedPages, differentPages, pageCount, stretches } = state;
   const disks = stretches.flatMap(({ disk, endPage }, index) => {
-    const isEqual = comparedPages < endPage ? null : state.differentIn[index] === 0;
+    const isEqual = verdictOf(state.differentIn[index] ?? 0, comparedPages >= endPage);
     return disk === null ? [] : [{ name: disk.name, isEqual }];
   });
-  return { comparedPages, differentPages, complete: comparedPages === pageCount, disks };
+  const complete = comparedPages === pageCount;
+  const isKeyed = state.digestKey !== null;
+  return { comparedPages, differentPages, complete, isKeyed, cutShortBy: state.cutShortBy, disks };
 }

@@ -1,5 +1,6 @@
 /** The state and the effect queue that all parts of the source's machine share. */
 
+import type { DigestKey } from '../../../ports/memory.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -53,6 +54,10 @@ export class SourceState {
    * The default comparison is impossible afterwards and too slow before, so no result is reported.
    */
   isBeyondComparison = false;
+  /** The key that both hosts agreed on for the current attempt. */
+  digestKey: DigestKey = null;
+  /** Why the comparison after the commit ended early. */
+  cutShortBy: string | null = null;
   /** The destination restarted after the fence, and lost the digests of the pages that landed. */
   hasPeerForgotten = false;
 

@@ -4,6 +4,7 @@ import type {
   OutgoingMigration,
   RoundReport,
 } from '../../../ports/hypervisor.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { LadderHelp } from '../ladder.ts';
@@ -104,7 +105,11 @@ export type SourceInput =
 
 export type SourceEffect =
   | CommonEffect
-  | { readonly type: 'openOutgoing'; readonly endpoint: IncomingEndpoint }
+  | {
+      readonly type: 'openOutgoing';
+      readonly endpoint: IncomingEndpoint;
+      readonly digestKey: DigestKey;
+    }
   /** Asks the destination to hash pages that it holds, under the key of the outgoing migration. */
   | { readonly type: 'askHeld'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'held'; readonly firstPage: number; readonly hashes: Uint8Array }
@@ -133,7 +138,11 @@ export interface Verification {
   readonly comparedPages: number;
   readonly differentPages: number;
   readonly complete: boolean;
-  /** The disks that moved along. `isEqual` is null for a disk that was not compared fully. */
+  /** False when a host of an older release allowed only CRCs. */
+  readonly isKeyed: boolean;
+  /** What ended the comparison early; null when it is complete, or nobody knows. */
+  readonly cutShortBy: string | null;
+  /** The disks that moved along. `isEqual` is null for a disk that was not compared fully and showed no difference. */
   readonly disks: readonly { readonly name: string; readonly isEqual: boolean | null }[];
 }
 

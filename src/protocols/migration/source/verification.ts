@@ -145,6 +145,7 @@ function noteDifference(state: SourceState, stretch: number, result: VerifyResul
 
 export function verificationFailed(state: SourceState, error: DwcpError): void {
   if (state.phase === 'strictVerify') return abort(state, error, true);
+  state.cutShortBy = error.message;
   state.note('unverified', error.message);
   release(state);
 }

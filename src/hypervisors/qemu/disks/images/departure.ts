@@ -1,20 +1,19 @@
 /** The images that a VM leaves behind at its source, from the fence on. Their QEMU is frozen, and has flushed them. */
 import { statSync } from 'node:fs';
 import { type CopiedDisk, isReadOnly } from '../disk-terms.ts';
-import { type OpenImage, openToRead } from './open-image.ts';
-import type { ImageHost } from './qcow2-server.ts';
+import { type ImageUse, type OpenImage, openToRead } from './open-image.ts';
 import { type ImageRecord, ImageRecords } from './records.ts';
 
 type Move = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
 
 export class Departure {
-  readonly #host: ImageHost;
+  readonly #host: ImageUse;
   readonly #move: Move;
   readonly #written: readonly CopiedDisk[];
   readonly #records: ImageRecords;
   readonly #opened = new Map<CopiedDisk, Promise<OpenImage>>();
 
-  constructor(host: ImageHost, move: Move, disks: readonly CopiedDisk[]) {
+  constructor(host: ImageUse, move: Move, disks: readonly CopiedDisk[]) {
     this.#host = host;
     this.#move = move;
     this.#written = disks.filter((disk) => !isReadOnly(disk));

@@ -1,11 +1,17 @@
 /** An image of either format, open for our native threads. */
 import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
+import type { DigestKey } from '../../../../ports/memory.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import type { CopiedDisk, Holding } from '../disk-terms.ts';
 import { isDevice } from './files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 import type { Target } from './targets.ts';
+
+/** The host that opens an image, and the key under which the migration digests its pages. */
+export interface ImageUse extends ImageHost {
+  readonly digestKey: DigestKey;
+}
 
 export interface OpenImage {
   readonly image: DiskImage;
@@ -20,12 +26,12 @@ export interface OpenTarget extends OpenImage {
   readonly holds: Holding;
 }
 
-export function openToRead(host: ImageHost, disk: CopiedDisk): Promise<OpenImage> {
+export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage> {
   return open(host, disk, disk.file, false);
 }
 
 /** The target must already be claimed. */
-export async function openTarget(host: ImageHost, target: Target): Promise<OpenTarget> {
+export async function openTarget(host: ImageUse, target: Target): Promise<OpenTarget> {
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw') {
     const found = await open(host, disk, file, holds !== 'medium');
@@ -46,18 +52,18 @@ export async function openTarget(host: ImageHost, target: Target): Promise<OpenT
 }
 
 async function open(
-  host: ImageHost,
+  host: ImageUse,
   { format, sizeBytes }: CopiedDisk,
   file: string,
   isWritten: boolean,
   prepare?: (server: Qcow2Server) => Promise<void>,
 ): Promise<OpenImage> {
-  if (format === 'raw') return openRaw(file, sizeBytes, isWritten);
+  if (format === 'raw') return openRaw(file, sizeBytes, isWritten, host.digestKey);
   const server = await Qcow2Server.start(host);
   try {
     await prepare?.(server);
     const { place, backingFiles } = await server.serve(file, isWritten);
-    const image = new DiskImage(sizeBytes, ...place);
+    const image = new DiskImage(sizeBytes, host.digestKey, ...place);
     return { image, backingFiles, close: () => closeServed(image, server, isWritten) };
   } catch (error) {
     await server.end();
@@ -65,10 +71,10 @@ async function open(
   }
 }
 
-function openRaw(file: string, sizeBytes: number, isWritten: boolean): OpenImage {
+function openRaw(file: string, sizeBytes: number, isWritten: boolean, key: DigestKey): OpenImage {
   const fd = openSync(file, isWritten ? 'r+' : 'r');
   try {
-    const image = new DiskImage(sizeBytes, fd);
+    const image = new DiskImage(sizeBytes, key, fd);
     return { image, backingFiles: [], close: () => image.close({ flushes: isWritten }) };
   } finally {
     closeSync(fd);

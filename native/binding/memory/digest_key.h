@@ -1,0 +1,20 @@
+// The digester for a key that JavaScript passes.
+#pragma once
+#include <napi.h>
+
+#include "binding/native_error.h"
+#include "memory/page_digester.h"
+
+namespace dwcp {
+
+// `value` is the key, or null for unkeyed digests.
+inline PageDigester DigesterOf(const Napi::Value& value) {
+  if (value.IsNull()) return PageDigester::Unkeyed();
+  const auto key = value.As<Napi::Uint8Array>();
+  if (key.ByteLength() != kDigestKeyBytes) {
+    throw Napi::RangeError::New(value.Env(), "a digest key has 16 bytes");
+  }
+  return WithNativeErrors(value.Env(), [&] { return PageDigester::Keyed(key.Data()); });
+}
+
+}  // namespace dwcp

@@ -1,0 +1,37 @@
+// The pages that a receiver refused and that have not come again. Their chunk counts as landed, so
+// the acknowledged sequence alone does not say that a transfer is complete.
+#pragma once
+#include <algorithm>
+#include <atomic>
+#include <cstdint>
+
+#include "memory/page_table.h"
+
+namespace dwcp {
+
+// No two threads may handle the same page at a time.
+class OwedPages {
+ public:
+  explicit OwedPages(uint64_t page_count) : refused_in_(page_count) {}
+
+  bool empty() const { return count_ == 0; }
+  bool Has(uint64_t page) const { return !empty() && refused_in_[page] != 0; }
+
+  void Refused(uint64_t page, uint64_t seq) {
+    if (refused_in_[page] == 0) count_++;
+    refused_in_[page] = std::max(refused_in_[page], seq);
+  }
+
+  // A version older than the refused one settles nothing.
+  void Landed(uint64_t page, uint64_t seq) {
+    if (!Has(page) || seq < refused_in_[page]) return;
+    refused_in_[page] = 0;
+    count_--;
+  }
+
+ private:
+  PageTable<uint64_t> refused_in_;  // the newest chunk that was refused for the page; 0 for none
+  std::atomic<uint64_t> count_{0};
+};
+
+}  // namespace dwcp

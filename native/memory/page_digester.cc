@@ -1,0 +1,122 @@
+#include "memory/page_digester.h"
+
+#include <openssl/evp.h>
+#include <openssl/rand.h>
+
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <system_error>
+
+#include "memory/page_kernels.h"
+#include "memory/region.h"
+
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
+
+namespace dwcp {
+namespace {
+
+// One NH sum over 32-bit words collides with a chance of 2^-32, so two are needed.
+constexpr size_t kSums = 2;
+constexpr size_t kWords = kPageBytes / sizeof(uint32_t);
+
+using Sums = std::array<uint64_t, kSums>;
+using Wide = unsigned __int128;
+
+}  // namespace
+
+struct PageDigester::Key {
+  alignas(64) uint32_t nh[kSums][kWords];
+  Wide fold[3];
+};
+
+namespace {
+
+using Key = PageDigester::Key;
+
+void Require(bool succeeded) {
+  if (succeeded) return;
+  throw std::system_error(ENOTSUP, std::generic_category(), "OpenSSL gave no key for page digests");
+}
+
+// The long key is the AES-CTR key stream of the short one.
+std::shared_ptr<const Key> Expand(const uint8_t* short_key) {
+  const auto key = std::make_shared<Key>();
+  auto* bytes = reinterpret_cast<uint8_t*>(key.get());
+  std::memset(bytes, 0, sizeof(Key));
+  const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> cipher(EVP_CIPHER_CTX_new(),
+                                                                               EVP_CIPHER_CTX_free);
+  constexpr uint8_t kFirstCounter[16] = {};
+  int written = 0;
+  Require(cipher != nullptr);
+  Require(EVP_EncryptInit_ex(cipher.get(), EVP_aes_128_ctr(), nullptr, short_key, kFirstCounter) ==
+          1);
+  Require(EVP_EncryptUpdate(cipher.get(), bytes, &written, bytes, sizeof(Key)) == 1);
+  return key;
+}
+
+Sums SumScalar(const Key& key, const void* page) {
+  Sums sums{};
+  for (size_t at = 0; at < kWords; at += 2) {
+    uint32_t pair[2];
+    std::memcpy(pair, static_cast<const uint8_t*>(page) + at * sizeof(uint32_t), sizeof pair);
+    for (size_t k = 0; k < kSums; k++) {
+      sums[k] += uint64_t{pair[0] + key.nh[k][at]} * (pair[1] + key.nh[k][at + 1]);
+    }
+  }
+  return sums;
+}
+
+#if defined(__x86_64__)
+__attribute__((target("avx2"))) Sums SumAvx2(const Key& key, const void* page) {
+  __m256i sums[kSums] = {};
+  for (size_t at = 0; at < kWords; at += 8) {
+    const __m256i words = _mm256_loadu_si256(static_cast<const __m256i*>(page) + at / 8);
+    for (size_t k = 0; k < kSums; k++) {
+      const __m256i keys = _mm256_load_si256(reinterpret_cast<const __m256i*>(&key.nh[k][at]));
+      const __m256i pairs = _mm256_add_epi32(words, keys);
+      sums[k] = _mm256_add_epi64(sums[k], _mm256_mul_epu32(pairs, _mm256_srli_epi64(pairs, 32)));
+    }
+  }
+  uint64_t lanes[kSums][4];
+  std::memcpy(lanes, sums, sizeof lanes);
+  return {lanes[0][0] + lanes[0][1] + lanes[0][2] + lanes[0][3],
+          lanes[1][0] + lanes[1][1] + lanes[1][2] + lanes[1][3]};
+}
+#endif
+
+PageDigest Fold(const Key& key, const Sums& sums) {
+  const Wide product = (key.fold[0] + sums[0]) * (key.fold[1] + sums[1]);
+  return static_cast<PageDigest>((product + key.fold[2]) >> 64);
+}
+
+}  // namespace
+
+PageDigester::PageDigester(std::shared_ptr<const Key> key) : key_(std::move(key)) {
+  alignas(64) static constexpr uint8_t kZeros[kPageBytes] = {};
+  of_zeros_ = Digest(kZeros);
+}
+
+PageDigester PageDigester::Keyed(const uint8_t* key) { return PageDigester(Expand(key)); }
+
+PageDigester PageDigester::Random() {
+  uint8_t key[kDigestKeyBytes];
+  Require(RAND_bytes(key, sizeof key) == 1);
+  return Keyed(key);
+}
+
+PageDigest PageDigester::Digest(const void* page) const {
+  if (!keyed()) return CrcOfPage(page);
+#if defined(__x86_64__)
+  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2(*key_, page));
+#endif
+  return DigestScalar(page);
+}
+
+PageDigest PageDigester::DigestScalar(const void* page) const {
+  return keyed() ? Fold(*key_, SumScalar(*key_, page)) : scalar::CrcOfPage(page);
+}
+
+}  // namespace dwcp

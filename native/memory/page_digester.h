@@ -1,0 +1,46 @@
+// Page digests: the 64-bit keyed hash on which every decision about a page's content rests.
+//
+// The hash is NH (Black et al., "UMAC", 1999) under two independent keys. A pair-multiply-shift
+// hash (Thorup, "High Speed Hashing for Integers and Strings", 2015) folds the two sums into 64
+// bits. Two different pages have the same digest with a chance of at most 2^-63, whatever they
+// hold, provided that the guest does not know the key.
+//
+// A CRC cannot do this job. A record that ends with its own CRC32C, as in ext4 and many databases,
+// can change in any way and leave the CRC of its page unchanged.
+#pragma once
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+
+namespace dwcp {
+
+using PageDigest = uint64_t;
+constexpr PageDigest kNeverLanded = ~PageDigest{0};
+constexpr size_t kDigestKeyBytes = 16;
+
+// Cheap to copy, and safe to use on several threads at once.
+class PageDigester {
+ public:
+  // Two hosts that use the same `key` get the same digests.
+  static PageDigester Keyed(const uint8_t* key);
+  // For digests that never leave this process.
+  static PageDigester Random();
+  // The page's CRC, which is all that a peer without keyed digests understands.
+  static PageDigester Unkeyed() { return PageDigester(nullptr); }
+
+  bool keyed() const { return key_ != nullptr; }
+  PageDigest Digest(const void* page) const;
+  // The same result without SIMD, for tests.
+  PageDigest DigestScalar(const void* page) const;
+  PageDigest of_zeros() const { return of_zeros_; }
+
+  struct Key;
+
+ private:
+  explicit PageDigester(std::shared_ptr<const Key> key);
+
+  std::shared_ptr<const Key> key_;
+  PageDigest of_zeros_;
+};
+
+}  // namespace dwcp

@@ -1,0 +1,38 @@
+// The digest of each page as the waiting QEMU got it last. The comparison uses these, and not
+// QEMU's memory: loading the devices writes to that memory, for example the wall clock of kvmclock.
+#pragma once
+#include <atomic>
+#include <cstdint>
+#include <vector>
+
+#include "memory/page_digests.h"
+
+namespace dwcp::qemu {
+
+// Pages are numbered through all RAM blocks, in the order of the stream. One thread writes, and
+// any thread may call CopyRam.
+class FedPages {
+ public:
+  FedPages(PageDigester digester, uint64_t page_count)
+      : digester_(std::move(digester)), digests_(page_count) {}
+
+  uint64_t page_count() const { return digests_.size(); }
+  void Note(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }
+  void NoteZeros(uint64_t page) { digests_.Set(page, digester_.of_zeros()); }
+  // Starts over for a QEMU that has read nothing yet.
+  void Clear() { digests_.Clear(); }
+  // No page follows. `block_pages` is the size of each block; together they fit page_count().
+  void End(std::vector<uint64_t> block_pages);
+
+  // Copies the digests of the guest's RAM, which is the only block of `ram_pages` pages. False
+  // before End, and when there is no such block or more than one.
+  bool CopyRam(uint64_t ram_pages, PageDigest* to) const;
+
+ private:
+  const PageDigester digester_;
+  PageDigests digests_;
+  std::vector<uint64_t> block_pages_;
+  std::atomic<bool> ended_{false};
+};
+
+}  // namespace dwcp::qemu

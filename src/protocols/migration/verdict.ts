@@ -1,0 +1,10 @@
+/** The three results of a comparison. */
+
+/**
+ * True for equal, false for different, null for unknown. One difference settles the matter, but only a complete
+ * comparison proves equality.
+ */
+export function verdictOf(differentPages: number, isComplete: boolean): boolean | null {
+  if (differentPages > 0) return false;
+  return isComplete ? true : null;
+}

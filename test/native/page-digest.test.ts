@@ -1,0 +1,107 @@
+/** The keyed digest of a page, and the users of it that need no peer. */
+import assert from 'node:assert/strict';
+import { createCipheriv, randomBytes } from 'node:crypto';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import {
+  createPageSet,
+  createRegion,
+  createTracker,
+  DiskImage,
+  digestPages,
+  fillRegion,
+  pageKernels,
+} from '../../src/native.ts';
+import { DIGEST_KEY } from '../transports/bulk-pair.ts';
+import { changed, changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
+
+const PAGES = 16;
+const keys = fc.uint8Array({ minLength: 16, maxLength: 16 });
+const pages = fc.constantFrom(
+  Buffer.alloc(PAGE_BYTES),
+  Buffer.alloc(PAGE_BYTES, 0xff),
+  randomBytes(PAGE_BYTES),
+);
+
+/** The definition, written out slowly. Hosts of different releases must agree on it. */
+function referenceDigest(page: Buffer, key: Uint8Array): bigint {
+  const long = createCipheriv('aes-128-ctr', key, Buffer.alloc(16)).update(
+    Buffer.alloc(3 * PAGE_BYTES),
+  );
+  const [first = 0n, second = 0n] = [0, PAGE_BYTES].map((keyAt) => {
+    const word = (at: number) =>
+      BigInt((page.readUInt32LE(at) + long.readUInt32LE(keyAt + at)) >>> 0);
+    let sum = 0n;
+    for (let at = 0; at < PAGE_BYTES; at += 8) sum += word(at) * word(at + 4);
+    return BigInt.asUintN(64, sum);
+  });
+  const fold = (index: number) => {
+    const at = 2 * PAGE_BYTES + 16 * index;
+    return long.readBigUInt64LE(at) | (long.readBigUInt64LE(at + 8) << 64n);
+  };
+  return BigInt.asUintN(128, (fold(0) + first) * (fold(1) + second) + fold(2)) >> 64n;
+}
+
+test('a keyed digest is two NH sums folded into 64 bits, with and without SIMD', () => {
+  fc.assert(
+    fc.property(pages, keys, fc.boolean(), (page, key, isScalar) => {
+      assert.equal(pageKernels.digestPage(page, isScalar, key), referenceDigest(page, key));
+    }),
+  );
+});
+
+test('a change that keeps the CRC changes the digest', () => {
+  fc.assert(
+    fc.property(pages, keys, hiddenChanges, (page, key, change) => {
+      const [before, after] = [page, changed(page, change)];
+      assert.notEqual(
+        pageKernels.digestPage(before, false, key),
+        pageKernels.digestPage(after, false, key),
+      );
+    }),
+    { numRuns: 2_000 },
+  );
+});
+
+test('a key of another length is refused', () => {
+  const digest = () => pageKernels.digestPage(Buffer.alloc(PAGE_BYTES), false, Buffer.alloc(15));
+  assert.throws(digest, RangeError);
+});
+
+test('the tracker that hashes every page finds a change that keeps the CRC', (t) => {
+  const region = createRegion({ name: 'tracked', sizeBytes: PAGES * PAGE_BYTES });
+  t.after(() => region.close());
+  fillRegion(region, 1, 4);
+  const tracker = createTracker({ backend: 'rehash', pid: process.pid, address: 0n, region });
+  t.after(() => tracker.close());
+  tracker.scan(createPageSet(PAGES));
+  fc.assert(
+    fc.property(fc.nat(PAGES - 1), hiddenChanges, (page, change) => {
+      changeInFile(region.fd, page, change);
+      const dirty = createPageSet(PAGES);
+      tracker.scan(dirty);
+      assert.deepEqual([dirty.size(), dirty.has(page)], [1, true]);
+    }),
+  );
+});
+
+test('the digests of a disk image show a change that keeps the CRC', async (t) => {
+  const file = createRegion({ name: 'image', sizeBytes: PAGES * PAGE_BYTES });
+  t.after(() => file.close());
+  fillRegion(file, 2, 4);
+  const digests = async () => {
+    const image = new DiskImage(file.sizeBytes, DIGEST_KEY, file.fd);
+    await image.scan(0, PAGES);
+    await image.close({ flushes: false });
+    return new Uint8Array(image.digests(0, PAGES));
+  };
+  await fc.assert(
+    fc.asyncProperty(fc.nat(PAGES - 1), hiddenChanges, async (page, change) => {
+      const before = await digests();
+      changeInFile(file.fd, page, change);
+      assert.notDeepEqual(await digests(), before);
+      assert.deepEqual(await digests(), digestPages(file, 0, PAGES, null, DIGEST_KEY));
+    }),
+    { numRuns: 30 },
+  );
+});

@@ -1,0 +1,135 @@
+/** Pages whose changes keep their CRC, over real sockets. Memory is judged byte by byte. */
+import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
+import { readFileSync, writeSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import fc from 'fast-check';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  fillRegion,
+  joinRegions,
+} from '../../src/native.ts';
+import type { DigestKey } from '../../src/ports/memory.ts';
+import type { CodecPolicy } from '../../src/ports/transport.ts';
+import { changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
+import { DIGEST_KEY, pairUp, someKeys } from './bulk-pair.ts';
+
+const PAGES = 256;
+const ALL = [...Array(PAGES).keys()];
+const RUNS = { numRuns: 25 };
+const somePage = fc.nat(PAGES - 1);
+
+interface Setting {
+  readonly policy: CodecPolicy;
+  readonly digestKey: DigestKey;
+  readonly isEncrypted?: boolean;
+  readonly hasHugePages?: boolean;
+}
+
+/** A transfer whose first round has landed. */
+async function openTransfer(t: TestContext, setting: Setting) {
+  const { policy, digestKey, isEncrypted = false, hasHugePages = false } = setting;
+  const pair = await pairUp({ streams: 2, keys: isEncrypted ? someKeys() : null });
+  pair.source.setCodecPolicy(policy);
+  const from = createRegion({ name: 'from', sizeBytes: PAGES * PAGE_BYTES });
+  const to = createRegion({ name: 'to', sizeBytes: PAGES * PAGE_BYTES });
+  fillRegion(from, 1, 0);
+  const events = new EventEmitter();
+  const name = { transferId: 1, epoch: 1, digestKey };
+  const receiver = pair.target.receivePages({ ...name, region: to }, ({ error }) =>
+    events.emit('error', error),
+  );
+  const region = joinRegions([from], { isCoarse: hasHugePages });
+  const sender = pair.source.sendPages({ ...name, region }, (event) =>
+    event.type === 'failed' ? events.emit('error', event.error) : events.emit('acked'),
+  );
+  t.after(() => {
+    for (const each of [sender, receiver, pair]) each.close();
+  });
+  const bytesOf = ({ fd }: { fd: number }) => readFileSync(`/proc/self/fd/${fd}`);
+  const send = async (pages: readonly number[]) => {
+    const set = createPageSet(PAGES);
+    for (const page of pages) set.add(page);
+    sender.send(set);
+    await once(events, 'acked');
+  };
+  const assertEqual = () => {
+    assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
+    const expected = digestPages(from, 0, PAGES, null, digestKey);
+    assert.ok(Buffer.from(expected).equals(receiver.digests(0, PAGES)), 'digests differ');
+  };
+  await send(ALL);
+  return { from, to, sender, receiver, send, bytesOf, assertEqual };
+}
+
+const [RAW, ENCODED] = [{ kind: 'raw' }, { kind: 'adaptive' }] as const;
+const SETTINGS: Record<string, Setting> = {
+  raw: { policy: RAW, digestKey: DIGEST_KEY },
+  encrypted: { policy: RAW, digestKey: DIGEST_KEY, isEncrypted: true },
+  encoded: { policy: ENCODED, digestKey: DIGEST_KEY },
+  'on huge pages': { policy: RAW, digestKey: DIGEST_KEY, hasHugePages: true },
+  'on huge pages to an older host': { policy: RAW, digestKey: null, hasHugePages: true },
+  'encoded for an older host': { policy: ENCODED, digestKey: null },
+};
+
+for (const [name, setting] of Object.entries(SETTINGS)) {
+  test(`writes that keep the CRC arrive: ${name}`, async (t) => {
+    const { from, send, assertEqual } = await openTransfer(t, setting);
+    const writes = fc.array(fc.tuple(somePage, hiddenChanges), { minLength: 1 });
+    await fc.assert(
+      fc.asyncProperty(writes, async (round) => {
+        for (const [page, change] of round) changeInFile(from.fd, page, change);
+        await send(ALL);
+        assertEqual();
+      }),
+      RUNS,
+    );
+  });
+}
+
+test('a delta is refused when its base has changed and kept its CRC', async (t) => {
+  const { from, to, receiver, send, assertEqual } = await openTransfer(t, {
+    policy: ENCODED,
+    digestKey: DIGEST_KEY,
+  });
+  await fc.assert(
+    fc.asyncProperty(somePage, hiddenChanges, async (page, damage) => {
+      const { refusedPages } = receiver.counters();
+      changeInFile(to.fd, page, { ...damage, offset: damage.offset % 1024 });
+      changeInFile(from.fd, page, { offset: 3000, bytes: Uint8Array.of(1) });
+      await send([page]);
+      assertEqual();
+      assert.equal(receiver.counters().refusedPages, refusedPages + 1);
+    }),
+    RUNS,
+  );
+});
+
+test('a copy is refused when its original has changed and kept its CRC', async (t) => {
+  const { from, to, receiver, send, bytesOf } = await openTransfer(t, {
+    policy: ENCODED,
+    digestKey: DIGEST_KEY,
+  });
+  // The sender's table of contents is lossy, so only some of the duplicates go as copies.
+  const half = PAGES / 2;
+  const originals = bytesOf(from).subarray(0, half * PAGE_BYTES);
+  for (const [page, change] of fc.sample(hiddenChanges, half).entries())
+    changeInFile(to.fd, page, change);
+  writeSync(from.fd, originals, 0, originals.length, originals.length);
+  await send(ALL.slice(half));
+  assert.ok(bytesOf(to).subarray(originals.length).equals(originals));
+  assert.ok(receiver.counters().refusedPages > 0);
+});
+
+test('an older host gets no delta and no copy, which it would check by CRC', async (t) => {
+  const { from, sender, send, bytesOf } = await openTransfer(t, {
+    policy: ENCODED,
+    digestKey: null,
+  });
+  writeSync(from.fd, bytesOf(from), 0, 64 * PAGE_BYTES, 64 * PAGE_BYTES);
+  await send(ALL);
+  const { deltaPages, duplicatePages } = sender.counters();
+  assert.deepEqual([deltaPages, duplicatePages], [0, 0]);
+});
