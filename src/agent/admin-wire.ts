@@ -20,6 +20,7 @@ import { LINK_MODES, type LinkMode } from '../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../ports/memory.ts';
 import type { BulkRdmaCounters } from '../ports/rdma.ts';
 import type { PageClasses } from '../ports/transport.ts';
+import { verdictOf } from '../protocols/migration/verdict.ts';
 import { consensusFromWire, consensusToWire } from './admin-group.ts';
 
 /** The response of the `Status` call. */
@@ -310,7 +311,10 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     transportFallback: wire.transportFallback || null,
     memory: (wire.memory || null) as MigrationReceipt['memory'],
     memoryReason: wire.memoryReason || null,
-    verified: wire.verified ?? null,
+    // An older agent says false also for a comparison that was cut short, and knows only CRCs.
+    verified: verdictOf(wire.differentPages ?? 0, wire.verified === true),
+    unverifiedReason: wire.unverifiedReason || null,
+    comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,
     disks: (wire.disks ?? []).map(({ name, sizeBytes, usedBytes, file, wireBytes, verified }) => ({
       name: name ?? '',
       sizeBytes: sizeBytes ?? 0,
@@ -332,6 +336,8 @@ export function receiptToWire(receipt: MigrationReceipt): dwcp.AdminReceipt.$Pro
     transportFallback: transportFallback ?? '',
     memory: memory ?? '',
     memoryReason: memoryReason ?? '',
+    unverifiedReason: receipt.unverifiedReason ?? '',
+    comparison: receipt.comparison ?? '',
   };
 }
 

@@ -68,8 +68,17 @@ export interface MigrationReceipt extends PageClasses {
   readonly memory: MemoryRoad['road'] | null;
   /** The reason against the direct road; null on the direct road. */
   readonly memoryReason: string | null;
-  /** Null when nothing was compared: `verify` was off, post-copy began, or only a longer stop would have allowed it. */
+  /**
+   * True when every page was compared and is equal. False when a page differs: the VM runs at its destination, and its
+   * memory or a disk is damaged. Null when the comparison did not run or was cut short; `unverifiedReason` says why.
+   */
   readonly verified: boolean | null;
+  readonly unverifiedReason: string | null;
+  /**
+   * How pages were compared; null when none were. `crc32c` is used with a host of an older release, and misses a change
+   * in any record that ends with its own CRC32C.
+   */
+  readonly comparison: 'keyed' | 'crc32c' | null;
   /** The disks that moved with the guest. */
   readonly disks: readonly MovedDisk[];
 }
@@ -85,7 +94,7 @@ export interface MovedDisk {
   readonly file: string;
   /** The disk's share of the move's `wireBytes`. */
   readonly wireBytes: number;
-  /** Every block was compared, and is equal; null when not all were compared. */
+  /** As {@link MigrationReceipt.verified}, for the blocks of this disk. */
   readonly verified: boolean | null;
 }
 

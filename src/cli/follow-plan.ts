@@ -26,8 +26,16 @@ export async function runAndFollow(
     now = await lookAt(client, id);
   }
   const left = [...now.moves.filter(({ state }) => state !== 'moved'), ...now.stays];
-  if (left.length === 0) return;
   const names = left.map(({ vm }) => vm).join(', ');
+  const damaged = now.moves.filter(({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT');
+  if (damaged.length > 0) {
+    const what = `arrived different: ${damaged.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
+    const rest = left.length === 0 ? '' : `; still where they were: ${names}`;
+    throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + rest, {
+      hint: 'These VMs run at their destinations. Restart them and check their data.',
+    });
+  }
+  if (left.length === 0) return;
   throw new DwcpError('ERR_DWCP_PLACEMENT', `still where they were: ${names}`, {
     hint: 'The lines above say why. Mend that and plan again.',
   });

@@ -28,8 +28,11 @@ export function exitCodeOf(error: unknown): 1 | 2 {
   return error instanceof DwcpError && error.code === 'ERR_DWCP_USAGE' ? 2 : 1;
 }
 
-/** People read stderr; with `--json` a script finds the same failure as the document on stdout. */
-export function printFailure(error: unknown, json: boolean): void {
+/**
+ * People read stderr; with `--json` a script finds the same failure as the document on stdout. `result` goes into that
+ * document, for a command that failed and has a result all the same.
+ */
+export function printFailure(error: unknown, json: boolean, result: object = {}): void {
   if (!(error instanceof DwcpError)) {
     process.stderr.write(`error: ${error instanceof Error ? error.stack : String(error)}\n`);
     if (json) printErrorDocument('ERR_DWCP_INTERNAL', String(error), null);
@@ -37,11 +40,16 @@ export function printFailure(error: unknown, json: boolean): void {
   }
   process.stderr.write(`error ${error.code}: ${error.message}\n`);
   if (error.hint !== null) process.stderr.write(`  ${error.hint}\n`);
-  if (json) printErrorDocument(error.code, error.message, error.hint);
+  if (json) printErrorDocument(error.code, error.message, error.hint, result);
 }
 
-function printErrorDocument(code: string, message: string, hint: string | null): void {
-  process.stdout.write(`${JSON.stringify({ error: { code, message, hint } })}\n`);
+function printErrorDocument(
+  code: string,
+  message: string,
+  hint: string | null,
+  result: object = {},
+): void {
+  process.stdout.write(`${JSON.stringify({ ...result, error: { code, message, hint } })}\n`);
 }
 
 /** Left-aligned columns, two blanks apart. */

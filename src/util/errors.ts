@@ -33,7 +33,8 @@ export type ErrorCode =
   | 'ERR_DWCP_STUCK' // every voter was primary in turn, and nothing ran
   | 'ERR_DWCP_QUARANTINE' // the destination is convicted, or under too much suspicion
   | 'ERR_DWCP_NOT_OWNER' // the replicated log says that another host owns the VM
-  | 'ERR_DWCP_VERIFY_FAILED' // source memory and landed pages differ
+  | 'ERR_DWCP_VERIFY_FAILED' // pages differed before the switchover, so the VM stayed
+  | 'ERR_DWCP_ARRIVED_DIFFERENT' // pages differed after the switchover; the VM runs at its destination
   | 'ERR_DWCP_PLACEMENT' // a plan leaves VMs where they are, or there is no such plan
   | 'ERR_DWCP_STORAGE' // disk full, permission, fsync failure in the data directory
   | 'ERR_DWCP_TIMEOUT'

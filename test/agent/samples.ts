@@ -38,6 +38,8 @@ export const RECEIPT: MigrationReceipt = {
   memory: 'stream',
   memoryReason: 'its RAM is private to QEMU',
   verified: true,
+  unverifiedReason: null,
+  comparison: 'keyed',
   disks: [
     {
       name: 'vda',

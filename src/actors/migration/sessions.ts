@@ -8,7 +8,8 @@ import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
 import type { NodeContext } from '../node/messages.ts';
-import type { NodeActorOptions } from '../node/options.ts';
+import { type NodeActorOptions, reportFault } from '../node/options.ts';
+import { differenceIn } from './comparison.ts';
 import { type DestinationMessage, DestinationSession } from './destination.ts';
 import type { DestinationSessionOptions, DestinationSpec } from './destination-options.ts';
 import { askedId } from './new-id.ts';
@@ -188,6 +189,8 @@ export class SessionTable {
       if (result.type === 'stayed') this.#guests.stayed(session.guestName, context);
       else this.#guests.forget(session.guestName);
     }
+    const difference = receipt && differenceIn(receipt);
+    if (difference) context.effect(() => reportFault(this.#options, difference));
     const { done } = session;
     if (done === null || isPeerFull) return;
     context.effect(() => {

@@ -6,6 +6,7 @@ import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
+import { comparisonOf, differenceIn } from './comparison.ts';
 import {
   added,
   CodecGain,
@@ -91,8 +92,6 @@ export class SourceReport {
       deltaPages: this.#transfer.deltaPages,
       compressedPages: this.#transfer.compressedPages,
       rawPages: this.#transfer.rawPages,
-      comparedPages: verification?.comparedPages ?? 0,
-      differentPages: verification?.differentPages ?? 0,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
       heldPages: this.#machine.heldEqualPages,
@@ -100,8 +99,7 @@ export class SourceReport {
       disks: movedDisks(terms, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
-      verified:
-        verification === null ? null : verification.complete && verification.differentPages === 0,
+      ...comparisonOf(terms, verification, this.#machine.isPostcopy),
     };
   }
 
@@ -118,6 +116,7 @@ export class SourceReport {
     const result = finish?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
     const error = isFailure ? result.error : this.#machine.failure;
+    const difference = finish?.receipt ? differenceIn(finish.receipt) : null;
     const rate = this.#goodputBytesPerSec;
     return {
       ...transfer,
@@ -132,7 +131,7 @@ export class SourceReport {
       goodputBytesPerSec: rate,
       etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.interruption(nowUs) ?? this.#reason(),
-      error: faultOf(error),
+      error: faultOf(difference ?? error),
       receipt: finish?.receipt ?? null,
     };
   }

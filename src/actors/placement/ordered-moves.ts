@@ -8,7 +8,9 @@ import type { Random } from '../../ports/random.ts';
 import type { MoveReport } from '../../protocols/placement/plan-run.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
+import { differenceIn } from '../migration/comparison.ts';
 import { newMigrationId } from '../migration/new-id.ts';
+import { faultOf } from '../migration/progress.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../node/view.ts';
 import { lowestLimit } from './link-rates.ts';
@@ -78,7 +80,7 @@ export class OrderedMoves {
   ended({ move, outcome }: MoveEnded): MoveReport {
     const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
     this.#orders.delete(move.vm);
-    if (outcome.ok) return this.#keep(move, { type: 'moved' });
+    if (outcome.ok) return this.#keep(move, arrived(outcome.value));
     if (wasWithdrawn) return this.#keep(move, destinationLost(move));
     const { code, message, hint } = outcome.error;
     if (code === 'ERR_DWCP_LIMIT') {
@@ -124,6 +126,11 @@ export class OrderedMoves {
     }
     return report;
   }
+}
+
+function arrived(receipt: MigrationReceipt): MoveReport {
+  const problem = faultOf(differenceIn(receipt));
+  return problem === null ? { type: 'moved' } : { type: 'moved', problem };
 }
 
 function untrusted(self: string): MoveReport {

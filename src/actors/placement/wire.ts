@@ -58,7 +58,7 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
         code = '',
         message: what = '',
         hint = '',
-      } = 'problem' in report ? report.problem : {};
+      } = 'problem' in report ? (report.problem ?? {}) : {};
       const error = { errorCode: code, errorMessage: what, errorHint: hint };
       return { moveReport: { ...message, ...error, state: report.type } };
     }
@@ -87,7 +87,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   if (!moveReport) return null;
   const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;
   const report: MoveReport =
-    state === 'failed'
+    state === 'failed' || (state === 'moved' && code)
       ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
       : { type: stateSchema.parse(state) };
   return { type: 'moveReport', report, ...attemptSchema.parse(moveReport) };

@@ -46,7 +46,10 @@ export class MoveTeller {
     if (error !== null) return [error.message, error.hint].filter((text) => text).join('. ');
     if (receipt !== null) {
       const seconds = (receipt.totalMs / 1000).toFixed(1);
-      return `Moved in ${seconds} s; the guest stood still for ${Math.round(receipt.stoppedMs)} ms.`;
+      const unverified = receipt.unverifiedReason
+        ? ` Not verified: ${receipt.unverifiedReason}.`
+        : '';
+      return `Moved in ${seconds} s; the guest stood still for ${Math.round(receipt.stoppedMs)} ms.${unverified}`;
     }
     const isArrival = move.side === 'destination';
     if (isArrival && move.phase === 'completed') return `Arrived from ${move.from}.`;

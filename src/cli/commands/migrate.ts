@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander';
+import { differenceIn } from '../../actors/migration/comparison.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -6,7 +7,7 @@ import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addDiskOptions, type DiskOptions, describeDisk, diskWishes } from '../disk-options.ts';
 import { describeCheck, showMigration } from '../migration-display.ts';
-import { addCommand, printResult } from '../output.ts';
+import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
 
 interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly to: string;
@@ -54,15 +55,20 @@ export function addMigrateCommand(program: Command): void {
         }),
       );
       display?.stop();
-      process.stdout.write(
-        options.json
-          ? `${JSON.stringify({ receipt })}\n`
-          : `${describeReceipt(receipt, options)}\n`,
-      );
+      printReceipt(receipt, options);
     } finally {
       display?.stop();
     }
   });
+}
+
+/** A VM that arrived different is a failure, and the last line of `--json` holds both the receipt and the error. */
+function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
+  const difference = differenceIn(receipt);
+  if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));
+  if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
+  printFailure(difference, options.json === true, { receipt });
+  process.exitCode = exitCodeOf(difference);
 }
 
 export function profileOption(): Option {
@@ -132,17 +138,18 @@ function fallback({ transport, transportFallback }: MigrationReceipt): readonly 
   return transport === 'rdma' ? ['carried by RDMA'] : [];
 }
 
-function whyUnverified({ postcopy }: MigrationReceipt, { verify }: MigrateCommandOptions): string {
-  if (postcopy) return 'it ran before its memory came: post-copy';
-  if (verify === 'off') return 'off';
-  return 'not possible after the resume; --verify strict compares before, with a longer stop';
+function describeComparison(receipt: MigrationReceipt): readonly string[] {
+  const { verified, unverifiedReason, comparedPages, differentPages, comparison } = receipt;
+  if (verified === null) return [`not verified (${unverifiedReason ?? 'nothing was compared'})`];
+  const counts = `${comparedPages} pages compared, ${differentPages} differ`;
+  if (comparison !== 'crc32c') return [counts];
+  return [
+    counts,
+    'compared by CRC32C, which misses some differences: a host runs an older release',
+  ];
 }
 
-function describeReceipt(receipt: MigrationReceipt, options: MigrateCommandOptions): string {
-  const verdict =
-    receipt.verified === null
-      ? `not verified (${whyUnverified(receipt, options)})`
-      : `${receipt.comparedPages} pages compared, ${receipt.differentPages} differ`;
+function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
@@ -150,7 +157,7 @@ function describeReceipt(receipt: MigrationReceipt, options: MigrateCommandOptio
     ...fallback(receipt),
     ...survived(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),
-    verdict,
+    ...describeComparison(receipt),
     ...receipt.disks.map(describeDisk),
   ].join('\n');
 }

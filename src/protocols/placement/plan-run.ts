@@ -17,7 +17,8 @@ export type PlanInput =
 
 export type MoveReport =
   | { readonly type: 'moving' }
-  | { readonly type: 'moved' }
+  /** `problem`: the VM runs at its destination, but arrived different. */
+  | { readonly type: 'moved'; readonly problem?: PlacementProblem }
   /** The source is in as many moves as it may be: the order is to be repeated later. */
   | { readonly type: 'busy' }
   | { readonly type: 'failed'; readonly problem: PlacementProblem };
@@ -151,7 +152,9 @@ export class PlanRun {
   #reported(vm: string, report: MoveReport): void {
     const move = this.#inState('moving').find((each) => each.vm === vm);
     if (move === undefined || report.type === 'moving') return;
-    if (report.type === 'moved') return this.#change(vm, { state: 'moved' });
+    if (report.type === 'moved') {
+      return this.#change(vm, { state: 'moved', problem: report.problem ?? null });
+    }
     if (report.type === 'busy') return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
     const retries = (move.retries ?? 0) + 1;

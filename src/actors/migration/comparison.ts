@@ -1,0 +1,62 @@
+/** What users are told about the comparison of a migrated VM with its source. */
+import type { MigrationReceipt } from '../../api.ts';
+import type { Verification } from '../../protocols/migration/source.ts';
+import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import { verdictOf } from '../../protocols/migration/verdict.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+type Comparison = Pick<
+  MigrationReceipt,
+  'comparedPages' | 'differentPages' | 'verified' | 'unverifiedReason' | 'comparison'
+>;
+
+export function comparisonOf(
+  terms: MigrationTerms,
+  verification: Verification | null,
+  isPostcopy: boolean,
+): Comparison {
+  if (verification === null) {
+    const unverifiedReason = whyNotCompared(terms, isPostcopy);
+    return {
+      comparedPages: 0,
+      differentPages: 0,
+      verified: null,
+      unverifiedReason,
+      comparison: null,
+    };
+  }
+  const { comparedPages, differentPages, complete, isKeyed, cutShortBy } = verification;
+  const verified = verdictOf(differentPages, complete);
+  const cause = cutShortBy === null ? '' : `: ${cutShortBy}`;
+  const cutShort = `the comparison was cut short after ${comparedPages} pages${cause}`;
+  const method = isKeyed ? 'keyed' : 'crc32c';
+  return {
+    comparedPages,
+    differentPages,
+    verified,
+    unverifiedReason: verified === null ? cutShort : null,
+    comparison: comparedPages === 0 ? null : method,
+  };
+}
+
+function whyNotCompared({ verify }: MigrationTerms, isPostcopy: boolean): string {
+  if (isPostcopy) return 'post-copy ran the VM before all of its memory had arrived';
+  if (verify === 'off') return 'the comparison was off';
+  return 'the destination runs an older release that cannot compare after the switchover; --verify strict compares before it';
+}
+
+/** The error for a VM that runs at its destination with other contents than it had at its source, or null. */
+export function differenceIn(receipt: MigrationReceipt): DwcpError | null {
+  const { guest, from, to, differentPages, comparedPages, disks } = receipt;
+  if (differentPages === 0) return null;
+  const damaged = disks.filter(({ verified }) => verified === false).map(({ name }) => name);
+  const where = damaged.length === 0 ? 'in its memory' : `at least on disk ${damaged.join(', ')}`;
+  const what = `"${guest}" now runs on ${to}, but ${differentPages} of ${comparedPages} compared pages differ from what it had on ${from}, ${where}`;
+  const remedy =
+    damaged.length === 0
+      ? 'Restart the VM and check its data.'
+      : `Stop the VM and check its file systems. The images from before the switchover are still on ${from}.`;
+  return new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what, {
+    hint: `${remedy} The log of ${from} names the first page. Look for a device or process that writes to the VM past QEMU, and for bad memory; --verify strict keeps a VM at its source when its memory differs.`,
+  });
+}
