@@ -275,6 +275,9 @@ export class MigrationRun {
       this.#world.violate('verification', `${outcome.value.guest} was moved and differs`);
     }
     const code = outcome.ok ? null : outcome.error.code;
+    if (!outcome.ok && code === 'ERR_DWCP_VERIFY_FAILED') {
+      this.#world.violate('verification', outcome.error.message);
+    }
     this.#world.sometimes('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
     this.#world.sometimes('a migration lost its peer', code === 'ERR_DWCP_PEER_UNREACHABLE');
   }

@@ -8,15 +8,18 @@ import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { clientOf } from '../../bench/migration/qemu-run.ts';
+import type { MigrationReceipt } from '../../src/api.ts';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
-import type { DwcpError } from '../../src/util/errors.ts';
+import { LINK_MODES, type LinkMode } from '../../src/ports/link-mode.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, isArmed } from '../integration/faults/fail-point.ts';
 import { guestProcesses, isFrozen } from '../integration/faults/processes.ts';
 import { comesTo } from '../integration/operator.ts';
+import { assertNoDifference } from '../util/no-difference.ts';
 import { MIB, makeQcow2 } from './images.ts';
 
 const NODES = ['a', 'b', 'c'];
@@ -91,20 +94,19 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   const witness = SOURCE_STEPS.includes(step) ? home : to;
   const path = join(cluster.directory, `${witness}.fail`);
   const delayMs = step === 'before round' ? draw.below(60) : 0;
+  // The mode decides whether pages are staged, and when memory is compared. Left alone, it would follow the load.
+  const mode = pick(LINK_MODES);
+  await pinMode(home, to, mode);
   // The witness stands still at its step while the victim dies.
   armFailPoint(path, { step, action: victim === 'link' ? 'cutLink' : 'stop', skip: 0, delayMs });
   const moving = clientOf(cluster, home)
     .migrate('vm', { to, disks: 'copy', maxDowntimeMs: 5_000 }, () => {})
-    .then(
-      (receipt) => {
-        const details = receipt.differentPages > 0 ? ` ${JSON.stringify(receipt)}` : '';
-        return `moved, ${receipt.differentPages} pages differ${details}`;
-      },
-      ({ code, message }: DwcpError) => `${code} ${message.slice(0, 100)}`,
-    );
+    .catch((error: DwcpError) => error);
   const hasFailed = (): boolean =>
     !isArmed(path) && (victim === 'link' || isFrozen(cluster.pid(witness)));
-  await comesTo(hasFailed, step).catch(async () => assert.fail(`never ${step}: ${await moving}`));
+  await comesTo(hasFailed, step).catch(async () =>
+    assert.fail(`never ${step}: ${describe(await moving)}`),
+  );
   for (const { pid, words } of isQemu ? qemusOf(to) : []) {
     if (words.includes('dwcp-image') === (victim === 'image server')) process.kill(pid, 'SIGKILL');
   }
@@ -118,8 +120,23 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   if (!dead.includes(witness)) process.kill(cluster.pid(witness), 'SIGCONT');
   await Promise.all(dead.map((node) => cluster.restart(node)));
   const ending = await moving;
-  assert.doesNotMatch(ending, /^moved, [1-9]/);
-  return `${home} -> ${to}, ${victim} lost ${step}: ${ending}`;
+  assertNoDifference(ending);
+  return `${home} -> ${to} (${mode}), ${victim} lost ${step}: ${describe(ending)}`;
+}
+
+function describe(ending: MigrationReceipt | DwcpError): string {
+  if (ending instanceof DwcpError) return `${ending.code} ${ending.message.slice(0, 100)}`;
+  return `moved, verified ${ending.verified}`;
+}
+
+async function pinMode(from: string, to: string, mode: LinkMode): Promise<void> {
+  await clientOf(cluster, from).setLinkMode(to, mode);
+  await clientOf(cluster, to).setLinkMode(from, mode);
+  const isInForce = async (): Promise<boolean> => {
+    const { peers } = await clientOf(cluster, from).status();
+    return peers.some((peer) => peer.id === to && peer.mode === mode);
+  };
+  await comesTo(isInForce, `the link is in mode ${mode}`, LOOK_EVERY_MS);
 }
 
 /** Answers the one host with a QEMU. The guest finds its blocks there, and only that host would start its image. */

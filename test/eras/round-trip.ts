@@ -13,6 +13,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
 import { MemoryWitness } from '../soak/witness.ts';
+import { assertNoDifference } from '../util/no-difference.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 const VM = 'vm';
@@ -108,7 +109,7 @@ class Trip {
     const to = hostAt(this.#targets.below(HOSTS.length));
     const from = await this.#ownerFor(to);
     if (from === undefined || from === to) return false;
-    await this.#client(from).migrate(VM, { to }, () => {});
+    assertNoDifference(await this.#client(from).migrate(VM, { to }, () => {}));
     this.moves += 1;
     return true;
   }

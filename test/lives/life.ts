@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { comesTo } from '../integration/operator.ts';
+import { assertNoDifference } from '../util/no-difference.ts';
 import { ACTS, type Act, type Files } from './acts.ts';
 import { type Host, type Hosts, LOOK_EVERY_MS } from './hosts.ts';
 import { differenceOf, type VmModel } from './model.ts';
@@ -144,16 +145,15 @@ export class Life {
     const terms = { to: to.id, maxDowntimeMs: 5_000, ...slowly };
     await this.#hosts.calm();
     const { restarts } = this.#hosts;
-    const error = await client
+    const ending = await client
       .migrate(this.name, terms, ({ phase }) => {
         if (phase === 'precopy' && happening !== null) meanwhile ??= happens();
       })
-      .then(
-        () => null,
-        (cause: unknown) => cause,
-      );
+      .catch((cause: Error) => cause);
     await meanwhile;
-    if (error !== null) this.#tell(`did not move: ${(error as Error).message}`);
+    assertNoDifference(ending);
+    const error = ending instanceof Error ? ending : null;
+    if (error !== null) this.#tell(`did not move: ${error.message}`);
     const mayFail = happening !== null || this.#hosts.restarts > restarts;
     if (error !== null && !mayFail) throw error;
     await this.#settled();

@@ -5,6 +5,7 @@ import type { MigrationPhase, MigrationReceipt } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, disarmFailPoint, isArmed } from '../integration/faults/fail-point.ts';
+import { differenceOfEnding } from '../util/no-difference.ts';
 import { monotonicNs } from './beat.ts';
 import type { Cell } from './cells.ts';
 import { describe } from './judge.ts';
@@ -57,6 +58,7 @@ export async function soakRun(
     () => (!isArmed(path) && isStopped(soak.pidOf(standing))) || isLongOver(move),
     REACHED_WITHIN_MS,
   );
+  if (move.difference !== null) return ended(soak, 'violation', move.difference);
   if (!isReached || isArmed(path)) {
     disarmFailPoint(path);
     // It may have come to the step at the last moment.
@@ -73,6 +75,7 @@ export async function soakRun(
   const runsAgainMs = Number((monotonicNs() - healedNs) / 1_000_000n);
   if (!runs) return ended(soak, 'stuck', await whyNot(soak, move.ending), runsAgainMs);
   const end = await settled(soak, draw);
+  if (move.difference !== null) return ended(soak, 'violation', move.difference, runsAgainMs);
   if (typeof end === 'string') return ended(soak, 'stuck', end, runsAgainMs);
   return ended(soak, 'ok', move.ending ?? 'the move goes on', runsAgainMs);
 }
@@ -133,6 +136,7 @@ async function harm(
 interface Move {
   /** In words; null while it goes on. */
   ending: string | null;
+  difference: string | null;
   endedMs: number;
 }
 
@@ -142,20 +146,19 @@ function isLongOver({ ending, endedMs }: Move): boolean {
 }
 
 function startMove(soak: SoakCluster, { source, destination }: Roles): Move {
-  const move: Move = { ending: null, endedMs: 0 };
-  const end = (ending: string): void => {
-    move.ending = ending;
+  const move: Move = { ending: null, difference: null, endedMs: 0 };
+  const end = (ending: MigrationReceipt | Error): void => {
+    const code = ending instanceof DwcpError ? `${ending.code} ` : '';
+    move.ending =
+      ending instanceof Error ? code + ending.message : `moved, verified ${ending.verified}`;
+    move.difference = differenceOfEnding(ending);
     move.endedMs = performance.now();
   };
   const options = { to: destination, maxBandwidth: PACE_BYTES_PER_SEC };
   soak
     .client(source)
     .migrate(GUEST, options, () => {})
-    .then(
-      (receipt: MigrationReceipt) => end(`moved, verified ${receipt.verified}`),
-      (error: unknown) =>
-        end(error instanceof DwcpError ? `${error.code} ${error.message}` : String(error)),
-    );
+    .then(end, end);
   return move;
 }
 

@@ -10,6 +10,7 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { assertNoDifference } from '../../util/no-difference.ts';
 import type { Arm } from './arms.ts';
 import type { Census, SeenGuest } from './census.ts';
 import type { Draw } from './draw.ts';
@@ -337,6 +338,7 @@ function failPointFile(directory: string, node: string): string {
 }
 
 function assertEnding(ending: Ending, { action, ends, isClaimed, victim }: Scenario): void {
+  assertNoDifference(ending);
   if (!(ending instanceof DwcpError)) {
     assert.equal(ends, 'destination', 'a receipt says where the guest is');
     assert.equal(ending.memory, 'direct', describe(ending));

@@ -1,0 +1,146 @@
+/**
+ * Writes that pass QEMU by, and that keep the CRC of their page, must be found on every data path and on disks. Each
+ * write comes after its page has left and before the link's limit is lifted, so it is always lost.
+ */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import fc from 'fast-check';
+import type { MigrateOptions } from '../../../src/api.ts';
+import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
+import {
+  comesTo,
+  countsOn,
+  type Hosts,
+  LOUD,
+  PAGES,
+  processesOf,
+  start,
+  WAYS,
+  withHosts,
+} from './hosts.ts';
+
+const MIB = 2 ** 20;
+/** The guest never touches its noise, which begins here. */
+const FIRST_NOISE_PAGE = (16 * MIB) / PAGE_BYTES;
+const DISK_BYTES = MIB / 4;
+/** More than a disk, the guest's own memory and the chunks in flight take. The rest of the noise takes half a minute. */
+const EARLY_BYTES = 2 * MIB;
+const SLOW_BYTES_PER_SEC = 500_000;
+
+function damage(path: string, page: number): void {
+  const fd = openSync(path, 'r+');
+  for (const change of fc.sample(hiddenChanges, 1)) changeInFile(fd, page, change);
+  closeSync(fd);
+}
+
+function ramFileOf(pid: number | undefined): string {
+  return sharedFiles(pid ?? 0)[0]?.path ?? assert.fail('no RAM file');
+}
+
+async function damageSource({ a }: Hosts): Promise<void> {
+  damage(ramFileOf((await a.guests())[0]?.pid), FIRST_NOISE_PAGE);
+}
+
+/** Runs `meanwhile` once a disk and the first pages of the noise have left, and most of the noise has not. */
+async function disturbed<T>(
+  hosts: Hosts,
+  migrate: () => Promise<T>,
+  meanwhile: (hosts: Hosts) => Promise<void> | void,
+): Promise<T> {
+  const { a } = hosts;
+  await a.setMaxBandwidth('b', SLOW_BYTES_PER_SEC);
+  const ending = migrate();
+  ending.catch(() => {});
+  await comesTo(async () => {
+    const running = (await a.migrations()).find(({ phase }) => phase === 'precopy');
+    return (running?.wireBytes ?? 0) >= EARLY_BYTES;
+  }, 'the first pages arrive');
+  await meanwhile(hosts);
+  await a.setMaxBandwidth('b', 0);
+  return ending;
+}
+
+function migration({ a }: Hosts, options: Partial<MigrateOptions>) {
+  return () => a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, ...options }, () => {});
+}
+
+for (const { road, mode } of WAYS) {
+  test(`a lost write is found before and after the switchover (${road}, ${mode})`, () =>
+    withHosts(async (hosts) => {
+      await start(hosts, LOUD, road);
+      await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), damageSource), {
+        code: 'ERR_DWCP_VERIFY_FAILED',
+        message: `1 of ${PAGES} pages differ, first ${FIRST_NOISE_PAGE}`,
+      });
+      await countsOn(hosts.watch, 10);
+
+      // With post-copy allowed, QEMU's stream passes through whole.
+      const allowPostcopy = road === 'stream' && mode === 'datacenter';
+      const receipt = await disturbed(
+        hosts,
+        migration(hosts, { verify: 'after', allowPostcopy }),
+        damageSource,
+      );
+      const { memory, verified, differentPages, comparison } = receipt;
+      assert.deepEqual([memory, verified, differentPages, comparison], [road, false, 1, 'keyed']);
+      const status = (await hosts.a.migrations()).find(({ phase }) => phase === 'completed');
+      assert.equal(status?.error?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
+    }, mode));
+}
+
+test('a strict comparison finds a write by another process to the RAM at the destination', () =>
+  withHosts(async (hosts) => {
+    await start(hosts, LOUD);
+    const damageDestination = async () => {
+      const path = ramFileOf(processesOf(hosts.cluster, 1)[0]);
+      const hasLanded = () =>
+        readFileSync(path).readBigUInt64LE((FIRST_NOISE_PAGE + 1) * PAGE_BYTES) !== 0n;
+      await comesTo(hasLanded, 'the page lands');
+      damage(path, FIRST_NOISE_PAGE);
+    };
+    await assert.rejects(
+      disturbed(hosts, migration(hosts, { verify: 'strict' }), damageDestination),
+      {
+        code: 'ERR_DWCP_VERIFY_FAILED',
+      },
+    );
+  }));
+
+test('dwcp migrate exits 1 for a disk that arrived different, and --json holds the receipt', () =>
+  withHosts(async (hosts) => {
+    const image = join(hosts.cluster.directory, 'disk.raw');
+    writeFileSync(image, randomBytes(DISK_BYTES));
+    await start(hosts, [...LOUD, '-drive', `id=vda,if=virtio,format=raw,file=${image}`]);
+    const args = [
+      'bin/dwcp.js',
+      'migrate',
+      'vm',
+      '--to',
+      'b',
+      '--disks',
+      'copy',
+      '--max-downtime',
+      '5000',
+      '--json',
+    ];
+    const config = ['--config', join(hosts.cluster.directory, 'a.yaml')];
+    const env = { ...process.env, DWCP_NO_SETUP: '1' };
+    const command = () => promisify(execFile)(process.execPath, [...args, ...config], { env });
+    const { code, stdout } = await disturbed(hosts, command, () => damage(image, 3)).then(
+      () => assert.fail('exit status 0'),
+      (failure: { code: number; stdout: string }) => failure,
+    );
+    const { receipt, error } = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
+    assert.deepEqual([code, error.code], [1, 'ERR_DWCP_ARRIVED_DIFFERENT']);
+    assert.match(error.message, /"vm" now runs on b.*disk vda/);
+    assert.deepEqual(
+      [receipt.verified, receipt.differentPages, receipt.disks[0].verified],
+      [false, 1, false],
+    );
+  }));
