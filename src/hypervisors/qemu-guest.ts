@@ -16,27 +16,22 @@ import { type Completion, DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
 import { complete, promised } from '../util/promised.ts';
-import { kill, type ProcessIdentity, readStartTicks } from './process-fence.ts';
+import { attempt } from './page-rounds.ts';
+import { readStartTicks } from './process-fence.ts';
+import { withTrialImages } from './qemu/checks/trial-images.ts';
 import { readCommandLine } from './qemu/command-line.ts';
 import { goesDirect } from './qemu/direct/arriving.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
-import { findRam } from './qemu/direct/ram-files.ts';
-import {
-  refuseStaleArguments,
-  refuseStaleProcess,
-  refuseStaleTwin,
-} from './qemu/disks/images/stale.ts';
+import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { checkTargets, prepareWithDisks } from './qemu/disks/prepare-incoming.ts';
-import { commandLine, folderOf, processesWith, socketOwner } from './qemu/find-process.ts';
+import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
 import { QemuGuest } from './qemu/guest.ts';
 import { QemuIncoming, type WaitingQemu } from './qemu/incoming.ts';
-import { readDefinition } from './qemu/inventory.ts';
-import { DEFAULT_QEMU, endedBy, launchQemu, openQmp, qmpArgument } from './qemu/launch.ts';
+import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
-import { awaitStream, prepareMigration } from './qemu/migrate.ts';
-import { type Monitor, monitorWords, readMonitors } from './qemu/monitors.ts';
-import { describeMachine } from './qemu/preflight.ts';
+import { readMonitors } from './qemu/monitors.ts';
 import { ramParts, withHugePagesSaid } from './qemu/ram-words.ts';
+import { markUnrestored } from './qemu/restore/restorer.ts';
 import {
   findRecord,
   findReleased,
@@ -48,14 +43,13 @@ import {
   runDirectories,
   writeRecord,
 } from './qemu/run-directory.ts';
-import { noteStanding } from './qemu/standing.ts';
+import { DestinationQemu, SANDBOX } from './qemu/startup/destination.ts';
+import { isInUse, killAll, type Managed, manage } from './qemu/startup/managed.ts';
 import { awaitStarted } from './qemu/startup/ready.ts';
-import { connectTaps, withEmptyScripts } from './qemu/twin/tap-links.ts';
-import { checkDefinition, readTwinTerms, type TwinTerms } from './qemu/twin/twin-terms.ts';
+import { readTwinTerms, type TwinTerms } from './qemu/twin/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
-import { longPath } from './short-path.ts';
 
-export { DEFAULT_QEMU };
+export { DEFAULT_QEMU, SANDBOX };
 
 export type QemuGuestOptions = {
   readonly name: string;
@@ -131,14 +125,6 @@ export function qemuHypervisor(options: GuestHost & { readonly qemu?: QemuBinary
   return new QemuHypervisor(options, options.qemu ?? DEFAULT_QEMU);
 }
 
-/** An incoming QEMU may not start programs, whatever its source asked for. */
-export const SANDBOX: readonly string[] = [
-  '-sandbox',
-  'on,obsolete=deny,elevateprivileges=deny,spawn=deny',
-];
-
-type TwinWithRam = TwinTerms & { readonly ram: OwnRam };
-
 class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly #dataDir: string;
@@ -157,6 +143,13 @@ class QemuHypervisor implements Hypervisor {
       if (found === null || readStartTicks(reference.pid) !== reference.startTicks) {
         const message = `QEMU of "${reference.name}" (pid ${reference.pid}) is gone`;
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', message);
+      }
+      if (found.record.restoresSettings !== true) {
+        // A full disk must not keep a VM from being managed. The next agent tries again.
+        attempt(() => {
+          markUnrestored(found.runDirectory);
+          writeRecord(found.runDirectory, { ...found.record, restoresSettings: true });
+        });
       }
       return new QemuGuest({
         reference,
@@ -188,7 +181,8 @@ class QemuHypervisor implements Hypervisor {
       const use = { isTwin: true, directUnderKvm: this.#directUnderKvm, former: former?.reference };
       const ram = new OwnRam(terms.args, use);
       const runDirectory = makeRunDirectory(this.#dataDir);
-      const wait = (): Promise<WaitingQemu> => this.#wait(options, { ...terms, ram }, runDirectory);
+      const destination = this.#destination(options, { terms, ram, runDirectory });
+      const wait = (): Promise<WaitingQemu> => destination.wait();
       try {
         if (former !== undefined) await promised<void>((killed) => former.kill(killed));
         // The room is held until there is a process that the room is promised to.
@@ -211,69 +205,34 @@ class QemuHypervisor implements Hypervisor {
     }, done);
   }
 
-  async #wait(
-    options: IncomingOptions,
-    terms: TwinWithRam,
-    runDirectory: string,
-  ): Promise<WaitingQemu> {
-    const { description, mayPostcopy = false } = options;
-    const guest = await this.#startTwin(description, terms, runDirectory);
-    const { pid } = guest.reference;
-    const qmp = await guest.qmp();
-    await connectTaps(qmp, pid, terms.taps);
-    const found = goesDirect(options) ? await findRam(qmp, pid) : null;
-    const files = found !== null && 'files' in found ? found.files : null;
-    await prepareMigration(qmp, 'destination', { mayPostcopy, isDirect: files !== null });
-    const qemuPath = join(runDirectory, 'in');
-    await awaitStream(qmp, qemuPath, files !== null);
-    return { guest, qmp, qemuPath, ram: files };
+  #destination(
+    wishes: Pick<IncomingOptions, 'description' | 'mayPostcopy'>,
+    parts: { readonly terms: TwinTerms; readonly ram: OwnRam; readonly runDirectory: string },
+  ): DestinationQemu {
+    const { description, mayPostcopy = false } = wishes;
+    const host = { dataDir: this.#dataDir, qemu: this.#qemu, directUnderKvm: this.#directUnderKvm };
+    const isDirect = goesDirect(wishes);
+    return new DestinationQemu({ ...host, ...parts, description, isDirect, mayPostcopy });
   }
 
-  /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started twin differs from the source's VM. */
-  async #startTwin(
-    description: GuestDescription,
-    terms: TwinWithRam,
-    runDirectory: string,
-  ): Promise<QemuGuest> {
-    const { name } = description;
-    const { args, folder, monitors, sharedDisks, ram, vm } = terms;
-    const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];
-    const words = [...withEmptyScripts(ram.args), ...monitorWords(monitors), ...waiting];
-    const started = await launchQemu(this.#qemu, words, runDirectory, folder, ram.descriptors);
-    const guest = await manage({
-      name,
-      sharedDisks,
-      runDirectory,
-      args,
-      monitors,
-      directUnderKvm: this.#directUnderKvm,
-      qemu: this.#qemu,
-      ...started,
-    });
-    noteStanding(runDirectory, 'stopped');
-    const { pid } = guest.reference;
-    const qmp = await guest.qmp();
-    refuseStaleTwin(this.#dataDir, pid);
-    if (vm === null) checkTwin(description, guest.description);
-    else checkDefinition(name, vm, await readDefinition(qmp, folderOf(pid)));
-    return guest;
-  }
-
-  /** Only QEMU knows which files and devices a VM needs, so a twin is started and ended. */
-  checkIncoming(description: GuestDescription, done: Completion<void>): void {
+  /** Only QEMU knows which files and devices a VM needs, so a destination QEMU is started and ended. */
+  checkIncoming(description: GuestDescription, done: Completion<void>, mayPostcopy = false): void {
     complete(async () => {
-      const terms = readTwinTerms(description.launch);
-      const refusal = lacksRoom(description.name, ramParts(terms.args, null));
+      const refusal = lacksRoom(
+        description.name,
+        ramParts(readTwinTerms(description.launch).args, null),
+      );
       if (refusal !== null) throw refusal;
       await checkTargets(this.#dataDir, description);
-      // A twin opens the images of the disks that come along, and a dry run makes none.
-      if (description.disks !== undefined) return;
-      const ram = new OwnRam(terms.args, { isTwin: true });
       const runDirectory = makeRunDirectory(this.#dataDir);
+      let ram: OwnRam | null = null;
       try {
-        (await this.#startTwin(description, { ...terms, ram }, runDirectory)).detach();
+        const host = { dataDir: this.#dataDir, qemu: this.#qemu };
+        const terms = readTwinTerms(await withTrialImages(host, description, runDirectory));
+        ram = new OwnRam(terms.args, { isTwin: true, directUnderKvm: this.#directUnderKvm });
+        await this.#destination({ description, mayPostcopy }, { terms, ram, runDirectory }).check();
       } finally {
-        ram.close();
+        ram?.close();
         await killAll(runDirectory);
         removeRunDirectory(runDirectory);
       }
@@ -297,37 +256,6 @@ class QemuHypervisor implements Hypervisor {
   }
 }
 
-interface Managed {
-  readonly qemu: QemuBinary;
-  readonly name: string;
-  readonly runDirectory: string;
-  readonly qmpPath: string;
-  readonly process: ProcessIdentity;
-  readonly args: readonly string[];
-  readonly sharedDisks: readonly string[];
-  readonly monitors: readonly Monitor[];
-  readonly directUnderKvm: boolean;
-}
-
-/** Connects to QEMU and writes the guest's record, because a restarted agent cannot query a frozen QEMU. */
-async function manage(managed: Managed): Promise<QemuGuest> {
-  const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
-  const listener = { onEvent: () => {}, onClose: () => {} };
-  const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
-    throw (await endedBy(process, runDirectory)) ?? error;
-  });
-  const { memoryBytes, machine } = await describeMachine(qmp).catch((error: unknown) => {
-    qmp.close();
-    throw error;
-  });
-  const record = { qmpPath, memoryBytes, machine, args, sharedDisks, monitors };
-  writeRecord(runDirectory, record);
-  noteStanding(runDirectory, 'own');
-  const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
-  const { directUnderKvm, qemu } = managed;
-  return new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
-}
-
 function running(
   dataDir: string,
   qmpPath: string,
@@ -349,41 +277,4 @@ function running(
   const monitors = readMonitors(readCommandLine(words), folderOf(pid), qmpPath);
   const args = portableArguments(withHugePagesSaid(words, pid), null);
   return { qmpPath, process, args, monitors };
-}
-
-/** The fallback check for a source of an earlier release, which sends no definition. */
-function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
-  const keys = new Set([...Object.keys(wanted.machine), ...Object.keys(found.machine)]);
-  const pairs = [...keys].map((key) => [key, wanted.machine[key], found.machine[key]] as const);
-  for (const [key, theirs, ours] of [
-    ...pairs,
-    ['memoryBytes', wanted.memoryBytes, found.memoryBytes] as const,
-  ]) {
-    if (theirs === ours) continue;
-    throw new DwcpError(
-      'ERR_DWCP_INCOMPATIBLE',
-      `${key} of "${wanted.name}" is ${theirs} at its source and ${ours} here`,
-      { hint: 'Both hosts need a QEMU that has this machine type and CPU model.' },
-    );
-  }
-}
-
-function isInUse(runDirectory: string): boolean {
-  return processesOf(runDirectory).length > 0;
-}
-
-/** An earlier release named the folder without its short link. */
-function processesOf(runDirectory: string): readonly number[] {
-  const names = new Set([runDirectory, longPath(runDirectory)]);
-  return [...names].flatMap((name) => processesWith(qmpArgument(name)));
-}
-
-/** Kills every process started for this folder, and returns their number. */
-async function killAll(runDirectory: string): Promise<number> {
-  const found = processesOf(runDirectory).flatMap((pid) => {
-    const startTicks = readStartTicks(pid);
-    return startTicks === null ? [] : [{ pid, startTicks }];
-  });
-  await Promise.all(found.map((each) => promised<void>((done) => kill(each, done))));
-  return found.length;
 }

@@ -29,7 +29,11 @@ export interface Hypervisor {
   /** Fails with a preflight code when this host cannot take the guest. One per attempt. */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Fails where `prepareIncoming` would, and leaves nothing behind. Absent in models, which have no dry runs. */
-  checkIncoming?(description: GuestDescription, done: Completion<void>): void;
+  checkIncoming?(
+    description: GuestDescription,
+    done: Completion<void>,
+    mayPostcopy?: boolean,
+  ): void;
   /** Kills incoming guests that earlier attempts of this host left behind, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
@@ -98,6 +102,8 @@ export interface Guest {
   readonly description: GuestDescription;
   /** The road found by the last probe. Null before the first probe. Absent for kinds that always go direct. */
   readonly memory?: MemoryRoad | null;
+  /** As the last call of `state` found them. Absent for kinds that any host can run. */
+  readonly needs?: GuestNeeds;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
   describe?(wishes: MoveWishes, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
@@ -133,6 +139,35 @@ export interface Guest {
 
 /** The default of `migrations.directUnderKvm`. */
 export const DIRECT_UNDER_KVM: boolean = true;
+
+/** What placement must know of a guest beyond its description. */
+export interface GuestNeeds {
+  /** Null while unknown. */
+  readonly cpu: CpuNeeds | null;
+  /** Why the hypervisor cannot migrate the guest to any host, in its own words. Null when it can. */
+  readonly blocker: string | null;
+}
+
+export interface CpuNeeds {
+  /** The key in {@link QemuOffer.cpuFeatures} to compare with: the accelerator, followed by ` host` for `-cpu host`. */
+  readonly kind: string;
+  readonly features: readonly string[];
+}
+
+/** What a host's QEMU can give a guest. An absent key means unknown. */
+export interface QemuOffer {
+  /** The keys are those of {@link GuestDescription.machine}. */
+  readonly machine: Readonly<Record<string, readonly string[]>>;
+  /** An empty list means that the accelerator does not work on the host. */
+  readonly cpuFeatures: Readonly<Record<string, readonly string[]>>;
+}
+
+export interface QemuProbe {
+  /** Completes when QEMU has answered, or after a few seconds. Never fails. */
+  ask(done: Completion<void>): void;
+  /** Empty until QEMU has answered. */
+  offer(): QemuOffer;
+}
 
 /** The host's settings for opening a guest. */
 export interface GuestHost {

@@ -4,7 +4,7 @@
  */
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
-import type { Guest } from '../../ports/hypervisor.ts';
+import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../ports/move.ts';
 import { evenly, moveMs } from '../../protocols/forecast/duration.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
@@ -18,8 +18,8 @@ import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
 
 /** Each dry run starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
-/** A QEMU has ten seconds to start, and the command line waits for thirty. */
-const ANSWER_WITHIN_US = 20_000_000;
+/** A QEMU has twenty seconds to start, and the command line waits for thirty. */
+const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;
 
 interface DryRunCommand {
@@ -151,7 +151,7 @@ function examine(
   host: NodeActorOptions,
   done: Completion<Examined>,
 ): void {
-  describeFor(guest, options, (described) => {
+  const checkDescribed: Completion<GuestDescription> = (described) => {
     if (!described.ok) return done(described);
     const terms = termsOf(
       { migrationId: id, transferId: 0, epoch: 0 },
@@ -166,7 +166,8 @@ function examine(
         done(succeeded({ terms: terms.value, dirtyBytesPerSec })),
       );
     });
-  });
+  };
+  describeFor(guest, options, checkDescribed, () => host.view.flags.isOn('direct-memory'));
 }
 
 function dirtyRateOf(guest: Guest, then: (bytesPerSec: number | null) => void): void {

@@ -89,7 +89,10 @@ export class NodeInbox {
       id,
       outcome,
     }));
-    context.effect(() => hypervisor.checkIncoming?.(descriptionOf(terms.value), done));
+    const { allowPostcopy } = terms.value;
+    context.effect(() =>
+      hypervisor.checkIncoming?.(descriptionOf(terms.value), done, allowPostcopy),
+    );
   }
 
   /** No answer is sent for an unapplied commit, a silent guest, or a guest that moved on (its source applies that). */

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type {
   Guest,
   GuestDescription,
+  GuestNeeds,
   GuestReference,
   GuestState,
   MemoryRoad,
@@ -18,25 +19,26 @@ import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { complete, promised } from '../../util/promised.ts';
 import { attempt } from '../page-rounds.ts';
 import * as fence from '../process-fence.ts';
+import { acceleratorOf } from './accelerator.ts';
+import { blockerIn, checkSource } from './checks/source.ts';
+import { type GuestCpu, readGuestCpu } from './cpu/guest-cpu.ts';
+import { cpuNeeds } from './cpu/host-cpu.ts';
 import { asDefinition, differenceBetween } from './definition.ts';
 import { findRam, sizeOfAll } from './direct/ram-files.ts';
 import { memoryRoad } from './direct/road.ts';
 import { stopDiskServer } from './disks/disk-server.ts';
-import { readDiskTerms, toldDisk } from './disks/disk-terms.ts';
-import { findDisks } from './disks/find-disks.ts';
+import { toldDisk } from './disks/disk-terms.ts';
 import { filesOpenIn } from './disks/images/files.ts';
 import { ImageRecords } from './disks/images/records.ts';
 import { openOutgoing } from './disks/open-outgoing.ts';
 import { folderOf } from './find-process.ts';
-import { placed, readDefinition, readDevices, readDrives } from './inventory.ts';
+import { placed, readDevices, readDrives } from './inventory.ts';
 import { asSaid, DEFAULT_QEMU, openQmp } from './launch.ts';
-import { portableArguments } from './launch-arguments.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
-import { checkDisks, checkJobs, checkNames } from './preflight.ts';
-import type { Qmp, QmpEvent, QmpListener } from './qmp.ts';
-import { openRamDigests } from './ram-digests.ts';
+import { isRefusal, type Qmp, type QmpEvent, type QmpListener } from './qmp.ts';
+import { Restorer } from './restore/restorer.ts';
 import {
   dataDirectoryOf,
   type QemuRecord,
@@ -45,8 +47,7 @@ import {
   removeRunDirectory,
 } from './run-directory.ts';
 import { giveBack, noteStanding, readStanding } from './standing.ts';
-import { readNetworks, tapLinks } from './twin/networks.ts';
-import { twinArguments } from './twin/twin.ts';
+import { describeLaunch } from './twin/launch-terms.ts';
 
 /** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
 const END_WITHIN_MS = 30_000;
@@ -69,11 +70,18 @@ export class QemuGuest implements Guest {
   readonly description: GuestDescription;
   readonly runDirectory: string;
   readonly qemu: QemuBinary;
+  readonly restorer: Restorer;
   memory: MemoryRoad | null = null;
+  needs: GuestNeeds = { cpu: null, blocker: null };
+  #cpu: GuestCpu | null = null;
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
   readonly #listener: QmpListener = {
-    onEvent: (event) => this.#onEvent(event),
+    onEvent: (event) => {
+      this.#onEvent(event);
+      // Post-copy ends long after the guest has arrived.
+      if (event.name === 'MIGRATION' && !this.#isUnsettled) void this.#restore();
+    },
     onClose: () => this.#disconnected(),
   };
   #qmp: Promise<Qmp> | null;
@@ -92,6 +100,7 @@ export class QemuGuest implements Guest {
     this.qemu = parts.qemu ?? DEFAULT_QEMU;
     this.reference = reference;
     this.runDirectory = runDirectory;
+    this.restorer = new Restorer(runDirectory);
     this.#record = record;
     this.#directUnderKvm = directUnderKvm;
     this.#isUnsettled = readStanding(runDirectory) === 'stopped';
@@ -110,31 +119,11 @@ export class QemuGuest implements Guest {
   describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
     const { mayThrottle, mayGoDirect } = wishes;
     complete(async () => {
-      const qmp = await this.qmp();
-      const { args: words, sharedDisks, monitors = [] } = this.#recordNow();
-      const { pid } = this.reference;
-      const folder = folderOf(pid);
-      const vm = await readDefinition(qmp, folder);
-      const networks = await readNetworks(qmp);
-      const twin = await twinArguments({ qmp, vm, words, folder, networks, pid });
-      const args = portableArguments(twin, null);
-      const disks = sharedDisks.map((disk) => placed(disk, folder));
-      const taps = tapLinks(networks, pid);
-      const terms = await findDisks(qmp, vm.drives, new Set(disks), wishes);
-      const namesByKeptDisks = wishes.disks === 'auto';
-      const launch = {
-        args,
-        sharedDisks: disks,
-        folder,
-        vm,
-        monitors,
-        taps,
-        disks: terms,
-        namesByKeptDisks,
-      };
-      if (terms.copied.length > 0) {
+      const launch = await describeLaunch(this, this.#recordNow(), wishes);
+      const { copied } = launch.disks;
+      if (copied.length > 0) {
         this.memory = { road: 'stream', reason: 'its local disks go along' };
-        return { ...this.description, launch, disks: terms.copied.map(toldDisk) };
+        return { ...this.description, launch, disks: copied.map(toldDisk) };
       }
       const { road, ramBytes } = await this.#lookAtMemory();
       const isOff = road === 'direct' && !mayThrottle && mayGoDirect?.() === false;
@@ -145,6 +134,25 @@ export class QemuGuest implements Guest {
       const memoryBytes = memory === 'direct' ? ramBytes : this.description.memoryBytes;
       return { ...this.description, memoryBytes, launch: { ...launch, memory } };
     }, done);
+  }
+
+  /** Asked once, because a process keeps its CPU. Null for a guest that is not x86. */
+  async cpu(): Promise<GuestCpu | null> {
+    this.#cpu ??= await readGuestCpu(await this.qmp());
+    return this.#cpu;
+  }
+
+  /** Blockers come and go with hot-plugged devices, and no event tells. Never rejects: the preflight asks again. */
+  async lookAtNeeds(): Promise<void> {
+    try {
+      const qmp = await this.qmp();
+      const blocker = blockerIn(await queryMigration(qmp));
+      const cpu = this.needs.cpu === null ? await this.cpu() : null;
+      const needed = cpu === null ? this.needs.cpu : cpuNeeds(cpu, await acceleratorOf(qmp));
+      this.needs = { blocker, cpu: needed };
+    } catch {
+      // Placement goes by what was found last.
+    }
   }
 
   async #lookAtMemory(): Promise<{ road: MemoryRoad['road']; ramBytes: number }> {
@@ -189,9 +197,14 @@ export class QemuGuest implements Guest {
         });
         await this.#firstLook;
       }
-      if (!(await isRunning(await this.qmp()))) return 'paused';
-      if (this.#isUnsettled) attempt(() => this.settle());
-      return 'running';
+      // During a migration the queries could add to the downtime.
+      if (!this.restorer.isMigrating) await this.lookAtNeeds();
+      const runs = await isRunning(await this.qmp());
+      if (runs && this.#isUnsettled) attempt(() => this.settle());
+      // A VM that its migration paused is restored once the log has said where it runs.
+      const isDue = this.restorer.isDue && (runs || readStanding(this.runDirectory) === 'own');
+      if (isDue) void this.#restore();
+      return runs ? 'running' : 'paused';
     }, done);
   }
 
@@ -204,26 +217,23 @@ export class QemuGuest implements Guest {
     complete(async () => measureDirtyRate(await this.qmp()), done);
   }
 
-  preflight(
-    { verify, disks = [], launchJson = '{}' }: PreflightOptions,
-    done: Completion<void>,
-  ): void {
-    complete(async () => {
-      if (verify !== 'off') this.#requireComparableMemory();
-      const qmp = await this.qmp();
-      const folder = folderOf(this.reference.pid);
-      const drives = await readDrives(qmp, folder);
-      const { copied, shared } = readDiskTerms({ disks, launch: JSON.parse(launchJson) });
-      const settled = [...copied, ...shared].map(({ file }) => file);
-      checkDisks(drives, new Set([...this.sharedDisks(), ...settled]), this.reference.pid);
-      await checkNames(qmp, this.reference.pid);
-      await checkJobs(qmp);
-    }, done);
+  preflight(options: PreflightOptions, done: Completion<void>): void {
+    complete(() => checkSource(this, options), done);
   }
 
   /** Resumes a guest that a move stopped. Call only when no other host may run the guest. */
-  giveBack(): Promise<void> {
-    return this.insist((qmp) => giveBack(qmp, this.runDirectory));
+  async giveBack(): Promise<void> {
+    await this.insist((qmp) => giveBack(qmp, this.runDirectory)).finally(() => this.restorer.end());
+    await this.#restore();
+  }
+
+  /** Never rejects. It runs after the guest has resumed, so it adds nothing to the downtime. */
+  async #restore(): Promise<void> {
+    if (!this.restorer.isDue) return;
+    await this.qmp().then(
+      (qmp) => this.restorer.restore(qmp),
+      () => {},
+    );
   }
 
   /**
@@ -235,8 +245,7 @@ export class QemuGuest implements Guest {
       try {
         return await work(await this.qmp());
       } catch (error) {
-        const isRefusal = error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
-        if (isRefusal || this.#isDetached || !fence.isAlive(this.reference)) throw error;
+        if (isRefusal(error) || this.#isDetached || !fence.isAlive(this.reference)) throw error;
       }
       await delay(ASK_AGAIN_MS);
     }
@@ -255,6 +264,7 @@ export class QemuGuest implements Guest {
     complete(async () => {
       await takeDisks(await this.qmp());
       this.settle();
+      await this.#restore();
       return this;
     }, done);
   }
@@ -262,6 +272,8 @@ export class QemuGuest implements Guest {
   /** Records that the guest lives here. dwcp will not undo a later pause or shutdown. */
   settle(): void {
     this.#isUnsettled = true;
+    this.restorer.end();
+    void this.#restore();
     noteStanding(this.runDirectory, 'own');
     const { name, pid } = this.reference;
     new ImageRecords(dataDirectoryOf(this.runDirectory)).settle(name, filesOpenIn(pid) ?? []);
@@ -291,7 +303,16 @@ export class QemuGuest implements Guest {
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
     // The move notes the standing from here on.
     this.#isUnsettled = false;
-    complete(() => openOutgoing(this, options), done);
+    complete(async () => {
+      try {
+        await this.restorer.begin(await this.qmp());
+        return await openOutgoing(this, options);
+      } catch (error) {
+        this.restorer.end();
+        await this.#restore();
+        throw error;
+      }
+    }, done);
   }
 
   hasLeft(done: Completion<boolean>): void {
@@ -318,6 +339,7 @@ export class QemuGuest implements Guest {
 
   release(done: Completion<void>): void {
     complete(async () => {
+      await this.#restore();
       releaseRunDirectory(this.runDirectory);
       this.detach();
     }, done);
@@ -364,10 +386,5 @@ export class QemuGuest implements Guest {
   /** The record is reread, because the shared disks may have been declared again. */
   #recordNow(): QemuRecord {
     return readRecord(this.runDirectory) ?? this.#record;
-  }
-
-  #requireComparableMemory(): void {
-    if (this.memory?.road === 'direct') return;
-    openRamDigests(this.reference.pid, this.#record.memoryBytes).close();
   }
 }

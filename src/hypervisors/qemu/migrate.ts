@@ -2,11 +2,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../../util/errors.ts';
 import type { Qmp } from './qmp.ts';
+import { filtered, readSettings, setCapabilities } from './restore/settings.ts';
 
-/** The result of `query-migrate`. All fields are absent before the first migration. */
+/** The result of `query-migrate`. Before the first migration it has no status. */
 export interface MigrationInfo {
   readonly status?: string;
   readonly 'error-desc'?: string;
+  /** Why QEMU would refuse to migrate. Present before the first migration too. */
+  readonly 'blocked-reasons'?: readonly string[];
   readonly ram?: {
     readonly normal: number;
     readonly duplicate: number;
@@ -22,6 +25,30 @@ export interface MigrationInfo {
 const OVER: ReadonlySet<string> = new Set(['none', 'completed', 'failed', 'cancelled']);
 const CANCEL_WITHIN_MS = 10_000;
 const POLL_MS = 10;
+/** Five announcements, with growing pauses in milliseconds. */
+const ANNOUNCE = { initial: 50, max: 550, rounds: 5, step: 100 };
+
+/** The capabilities that a migration by dwcp may turn on. */
+export const OWN_CAPABILITIES = [
+  'return-path',
+  'events',
+  'late-block-activate',
+  'pause-before-switchover',
+  'x-ignore-shared',
+  'postcopy-ram',
+  'auto-converge',
+  'switchover-ack',
+] as const;
+
+/** An operator's values of these parameters would change the stream or the time of the switchover. */
+const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
+
+/** Every parameter that a migration by dwcp may set. Only these are restored. */
+export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
+  ...Object.keys(NEUTRAL_PARAMETERS),
+  ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
+  ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
+]);
 
 interface SourceWishes {
   readonly byPages?: boolean;
@@ -32,13 +59,13 @@ interface SourceWishes {
 }
 
 interface Wishes extends SourceWishes {
-  /** RAM in shared files is left out of the stream: both ends have it, and the source stops before its devices go. */
+  /** The destination has the RAM in shared files already. The source calls `leaveSharedRamOut` instead. */
   readonly isDirect?: boolean;
   /** Post-copy changes the stream's format from the first byte, and only QEMU can parse that format. */
   readonly mayPostcopy?: boolean;
 }
 
-/** Sets every capability that dwcp relies on, because an earlier migration may have left any value. */
+/** Sets every capability, because the operator may have set any. Save the operator's values first: see `Restorer`. */
 export async function prepareMigration(
   qmp: Qmp,
   side: 'source' | 'destination',
@@ -50,24 +77,46 @@ export async function prepareMigration(
     isDirect = false,
   }: Wishes = {},
 ): Promise<void> {
-  const wanted: Record<string, boolean> = {
+  const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean> = {
     'return-path': true,
     events: true,
     // The destination takes its disks only when it runs, so an abort leaves them to the source.
     'late-block-activate': side === 'destination',
-    'pause-before-switchover': hasDisks || (isDirect && side === 'source'),
+    'pause-before-switchover': hasDisks,
     'x-ignore-shared': isDirect,
     'postcopy-ram': mayPostcopy,
-    multifd: false,
-    xbzrle: false,
     'auto-converge': mayThrottle,
+    // QEMU 8.1 and later never stop the guest while this acknowledgement is missing, and dwcp never sends it. QEMU
+    // ends the wait once dwcp stops the guest.
+    'switchover-ack': byPages || hasDisks,
   };
-  // QEMU 8.1 and later never stop the guest while this acknowledgement is missing, and dwcp never sends it. QEMU ends
-  // the wait once dwcp stops the guest.
-  if (await knows(qmp, 'switchover-ack')) wanted['switchover-ack'] = byPages || hasDisks;
-  await qmp.ask('migrate-set-capabilities', {
-    capabilities: Object.entries(wanted).map(([capability, state]) => ({ capability, state })),
-  });
+  const found = await readSettings(qmp);
+  const states: Readonly<Record<string, boolean | undefined>> = {
+    ...wanted,
+    // The operator's backup bitmaps may go along, but dwcp's own bitmaps of copied disks must not.
+    'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
+  };
+  const names = Object.keys(found.capabilities);
+  await setCapabilities(
+    qmp,
+    Object.fromEntries(names.map((name) => [name, states[name] ?? false])),
+  );
+  const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
+  const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
+  if (Object.keys(neutral).length > 0) await qmp.ask('migrate-set-parameters', neutral);
+}
+
+/**
+ * Leaves shared RAM out of the stream of a prepared source. This comes as late as possible, because a `savevm` would
+ * leave the RAM out as well.
+ */
+export function leaveSharedRamOut(qmp: Qmp): Promise<void> {
+  return setCapabilities(qmp, { 'x-ignore-shared': true, 'pause-before-switchover': true });
+}
+
+/** Tells the switches where the VM is. A VM without a network has nobody to tell, so the answer is ignored. */
+export function announce(qmp: Qmp): void {
+  qmp.execute('announce-self', ANNOUNCE, () => {});
 }
 
 /** From this machine version on, QEMU awaits the switchover ack only if a device asks or `AS_BEFORE` is set. */

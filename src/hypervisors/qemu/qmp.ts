@@ -161,6 +161,11 @@ export class Qmp {
   }
 }
 
+/** True when QEMU answered and said no. After any other error the command may still have run. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
+}
+
 function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

@@ -24,6 +24,8 @@ export interface QemuRecord {
   readonly sharedDisks: readonly string[];
   /** The operators' monitors. Absent in records of earlier releases. */
   readonly monitors?: readonly Monitor[] | undefined;
+  /** Migrations restore QEMU's settings. Absent in records of earlier releases, whose migrations did not. */
+  readonly restoresSettings?: boolean | undefined;
 }
 
 const recordSchema: z.ZodType<QemuRecord> = z.object({
@@ -33,6 +35,7 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
   args: z.array(z.string()),
   sharedDisks: z.array(z.string()),
   monitors: monitorsSchema.optional(),
+  restoresSettings: z.boolean().optional(),
 });
 
 const RECORD = 'guest.json';

@@ -10,7 +10,10 @@ import { PAGE_BYTES } from '../memory.ts';
 import type { TwinRam } from './shared-ram.ts';
 
 /** True when the source chose the direct road and post-copy is off. Post-copy needs QEMU's own stream. */
-export function goesDirect({ description, mayPostcopy = false }: IncomingOptions): boolean {
+export function goesDirect({
+  description,
+  mayPostcopy = false,
+}: Pick<IncomingOptions, 'description' | 'mayPostcopy'>): boolean {
   return description.launch['memory'] === 'direct' && !mayPostcopy;
 }
 

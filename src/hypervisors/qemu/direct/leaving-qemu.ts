@@ -7,7 +7,7 @@ import { complete, promised } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import * as fence from '../../process-fence.ts';
 import type { QemuGuest } from '../guest.ts';
-import { isRunning, prepareMigration, queryMigration } from '../migrate.ts';
+import { isRunning, leaveSharedRamOut, prepareMigration, queryMigration } from '../migrate.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
 import { DirectOutgoing } from './outgoing.ts';
@@ -29,7 +29,7 @@ export async function openDirectOutgoing({
   qmp,
   options,
 }: Parts): Promise<OutgoingMigration> {
-  await prepareMigration(qmp, 'source', { isDirect: true });
+  await prepareMigration(qmp, 'source');
   await qmp.ask('migrate-set-parameters', {
     'max-bandwidth': 0,
     'downtime-limit': OWN_MEMORY_MS,
@@ -91,7 +91,12 @@ class QmpLeavingQemu implements LeavingQemu {
         if (!said.ok && this.#watch !== undefined) this.#tell(said.error);
       });
     }, WATCH_EVERY_MS);
-    this.#qmp.execute('migrate', { uri: `unix:${this.devicesPath}` }, (outcome) => {
+    const migrate = async (): Promise<void> => {
+      await leaveSharedRamOut(this.#qmp);
+      if (this.#listener === null) return;
+      await this.#qmp.ask('migrate', { uri: `unix:${this.devicesPath}` });
+    };
+    complete(migrate, (outcome) => {
       if (!outcome.ok) this.#tell(outcome.error);
     });
   }

@@ -21,6 +21,14 @@ export function isOurs(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
+/**
+ * QEMU refuses `loadvm` on a disk that has any bitmap, and gives no warning in time to remove one. So a format with
+ * internal snapshots gets no home bitmap, and its way back is surveyed. A survey also sees what a `loadvm` changed.
+ */
+export function mayHaveHomeBitmap({ format }: { readonly format: string }): boolean {
+  return format === 'raw';
+}
+
 /** The call must come before the VM runs. */
 export async function recordSinceArrival(qmp: Qmp, disk: Tracked, epoch: number): Promise<void> {
   await qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeName(disk.name, epoch)));

@@ -11,7 +11,7 @@ import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import type { QemuIncoming } from '../incoming.ts';
 import { readDrives } from '../inventory.ts';
-import { recordSinceArrival } from './dirty-bitmaps.ts';
+import { mayHaveHomeBitmap, recordSinceArrival } from './dirty-bitmaps.ts';
 import type { DiskReceiver } from './disk-receiver.ts';
 import { keepForRetry } from './images/claims.ts';
 import type { Arrival } from './images/targets.ts';
@@ -116,7 +116,7 @@ export class IncomingWithDisks implements IncomingGuest {
     const media = (await readDrives(memory.qmp, '/')).flatMap(({ medium }) => medium ?? []);
     for (const { target } of receivers) {
       const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
-      if (medium === undefined) continue;
+      if (medium === undefined || !mayHaveHomeBitmap(medium)) continue;
       await recordSinceArrival(
         memory.qmp,
         { ...medium, name: target.disk.name },

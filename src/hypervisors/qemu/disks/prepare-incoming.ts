@@ -1,4 +1,7 @@
 /** Makes the targets of the disks that a VM brings along, and its twin with them. */
+import { constants, existsSync } from 'node:fs';
+import { access } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import type {
   GuestDescription,
   IncomingGuest,
@@ -70,7 +73,14 @@ export async function checkTargets(dataDir: string, description: GuestDescriptio
   shared.forEach(proveShared);
   const coming = await Promise.all(copied.map((disk) => lookFor(disk, records)));
   // Any epoch will do: the epoch selects the blocks to send, and never makes a target unfit.
-  chooseTargets(coming, { records, vm: description.name, migrationId: '', epoch: 0 });
+  const arrival = { records, vm: description.name, migrationId: '', epoch: 0 };
+  for (const { file, hasMedium } of chooseTargets(coming, arrival)) {
+    let nearest = file;
+    while (!existsSync(nearest)) nearest = dirname(nearest);
+    await access(nearest, hasMedium ? constants.R_OK : constants.W_OK).catch((error: Error) => {
+      throw unusable(error);
+    });
+  }
 }
 
 function placedImage({

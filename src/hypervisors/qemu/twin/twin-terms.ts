@@ -1,9 +1,13 @@
 /** The launch settings of a twin, validated because they come from a peer. */
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
 import { readCommandLine, writeCommandLine } from '../command-line.ts';
+import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
 import { checkPeerArguments, checkWords } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
+import { type MigrationSettings, settingsSchema } from '../restore/settings.ts';
 import { asTapLinks, type TapLink } from './networks.ts';
 import { plainTaps } from './tap-links.ts';
 
@@ -16,6 +20,11 @@ export interface TwinTerms {
   readonly taps: readonly TapLink[];
   /** Null from an earlier release, which knows its VM by its command line alone. */
   readonly vm: VmDefinition | null;
+  /** Null from an earlier release, whose guest gets the CPU that its arguments give here. */
+  readonly cpu: GuestCpu | null;
+  readonly ramBlocks: RamBlocks;
+  /** The operator's settings at the source. Null from an earlier release. */
+  readonly settings: MigrationSettings | null;
 }
 
 export function readTwinTerms(launch: Readonly<Record<string, unknown>>): TwinTerms {
@@ -31,6 +40,9 @@ export function readTwinTerms(launch: Readonly<Record<string, unknown>>): TwinTe
     monitors: asMonitors(launch['monitors']),
     taps: taps ?? [],
     vm: asDefinition(launch['vm']),
+    cpu: asGuestCpu(launch['cpu']),
+    ramBlocks: asRamBlocks(launch['ramBlocks']),
+    settings: settingsSchema.safeParse(launch['settings']).data ?? null,
   };
 }
 
@@ -46,4 +58,21 @@ export function checkDefinition(name: string, wanted: VmDefinition, found: VmDef
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Both hosts need the same devices, files and storage, and a QEMU that knows them.',
   });
+}
+
+/** The fallback check for a source of an earlier release, which sends no definition. */
+export function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
+  const keys = new Set([...Object.keys(wanted.machine), ...Object.keys(found.machine)]);
+  const pairs = [...keys].map((key) => [key, wanted.machine[key], found.machine[key]] as const);
+  for (const [key, theirs, ours] of [
+    ...pairs,
+    ['memoryBytes', wanted.memoryBytes, found.memoryBytes] as const,
+  ]) {
+    if (theirs === ours) continue;
+    throw new DwcpError(
+      'ERR_DWCP_INCOMPATIBLE',
+      `${key} of "${wanted.name}" is ${theirs} at its source and ${ours} here`,
+      { hint: 'Both hosts need a QEMU that has this machine type and CPU model.' },
+    );
+  }
 }

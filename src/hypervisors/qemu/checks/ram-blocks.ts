@@ -1,0 +1,43 @@
+/**
+ * The sizes of QEMU's RAM blocks. Firmware and option ROMs are RAM blocks as large as their files, and QEMU refuses to
+ * load a block of another size. On the direct path it would find that out only after all memory was copied.
+ */
+import { z } from 'zod';
+import { DwcpError } from '../../../util/errors.ts';
+import type { Qmp } from '../qmp.ts';
+
+/** Bytes by block name. */
+export type RamBlocks = Readonly<Record<string, number>>;
+
+const BLOCKS_MAX = 256;
+/** ACPI tables, which the destination resizes as it loads them. */
+const RESIZABLE = '/rom@etc/';
+const schema = z.record(z.string(), z.number());
+
+/** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
+export async function readRamBlocks(qmp: Pick<Qmp, 'ask'>): Promise<RamBlocks> {
+  const command = { 'command-line': 'info ramblock' };
+  const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
+  // The columns are name, page size, offset and used bytes.
+  const rows = [...table.matchAll(/^ *(\S+) +\d+ \w+ +0x\w+ +(0x\w+)/gm)];
+  const sizes = rows.map(([, name = '', used]) => [name, Number(used)] as const);
+  const fixed = sizes.filter(([name]) => !name.startsWith(RESIZABLE));
+  return Object.fromEntries(fixed.slice(0, BLOCKS_MAX));
+}
+
+/** Validates a peer's blocks. An earlier release sends none. */
+export function asRamBlocks(value: unknown): RamBlocks {
+  return schema.safeParse(value).data ?? {};
+}
+
+/** Throws `ERR_DWCP_INCOMPATIBLE`. A block that only one side has may be one that does not migrate, and passes. */
+export function checkRamBlocks(vm: string, wanted: RamBlocks, found: RamBlocks): void {
+  for (const [name, here] of Object.entries(found)) {
+    const there = wanted[name] ?? here;
+    if (there === here) continue;
+    const what = `${name} of "${vm}" has ${there} bytes at the source and ${here} at the destination`;
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+      hint: 'Give the destination the firmware and ROM files that the VM was started with.',
+    });
+  }
+}

@@ -1,0 +1,37 @@
+/** Empty stand-ins for the disks that a migration would copy, so that a dry run can start the destination QEMU too. */
+import { truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import { readDiskTerms } from '../disks/disk-terms.ts';
+import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
+import { type PlacedImage, withImages } from '../disks/twin-images.ts';
+
+/** The VM's launch with sparse images in `folder`, which the caller removes. No real target is touched. */
+export async function withTrialImages(
+  host: ImageHost,
+  description: GuestDescription,
+  folder: string,
+): Promise<GuestDescription['launch']> {
+  const { copied } = readDiskTerms(description);
+  if (copied.length === 0) return description.launch;
+  const images = await Promise.allSettled(
+    copied.map(async (disk, index): Promise<PlacedImage> => {
+      const { format, sizeBytes } = disk;
+      const file = join(folder, `trial-${index}.${format}`);
+      writeFileSync(file, '', { mode: 0o600 });
+      if (format === 'raw') truncateSync(file, sizeBytes);
+      else {
+        const server = await Qcow2Server.start(host);
+        await server.create(file, disk, null).finally(() => server.end());
+      }
+      const plain = { isDevice: false, limitBytes: null, backingFiles: [] };
+      return { sourceFile: disk.file, file, format, ...plain };
+    }),
+  );
+  // Every image has been waited for, so that a failure leaves no helper process behind.
+  const made = images.map((image) => {
+    if (image.status === 'rejected') throw image.reason;
+    return image.value;
+  });
+  return withImages(description.launch, made);
+}

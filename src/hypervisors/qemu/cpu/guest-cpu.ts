@@ -1,0 +1,80 @@
+/**
+ * The CPU that a guest sees. The model's name does not tell: QEMU drops the features that a host lacks with only a
+ * warning, and `host` and `max` are another CPU on every host.
+ */
+import { z } from 'zod';
+import type { Qmp } from '../qmp.ts';
+
+export interface GuestCpu {
+  /** As `-cpu` takes it, such as `host`. */
+  readonly model: string;
+  /** As `-global` takes it, such as `host-x86_64-cpu`. */
+  readonly type: string;
+  /** QEMU's names of the features that the guest has, sorted. */
+  readonly features: readonly string[];
+  /** Vendor, family, model, stepping, brand and CPUID levels, under QEMU's property names. */
+  readonly identity: Readonly<Record<string, string | number>>;
+  /** The width of physical addresses where the guest has its host's. Null where the arguments fix the width. */
+  readonly hostAddressBits: number | null;
+}
+
+/** A CPU model's properties, as `query-cpu-model-expansion` gives them. */
+export type CpuProperties = Readonly<Record<string, unknown>>;
+
+const IDENTITY = ['vendor', 'family', 'model', 'stepping', 'model-id', 'min-level', 'min-xlevel'];
+/** These follow from the number of vCPUs, and QEMU's releases differ in whether they report them. */
+const TOPOLOGY: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
+const FEATURES_MAX = 2048;
+
+const name = z.string().regex(/^\w[\w.-]{0,63}$/);
+const schema: z.ZodType<GuestCpu> = z.object({
+  model: name,
+  type: z.string(),
+  features: z.array(name).max(FEATURES_MAX),
+  identity: z.record(z.string(), z.union([z.string().regex(/^[^\0]{0,64}$/), z.number()])),
+  hostAddressBits: z.number().int().min(32).max(64).nullable(),
+});
+
+/** Validates a peer's CPU. Null when it is malformed, or when the peer is of an earlier release and sends none. */
+export function asGuestCpu(value: unknown): GuestCpu | null {
+  return schema.safeParse(value).data ?? null;
+}
+
+/**
+ * Null for a QEMU that does not emulate x86. QEMU applies the options of `-cpu` and `-global` to the expansion as well,
+ * so two queries stand in for a query per feature.
+ */
+export async function readGuestCpu(qmp: Pick<Qmp, 'ask'>): Promise<GuestCpu | null> {
+  const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');
+  if (first === undefined) return null;
+  const get = <T>(property: string): Promise<T> =>
+    qmp.ask<T>('qom-get', { path: first['qom-path'], property });
+  const type = await get<string>('type');
+  const model = /^(.+)-(?:x86_64|i386)-cpu$/.exec(type)?.[1];
+  if (model === undefined) return null;
+  const [expansion, unavailable, hasHostBits, bits, identity] = await Promise.all([
+    qmp.ask<{ readonly model: { readonly props: CpuProperties } }>('query-cpu-model-expansion', {
+      type: 'static',
+      model: { name: model },
+    }),
+    get<readonly string[]>('unavailable-features'),
+    get<boolean>('host-phys-bits'),
+    get<number>('phys-bits'),
+    // The expansion lacks the family and stepping that QEMU fills in for `max` when it creates the CPU.
+    Promise.all(IDENTITY.map(async (key) => [key, await get<string | number>(key)] as const)),
+  ]);
+  const { props } = expansion.model;
+  return {
+    model,
+    type,
+    features: featuresIn(props).filter((feature) => !unavailable.includes(feature)),
+    identity: Object.fromEntries(identity),
+    hostAddressBits: hasHostBits ? bits : null,
+  };
+}
+
+/** The features that are on, sorted. */
+export function featuresIn(properties: CpuProperties): readonly string[] {
+  const names = Object.keys(properties).filter((key) => properties[key] === true);
+  return names.filter((key) => !TOPOLOGY.has(key)).sort();
+}

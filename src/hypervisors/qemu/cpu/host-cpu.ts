@@ -1,0 +1,86 @@
+/** The CPU features that this host can give a guest, and those that a guest needs, in the terms that placement compares. */
+import { execFile } from 'node:child_process';
+import type { CpuNeeds, QemuBinary } from '../../../ports/hypervisor.ts';
+import { textOf } from '../find-process.ts';
+import { type CpuProperties, featuresIn, type GuestCpu } from './guest-cpu.ts';
+
+const PROBE_WITHIN_MS = 30_000;
+const ADDRESS_BITS_MIN = 32;
+
+/** An address width counts as a feature, which every host with at least that width has. */
+export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
+  const width = cpu.hostAddressBits === null ? [] : [widthFeature(cpu.hostAddressBits)];
+  return { kind: kindOf(accelerator, cpu.model), features: [...cpu.features, ...width] };
+}
+
+/**
+ * Features by {@link CpuNeeds.kind}, asked of QEMUs without a machine. The list of an accelerator that does not start
+ * is empty. A kind that QEMU did not answer for is absent. Never rejects.
+ */
+export async function hostCpuFeatures(
+  qemu: QemuBinary,
+): Promise<Record<string, readonly string[]>> {
+  const [tcg, kvm] = await Promise.all([
+    probe(qemu, 'tcg', ['max']),
+    probe(qemu, 'kvm', ['max', 'host']),
+  ]);
+  // A QEMU that does not start under TCG either tells nothing about KVM.
+  return Object.values(tcg).some((features) => features.length > 0) ? { ...tcg, ...kvm } : {};
+}
+
+/** Every named model is a part of `max`. `host` is a kind of its own, because a host's `qemu.args` may restrict it. */
+function kindOf(accelerator: string, model: string): string {
+  return model === 'host' ? `${accelerator} host` : accelerator;
+}
+
+function probe(
+  qemu: QemuBinary,
+  accelerator: string,
+  models: readonly string[],
+): Promise<Record<string, readonly string[]>> {
+  const words = [...qemu.args, '-machine', 'none', '-accel', accelerator, '-nodefaults'];
+  const options = { env: { ...process.env, ...qemu.env }, timeout: PROBE_WITHIN_MS };
+  // Without `migratable` the answer lacks features that a guest may still be given by name, such as `invtsc`.
+  const queries = models.map((name) => ({
+    execute: 'query-cpu-model-expansion',
+    arguments: { type: 'static', model: { name, props: { migratable: false } } },
+    id: name,
+  }));
+  const commands = [{ execute: 'qmp_capabilities' }, ...queries, { execute: 'quit' }];
+  const widths = accelerator === 'kvm' ? hostWidths() : [];
+  return new Promise((resolve) => {
+    const all = [...words, '-display', 'none', '-qmp', 'stdio'];
+    const child = execFile(qemu.binary, all, options, (error, stdout) => {
+      const found = models.flatMap((model) => {
+        const kind = kindOf(accelerator, model);
+        const properties = answerIn(stdout, model);
+        if (properties !== null) return [[kind, [...featuresIn(properties), ...widths]]];
+        return error?.code === 1 ? [[kind, []]] : [];
+      });
+      resolve(Object.fromEntries(found));
+    });
+    child.stdin?.on('error', () => {}).write(commands.map((each) => JSON.stringify(each)).join(''));
+  });
+}
+
+function answerIn(stdout: string, id: string): CpuProperties | null {
+  for (const line of stdout.split('\n')) {
+    try {
+      const answer = JSON.parse(line);
+      if (answer.id === id) return answer.return.model.props ?? null;
+    } catch {
+      // A refusal, or a line that was cut off.
+    }
+  }
+  return null;
+}
+
+function hostWidths(): readonly string[] {
+  const bits = Number(/(\d+) bits physical/.exec(textOf('/proc/cpuinfo'))?.[1] ?? 0);
+  const length = Math.max(0, bits - ADDRESS_BITS_MIN + 1);
+  return Array.from({ length }, (_, index) => widthFeature(ADDRESS_BITS_MIN + index));
+}
+
+function widthFeature(bits: number): string {
+  return `phys-bits=${bits}`;
+}

@@ -1,0 +1,71 @@
+/**
+ * Gives a migrated guest the CPU that it had. A missing feature kills the guest at its next use. An added feature is
+ * hidden, because a guest that began to use it could no longer go back.
+ */
+import { DwcpError } from '../../../util/errors.ts';
+import { shellWord } from '../../../util/input/name.ts';
+import { readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
+import type { GuestCpu } from './guest-cpu.ts';
+
+/** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `found`, lacks anything of the source's. */
+export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
+  const hint = `Choose a host that has them (see: dwcp explain ${shellWord(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
+  const missing = without(wanted.features, found.features);
+  if (missing.length > 0) {
+    const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
+  }
+  if (spareAddressBits(wanted, found) >= 0) return;
+  const what = `"${vm}" has ${wanted.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${found.hostAddressBits}`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: `Choose another host, or restart the VM with host-phys-bits-limit=${found.hostAddressBits} in its -cpu.`,
+  });
+}
+
+/** Throws `ERR_DWCP_INCOMPATIBLE` unless both CPUs have the same features. */
+export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
+  refuseLesserCpu(vm, wanted, found);
+  const added = without(found.features, wanted.features);
+  if (added.length === 0) return;
+  const what = `the destination cannot hide CPU features that "${vm}" does not have: ${added.join(', ')}`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: 'Restart the VM with a -cpu model that is the same on both hosts.',
+  });
+}
+
+/**
+ * The arguments that turn the CPU `found` into `wanted`, to follow the VM's own `args`. Empty when the CPUs are the
+ * same. They are for this host only, because another QEMU may not know the names.
+ */
+export function maskingArguments(
+  args: readonly string[],
+  wanted: GuestCpu,
+  found: GuestCpu,
+): readonly string[] {
+  const typed = readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? found.model;
+  // Only the spelling `-feature` overrules a `+feature` that the source's host could not provide.
+  const masks = without(found.features, wanted.features).map((feature) => `-${feature}`);
+  if (spareAddressBits(wanted, found) > 0) {
+    masks.push(`host-phys-bits-limit=${wanted.hostAddressBits}`);
+  }
+  // QEMU makes up the family, model and stepping of `max` together, so all of the identity is given or none.
+  const keys = Object.keys(found.identity).filter((key) => key in wanted.identity);
+  const isSame = keys.every((key) => wanted.identity[key] === found.identity[key]);
+  // `-cpu` cannot quote the comma that a brand may contain, and `-global` can.
+  const globals = (isSame ? [] : keys).map((property) => {
+    const settings = { driver: found.type, property, value: wanted.identity[property] };
+    return { name: 'global', value: String(Settings.of(settings, false)) };
+  });
+  const cpu = masks.length === 0 ? [] : [{ name: 'cpu', value: [typed, ...masks].join(',') }];
+  return writeCommandLine([...globals, ...cpu]);
+}
+
+function spareAddressBits(wanted: GuestCpu, found: GuestCpu): number {
+  if (wanted.hostAddressBits === null || found.hostAddressBits === null) return 0;
+  return found.hostAddressBits - wanted.hostAddressBits;
+}
+
+function without(features: readonly string[], others: readonly string[]): readonly string[] {
+  const excluded = new Set(others);
+  return features.filter((feature) => !excluded.has(feature));
+}

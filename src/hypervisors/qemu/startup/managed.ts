@@ -1,0 +1,74 @@
+/** Takes a running QEMU under management, and finds or kills the processes of a run directory. */
+import type { GuestReference, QemuBinary } from '../../../ports/hypervisor.ts';
+import { promised } from '../../../util/promised.ts';
+import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
+import { longPath } from '../../short-path.ts';
+import { processesWith } from '../find-process.ts';
+import { QemuGuest } from '../guest.ts';
+import { endedBy, openQmp, qmpArgument } from '../launch.ts';
+import type { Monitor } from '../monitors.ts';
+import { describeMachine } from '../preflight.ts';
+import { writeRecord } from '../run-directory.ts';
+import { noteStanding } from '../standing.ts';
+
+export interface Managed {
+  readonly qemu: QemuBinary;
+  readonly name: string;
+  readonly runDirectory: string;
+  readonly qmpPath: string;
+  readonly process: ProcessIdentity;
+  readonly args: readonly string[];
+  readonly sharedDisks: readonly string[];
+  readonly monitors: readonly Monitor[];
+  readonly directUnderKvm: boolean;
+}
+
+/** Connects to QEMU and writes the guest's record, because a restarted agent cannot query a frozen QEMU. */
+export async function manage(managed: Managed): Promise<QemuGuest> {
+  const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
+  const listener = { onEvent: () => {}, onClose: () => {} };
+  const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
+    throw (await endedBy(process, runDirectory)) ?? error;
+  });
+  const { memoryBytes, machine } = await describeMachine(qmp).catch((error: unknown) => {
+    qmp.close();
+    throw error;
+  });
+  const record = {
+    qmpPath,
+    memoryBytes,
+    machine,
+    args,
+    sharedDisks,
+    monitors,
+    restoresSettings: true,
+  };
+  writeRecord(runDirectory, record);
+  noteStanding(runDirectory, 'own');
+  const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
+  const { directUnderKvm, qemu } = managed;
+  const guest = new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
+  // A plan may be made before the first poll has answered.
+  await guest.lookAtNeeds();
+  return guest;
+}
+
+export function isInUse(runDirectory: string): boolean {
+  return processesOf(runDirectory).length > 0;
+}
+
+/** An earlier release named the folder without its short link. */
+function processesOf(runDirectory: string): readonly number[] {
+  const names = new Set([runDirectory, longPath(runDirectory)]);
+  return [...names].flatMap((name) => processesWith(qmpArgument(name)));
+}
+
+/** Kills every process started for this folder, and returns their number. */
+export async function killAll(runDirectory: string): Promise<number> {
+  const found = processesOf(runDirectory).flatMap((pid) => {
+    const startTicks = readStartTicks(pid);
+    return startTicks === null ? [] : [{ pid, startTicks }];
+  });
+  await Promise.all(found.map((each) => promised<void>((done) => kill(each, done))));
+  return found.length;
+}

@@ -1,0 +1,44 @@
+/** Everything that a source tells its destination about a VM. `readTwinTerms` validates it there. */
+import type { DiskWishes } from '../../../ports/hypervisor.ts';
+import { readRamBlocks } from '../checks/ram-blocks.ts';
+import type { DiskTerms } from '../disks/disk-terms.ts';
+import { findDisks } from '../disks/find-disks.ts';
+import { folderOf } from '../find-process.ts';
+import type { QemuGuest } from '../guest.ts';
+import { placed, readDefinition } from '../inventory.ts';
+import { portableArguments } from '../launch-arguments.ts';
+import type { QemuRecord } from '../run-directory.ts';
+import { readNetworks, tapLinks } from './networks.ts';
+import { twinArguments } from './twin.ts';
+
+export async function describeLaunch(
+  guest: QemuGuest,
+  { args: words, sharedDisks, monitors = [] }: QemuRecord,
+  wishes: DiskWishes,
+): Promise<Readonly<Record<string, unknown>> & { readonly disks: DiskTerms }> {
+  const qmp = await guest.qmp();
+  const { pid } = guest.reference;
+  const folder = folderOf(pid);
+  const [vm, networks, cpu, ramBlocks, settings] = await Promise.all([
+    readDefinition(qmp, folder),
+    readNetworks(qmp),
+    guest.cpu(),
+    readRamBlocks(qmp),
+    guest.restorer.original(qmp),
+  ]);
+  const args = await twinArguments({ qmp, vm, words, folder, networks, pid });
+  const shared = sharedDisks.map((disk) => placed(disk, folder));
+  return {
+    args: portableArguments(args, null),
+    sharedDisks: shared,
+    folder,
+    vm,
+    monitors,
+    taps: tapLinks(networks, pid),
+    disks: await findDisks(qmp, vm.drives, new Set(shared), wishes),
+    namesByKeptDisks: wishes.disks === 'auto',
+    cpu,
+    ramBlocks,
+    settings,
+  };
+}

@@ -1,0 +1,125 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { kill } from '../../src/hypervisors/process-fence.ts';
+import {
+  asGuestCpu,
+  type GuestCpu,
+  readGuestCpu,
+} from '../../src/hypervisors/qemu/cpu/guest-cpu.ts';
+import { hostCpuFeatures } from '../../src/hypervisors/qemu/cpu/host-cpu.ts';
+import {
+  maskingArguments,
+  refuseLesserCpu,
+  refuseOtherCpu,
+} from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { applySettings, readSettings } from '../../src/hypervisors/qemu/restore/settings.ts';
+import { checkTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
+import { readTwinTerms } from '../../src/hypervisors/qemu/twin/twin-terms.ts';
+import { promised } from '../../src/util/promised.ts';
+import { testQemu } from '../disks/images.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-cpu-'));
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+const MACHINE = ['-accel', 'tcg,tb-size=16', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
+const INCOMPATIBLE = 'ERR_DWCP_INCOMPATIBLE';
+
+async function withQemu<T>(args: readonly string[], work: (qmp: Qmp) => Promise<T>): Promise<T> {
+  const { process, qmpPath } = await launchQemu(testQemu(), [...MACHINE, ...args], folder);
+  const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+  try {
+    return await work(qmp);
+  } finally {
+    qmp.close();
+    await promised<void>((done) => kill(process, done));
+  }
+}
+
+async function cpuOf(...args: string[]): Promise<GuestCpu> {
+  return (await withQemu(args, readGuestCpu)) ?? assert.fail('no CPU');
+}
+
+test('a guest has the features that were asked for and that its host provides', async () => {
+  const cpu = await cpuOf('-cpu', 'qemu64,+popcnt,-cx16,+avx512f');
+  const has = ['popcnt', 'cx16', 'avx512f'].map((name) => cpu.features.includes(name));
+  assert.deepEqual(has, [true, false, false]);
+  assert.deepEqual(asGuestCpu(JSON.parse(JSON.stringify(cpu))), cpu);
+  const { tcg = [] } = await hostCpuFeatures(testQemu());
+  assert.deepEqual(
+    cpu.features.filter((name) => !tcg.includes(name)),
+    [],
+  );
+});
+
+test("a better CPU is masked down to the source's, even where -cpu asks for the feature", async () => {
+  const wanted = await cpuOf(
+    '-cpu',
+    'qemu64,-cx16,family=6',
+    '-global',
+    'qemu64-x86_64-cpu.model-id=Fast, old',
+  );
+  for (const args of [[], ['-cpu', 'qemu64,+popcnt,ssse3=on']]) {
+    const found = await cpuOf(...args);
+    refuseLesserCpu('vm', wanted, found);
+    assert.throws(() => refuseOtherCpu('vm', wanted, found), {
+      code: INCOMPATIBLE,
+      message: /cx16/,
+    });
+    assert.throws(() => refuseLesserCpu('vm', found, wanted), {
+      code: INCOMPATIBLE,
+      message: /cx16/,
+    });
+    assert.deepEqual(await cpuOf(...args, ...maskingArguments(args, wanted, found)), wanted);
+  }
+  assert.deepEqual(maskingArguments([], wanted, wanted), []);
+});
+
+test('fewer physical address bits are refused, and more are hidden', () => {
+  const cpu = { model: 'host', type: 'host-x86_64-cpu', features: [], identity: {} };
+  const [narrow, wide] = [
+    { ...cpu, hostAddressBits: 39 },
+    { ...cpu, hostAddressBits: 46 },
+  ];
+  assert.throws(() => refuseLesserCpu('vm', wide, narrow), {
+    code: INCOMPATIBLE,
+    message: /46.*39/,
+  });
+  assert.deepEqual(maskingArguments(['-cpu', 'host'], narrow, wide), [
+    '-cpu',
+    'host,host-phys-bits-limit=39',
+  ]);
+});
+
+test('a source of an earlier release sends no CPU, no RAM blocks and no settings', () => {
+  const { cpu, ramBlocks, settings } = readTwinTerms({ args: [] });
+  assert.deepEqual([cpu, ramBlocks, settings], [null, {}, null]);
+});
+
+test('a QEMU that does not run leaves the features unknown', async () => {
+  assert.deepEqual(await hostCpuFeatures({ binary: join(folder, 'none'), args: [], env: {} }), {});
+  assert.deepEqual(await hostCpuFeatures({ ...testQemu(), args: ['-no-such'] }), {});
+});
+
+test('a setting that this QEMU refuses does not keep the others from being restored', () =>
+  withQemu([], async (qmp) => {
+    const found = await readSettings(qmp);
+    await applySettings(qmp, { capabilities: { 'x-ignore-shared': true }, parameters: {} });
+    // Preemption needs post-copy, which is off.
+    const capabilities = { ...found.capabilities, xbzrle: true, 'postcopy-preempt': true };
+    const parameters = { 'multifd-compression': 'no-such', 'downtime-limit': 77 };
+    await applySettings(qmp, { capabilities, parameters });
+    assert.deepEqual(await readSettings(qmp), {
+      capabilities: { ...found.capabilities, xbzrle: true },
+      parameters: { ...found.parameters, 'downtime-limit': 77 },
+    });
+  }));
+
+test('a dry run misses a bridge as the migration would', async () => {
+  const taps = [{ id: 'n0', isUp: true, bridge: 'no-such-br' }];
+  await assert.rejects(checkTaps(taps), { code: INCOMPATIBLE, message: /bridge no-such-br/ });
+});
