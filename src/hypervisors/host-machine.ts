@@ -1,29 +1,51 @@
 /** The machines that this host can run, as far as that can be known before a guest arrives. */
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
-import type { QemuBinary } from '../ports/hypervisor.ts';
-
-/** The keys are those of guests' descriptions. An absent key means unknown. */
-export type HostMachine = Readonly<Record<string, readonly string[]>>;
+import { setTimeout as delay } from 'node:timers/promises';
+import type { QemuBinary, QemuOffer, QemuProbe } from '../ports/hypervisor.ts';
+import { complete } from '../util/promised.ts';
+import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
 const HELP_WITHIN_MS = 30_000;
+/** A planner waits four seconds for a host's answer. */
+const WAIT_MS = 3_000;
 
-/** QEMU is asked at the first call; until it answers, its machine types are not known. */
-export function hostMachine(qemu: QemuBinary): () => HostMachine {
+/** The keys are those of guests' descriptions. */
+export function hostMachine(): QemuOffer['machine'] {
   const processors = [...new Set(cpus().map(({ model }) => model.trim()))];
-  let known: HostMachine = { architecture: [process.arch], processor: processors };
-  let isAsked = false;
-  return () => {
-    if (!isAsked) {
-      isAsked = true;
-      const env = { ...process.env, ...qemu.env };
-      const words = [...qemu.args, '-machine', 'help'];
-      execFile(qemu.binary, words, { env, timeout: HELP_WITHIN_MS }, (error, stdout) => {
-        if (error === null) known = { ...known, machine: machineTypes(stdout) };
-      });
-    }
-    return known;
+  return { architecture: [process.arch], processor: processors };
+}
+
+/** QEMU is asked once, at the first `ask`. */
+export function qemuProbe(qemu: QemuBinary): QemuProbe {
+  let offer: QemuOffer = { machine: {}, cpuFeatures: {} };
+  let asked: Promise<void> | null = null;
+  const ask = async (): Promise<void> => {
+    const [machine, cpuFeatures] = await Promise.all([
+      askMachineTypes(qemu),
+      hostCpuFeatures(qemu),
+    ]);
+    offer = { machine, cpuFeatures };
   };
+  return {
+    offer: () => offer,
+    ask: (done) => {
+      asked ??= ask();
+      complete(
+        () => Promise.race([asked, delay(WAIT_MS, null, { ref: false })]).then(() => {}),
+        done,
+      );
+    },
+  };
+}
+
+function askMachineTypes(qemu: QemuBinary): Promise<QemuOffer['machine']> {
+  const options = { env: { ...process.env, ...qemu.env }, timeout: HELP_WITHIN_MS };
+  return new Promise((resolve) => {
+    execFile(qemu.binary, [...qemu.args, '-machine', 'help'], options, (error, stdout) => {
+      resolve(error === null ? { machine: machineTypes(stdout) } : {});
+    });
+  });
 }
 
 /** A line per type, its name first; the first line is a heading. */

@@ -221,7 +221,7 @@ export const PLACEMENT_RULES = [
   'answer', // the host says nothing of itself
   'leaving', // a plan empties the host
   'quarantine', // the host is convicted, or under too much suspicion
-  'machine', // the host lacks the machine type or the processor
+  'machine', // the host lacks the machine type, the accelerator or CPU features
   'room', // the host's memory is promised to others
   'cpu', // the host has as many virtual CPUs as it may
   'reserve', // the room for a host's failure would be used up

@@ -212,6 +212,7 @@ export class GuestTable {
     const { epoch } = managed;
     const migrationId = managed.migrationId && askedId(managed.migrationId);
     const migration = migrationId === null ? null : view.migrations.get(migrationId);
+    if (guest.needs !== undefined) view.needs.set(name, guest.needs);
     view.showGuest({
       name,
       kind,

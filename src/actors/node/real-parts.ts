@@ -2,7 +2,7 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
-import { hostMachine } from '../../hypervisors/host-machine.ts';
+import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import { capacityBytes } from '../../hypervisors/room.ts';
@@ -27,7 +27,10 @@ import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
 
 export function realParts(options: StartNodeOptions): NodeParts {
   const { dataDir, qemu, contentCache } = options;
-  const machine = hostMachine(qemu ?? DEFAULT_QEMU);
+  const machine = hostMachine();
+  const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
+  // Asked ahead, because the first plan may be for a host that is too busy to answer in time.
+  if (qemu !== undefined) probe.ask(() => {});
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -43,7 +46,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     makeRaftLog: raftLogIn,
     makePbft: pbftIn,
     digest: sha256Hex,
-    capacity: () => ({ roomBytes: capacityBytes(), machine: machine() }),
+    capacity: () => ({ roomBytes: capacityBytes(), machine, probe }),
     rdmaAbsent,
     sharedGroup,
     figures: hostFigures(capacityBytes),

@@ -9,6 +9,7 @@ import type {
   PeerStatus,
 } from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
+import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
@@ -26,6 +27,8 @@ export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
   /** For each guest, the machine facts that a destination must match. */
   readonly machines: Map<string, Readonly<Record<string, string>>> = new Map();
+  /** For each guest that tells, its CPU features and what blocks its migration. */
+  readonly needs: Map<string, GuestNeeds> = new Map();
   /** The pids, by guest name, of guests that may run but have not answered since the node started. */
   readonly silent: Map<string, number> = new Map();
   readonly links: Map<string, BulkLink> = new Map();
@@ -58,6 +61,7 @@ export class NodeView {
   }
 
   hideGuest(guest: string): void {
+    this.needs.delete(guest);
     if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
   }
 

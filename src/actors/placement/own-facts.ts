@@ -1,5 +1,6 @@
 /** The facts that this host reports to planners. */
 import type { GuestStatus } from '../../api.ts';
+import type { GuestNeeds, QemuOffer, QemuProbe } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../node/view.ts';
@@ -12,6 +13,8 @@ export interface HostCapacity {
   readonly roomBytes: number;
   /** As in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
+  /** The same object at every call. Absent where there is no QEMU to ask. */
+  readonly probe?: QemuProbe;
 }
 
 export interface OwnFactsParts {
@@ -21,6 +24,7 @@ export interface OwnFactsParts {
   readonly movesMax: number;
   readonly view: NodeView;
   readonly gauge: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
+  readonly probe: QemuProbe | undefined;
   readonly plans: PlanTable;
   readonly history: MoveHistory;
   readonly rates: LinkRates;
@@ -28,20 +32,27 @@ export interface OwnFactsParts {
 
 export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
   const { self: name, labels, limits, movesMax, view, plans } = parts;
-  const { memoryBytes: present, machine } = parts.gauge(nowUs);
+  const { memoryBytes: present, machine: hardware } = parts.gauge(nowUs);
+  const offer = parts.probe?.offer();
+  const machine = { ...hardware, ...offer?.machine };
+  const cpuFeatures = offer?.cpuFeatures ?? {};
   const guests = [...view.guests.values()];
   return {
     ...limits,
     name,
     labels,
     machine,
+    cpuFeatures,
     movesMax,
     memoryBytes: Math.min(present, limits.memoryBytes || present),
     plans: plans.running(),
     moves: [...parts.history.list(nowUs), ...plans.waitingMoves()],
     links: parts.rates.list(nowUs),
     roundTripsMs: roundTrips(view),
-    vms: guests.map((guest) => vmFacts(guest, machine, view.machines.get(guest.name) ?? {})),
+    vms: guests.map((guest) => {
+      const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
+      return withNeeds(facts, view.needs.get(guest.name), cpuFeatures);
+    }),
   };
 }
 
@@ -68,13 +79,33 @@ function vmFacts(
   };
 }
 
+/**
+ * A guest may have features that no probe of a host shows, such as those that depend on the machine's options. They are
+ * recognised by this host's own list lacking them, and are left to the migration's check.
+ */
+export function withNeeds(
+  vm: VmFacts,
+  needs: GuestNeeds | undefined,
+  own: QemuOffer['cpuFeatures'],
+): VmFacts {
+  const { cpu = null, blocker = null } = needs ?? {};
+  const held = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
+  const listed = new Set(cpu === null ? [] : own[cpu.kind]);
+  if (cpu === null || listed.size === 0) return { ...vm, held };
+  return {
+    ...vm,
+    held,
+    cpu: { ...cpu, features: cpu.features.filter((name) => listed.has(name)) },
+  };
+}
+
 /** A guest's needs of a host, in the terms in which hosts describe themselves. */
 export function machineNeeds(
   { cpu = '', machine, ...rest }: Readonly<Record<string, string>>,
   host: HostCapacity['machine'],
 ): Readonly<Record<string, string>> {
   const processor = host['processor']?.[0];
-  // A CPU that is passed through needs the same processor; all other CPUs are models of QEMU.
+  // For hosts of earlier releases, which list no features: a CPU that is passed through needs the same processor.
   const isPassedThrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
   return {
     ...rest,

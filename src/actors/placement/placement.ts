@@ -2,6 +2,7 @@
  * The actor of placement: answers what this host has and runs, plans over what all hosts say, runs plans, and moves the
  * VMs of this host that somebody's plan asks for.
  */
+import type { QemuProbe } from '../../ports/hypervisor.ts';
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
 import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
@@ -60,6 +61,7 @@ export type PlacementNews =
       readonly done: Completion<Plan>;
     }
   | { readonly type: 'plansRead'; readonly outcome: Outcome<readonly StoredRecord[]> }
+  | { readonly type: 'probed' }
   | { readonly type: 'beat' };
 
 export interface PlacementOptions extends OrderedMovesParts {
@@ -67,6 +69,8 @@ export interface PlacementOptions extends OrderedMovesParts {
   /** The configured peers. */
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
+  /** Absent where there is no QEMU to ask. */
+  readonly probe?: QemuProbe | undefined;
   /** Lost while no link to `peer` stands. */
   readonly send: (peer: string, body: Uint8Array) => void;
   /** This host's plans. Only this actor changes the table. */
@@ -113,6 +117,10 @@ class PlacementRoom {
   #isSolving = false;
   /** A restarted agent knows no rules before that, and so checks no step. */
   #hasReadLog = false;
+  /** This host's facts wait for its QEMU, because a first plan would otherwise ignore machine types and CPUs. */
+  #probe: 'unasked' | 'asked' | 'answered' = 'unasked';
+  /** The peers whose queries wait for the probe. */
+  readonly #askers = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
     const { peers, ownFacts, rules } = options;
@@ -176,6 +184,11 @@ class PlacementRoom {
         for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
         return this.#keepBeating(context);
       }
+      case 'probed':
+        this.#probe = 'answered';
+        for (const peer of this.#askers) this.#heard(peer, { type: 'hostQuery' }, context);
+        this.#askers.clear();
+        return this.#answerWaiting(context);
       case 'beat':
         this.#isBeating = false;
         return this.#beat(context);
@@ -185,6 +198,7 @@ class PlacementRoom {
   #heard(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
+        if (!this.#knowsHost(context)) return void this.#askers.add(peer);
         const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }
@@ -198,11 +212,22 @@ class PlacementRoom {
     }
   }
 
+  /** Starts the probe of this host's QEMU at the first call. */
+  #knowsHost(context: Context): boolean {
+    const { probe } = this.#options;
+    if (probe === undefined || this.#probe === 'answered') return true;
+    if (this.#probe === 'asked') return false;
+    this.#probe = 'asked';
+    const probed = context.completion<void>(() => ({ type: 'probed' }));
+    context.effect(() => probe.ask(probed));
+    return false;
+  }
+
   #beat(context: Context): void {
     this.#answerWaiting(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
-    if (this.#plans.isRunning && this.#hasReadLog) {
+    if (this.#plans.isRunning && this.#hasReadLog && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
       for (const { from, move } of this.#plans.beat(context.nowUs(), cluster)) {
         this.#order(from, move, context);
@@ -221,6 +246,7 @@ class PlacementRoom {
   }
 
   #answerWaiting(context: Context): void {
+    if (this.#waiting.length === 0 || !this.#knowsHost(context)) return;
     const nowUs = context.nowUs();
     const isReady = ({ untilUs }: Waiting): boolean => this.#hosts.isComplete() || untilUs <= nowUs;
     const ready = this.#waiting.filter(isReady);

@@ -12,6 +12,7 @@ import {
 import type { HostFacts, MoveFacts } from '../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
+import { cpuFromWire } from './cpu-bits.ts';
 
 const LIST_MAX = 10_000;
 
@@ -101,6 +102,9 @@ const vmFacts = z.object({
   dirtyBytesPerSec: amount,
   held: textOrNull,
   machine: z.record(text, text),
+  cpuKind: text,
+  // Protobuf has an empty list where no bytes were sent.
+  cpuFeatureBits: z.instanceof(Uint8Array).catch(new Uint8Array()),
 });
 
 const linkRate = z.object({
@@ -110,7 +114,12 @@ const linkRate = z.object({
   basis: z.enum(RATE_BASES),
 });
 
-export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = z.object({
+const wordLists = z.record(
+  text,
+  z.object({ words: listOf(text) }).transform(({ words }) => words),
+);
+
+const hostReply = z.object({
   memoryBytes: amount,
   cpus: amount,
   uplinkBytesPerSec: amount,
@@ -119,14 +128,20 @@ export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = z.object({
   vms: listOf(vmFacts),
   labels: z.record(text, text),
   roundTripsMs: z.record(text, amount),
-  machine: z.record(
-    text,
-    z.object({ words: listOf(text) }).transform(({ words }) => words),
-  ),
+  machine: wordLists,
+  cpuFeatures: wordLists,
   plans: listOf(z.object({ id: name, leaving: listOf(name), into: listOf(name) })),
   links: listOf(linkRate),
   moves: listOf(moveFacts),
 });
+
+export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.transform((host) => ({
+  ...host,
+  vms: host.vms.map(({ cpuKind, cpuFeatureBits, ...vm }) => ({
+    ...vm,
+    ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
+  })),
+}));
 
 /** Throws `ERR_DWCP_USAGE` that names `what` and the first wrong field. */
 export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {

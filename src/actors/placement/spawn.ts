@@ -40,11 +40,13 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const limits = { ...NO_LIMITS, ...options.placement };
   const movesMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
   const gauge = capacityGauge(parts.view, parts.capacity);
-  const own = { ...parts, limits, movesMax, plans, history, rates, gauge };
+  const { probe } = parts.capacity();
+  const own = { ...parts, limits, movesMax, plans, history, rates, gauge, probe };
   const actor = host.spawn(
     placementActor({
       ...parts,
       plans,
+      probe,
       rules: () => rules.all(),
       history,
       migrationBandwidth,

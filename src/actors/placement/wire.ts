@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { MoveOrder, MoveReport } from '../../protocols/placement/plan-run.ts';
+import { cpuToWire } from './cpu-bits.ts';
 import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
@@ -66,17 +67,22 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
 }
 
 function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
-  const { vms, links, moves, machine, plans } = facts;
+  const { vms, links, moves, machine, plans, cpuFeatures = {} } = facts;
   return {
     ...facts,
-    vms: [...vms],
+    vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
     links: [...links],
     moves: [...moves],
-    machine: Object.fromEntries(
-      Object.entries(machine).map(([what, words]) => [what, { words: [...words] }]),
-    ),
+    machine: wordsToWire(machine),
+    cpuFeatures: wordsToWire(cpuFeatures),
     plans: plans.map(({ id, leaving, into }) => ({ id, leaving: [...leaving], into: [...into] })),
   };
+}
+
+function wordsToWire(lists: HostFacts['machine']): Record<string, { words: string[] }> {
+  return Object.fromEntries(
+    Object.entries(lists).map(([what, words]) => [what, { words: [...words] }]),
+  );
 }
 
 function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {

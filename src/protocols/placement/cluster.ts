@@ -1,4 +1,5 @@
 /** The whole input of placement: the hosts' reports on themselves and their VMs, and the operators' rules. */
+import type { CpuNeeds, QemuOffer } from '../../ports/hypervisor.ts';
 import {
   type GroupMove,
   type HostLimits,
@@ -19,6 +20,8 @@ export interface HostFacts extends HostLimits {
   readonly roundTripsMs: Readonly<Record<string, number>>;
   /** Supported machine properties, under the guests' names. An absent property is unknown. */
   readonly machine: Readonly<Record<string, readonly string[]>>;
+  /** Absent or empty from a host of an earlier release. */
+  readonly cpuFeatures?: QemuOffer['cpuFeatures'];
   /** Plans that run from there. */
   readonly plans: readonly RunningPlan[];
   /** Moves that the host takes part in at once; 0 is no limit. */
@@ -52,6 +55,8 @@ export interface VmFacts {
   /** Why the VM cannot be moved now, for people, or null. */
   readonly held: string | null;
   readonly machine: Readonly<Record<string, string>>;
+  /** Only features that the VM's own host lists. Absent when unknown. */
+  readonly cpu?: CpuNeeds;
 }
 
 export interface RunningPlan {

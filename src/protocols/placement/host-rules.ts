@@ -9,6 +9,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
     ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
     ...machineReasons(vm, host),
+    ...cpuReasons(vm, host),
     ...labelReasons(rules, host),
     ...nearReasons(rules, host),
   ];
@@ -20,8 +21,29 @@ function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];
     if (there === undefined || there.includes(needed)) return [];
+    // Where the features are known they decide, because a better processor hides what the guest does not have.
+    if (what === 'processor' && offeredTo(vm, host) !== undefined) return [];
     return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
   });
+}
+
+function cpuReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
+  const offered = offeredTo(vm, host);
+  if (vm.cpu === undefined || offered === undefined) return [];
+  const there = new Set(offered);
+  const missing = vm.cpu.features.filter((feature) => !there.has(feature));
+  if (missing.length === 0) return [];
+  const [accelerator] = vm.cpu.kind.split(' ');
+  const lacks =
+    there.size === 0 ? `accelerator ${accelerator}` : `CPU features ${missing.join(', ')}`;
+  return [{ rule: 'machine', reason: `that host lacks the ${lacks}` }];
+}
+
+function offeredTo({ cpu }: VmFacts, host: HostFacts): readonly string[] | undefined {
+  const { cpuFeatures = {} } = host;
+  return cpu !== undefined && Object.hasOwn(cpuFeatures, cpu.kind)
+    ? cpuFeatures[cpu.kind]
+    : undefined;
 }
 
 function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Reason[] {

@@ -187,7 +187,7 @@ export class Judge {
   }
 
   #suitable(place: Place): Uint8Array {
-    const asked = [place.vm.machine, place.rules.requires, place.rules.near];
+    const asked = [place.vm.machine, place.vm.cpu, place.rules.requires, place.rules.near];
     return this.#mask(asked, (host) => mismatches(place, host).length === 0);
   }
 

@@ -1,0 +1,36 @@
+/**
+ * A VM's CPU features on the wire, as bits over its host's list. A running plan asks every host four times a second,
+ * and the names would take 2 KiB per VM.
+ */
+import type { CpuNeeds, QemuOffer } from '../../ports/hypervisor.ts';
+
+export interface WireCpu {
+  readonly cpuKind: string;
+  readonly cpuFeatureBits: Uint8Array;
+}
+
+export function cpuToWire(
+  cpu: CpuNeeds | undefined,
+  host: QemuOffer['cpuFeatures'],
+): Partial<WireCpu> {
+  if (cpu === undefined) return {};
+  const listed = host[cpu.kind] ?? [];
+  const has = new Set(cpu.features);
+  const bits = new Uint8Array(Math.ceil(listed.length / 8));
+  listed.forEach((name, at) => {
+    if (has.has(name)) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
+  });
+  return { cpuKind: cpu.kind, cpuFeatureBits: bits };
+}
+
+/** Empty for a VM whose host lists no such kind. */
+export function cpuFromWire(
+  { cpuKind: kind, cpuFeatureBits: bits }: WireCpu,
+  host: QemuOffer['cpuFeatures'],
+): { readonly cpu?: CpuNeeds } {
+  const listed = Object.hasOwn(host, kind) ? host[kind] : undefined;
+  if (listed === undefined) return {};
+  return {
+    cpu: { kind, features: listed.filter((_, at) => ((bits[at >> 3] ?? 0) >> (at & 7)) & 1) },
+  };
+}
