@@ -1,9 +1,10 @@
 # Firmware guest (-bios) that rewrites and checks its memory. It needs no more of KVM than real mode, so it also runs
 # where Linux does not boot, such as under a paravirtual KVM.
 #
-# It stamps the first and the last word of PAGES pages, then prints "tick N" (eight hex digits) on COM1 50 times a
-# second. For each tick it checks and stamps PAGES_PER_TICK pages again, and prints "BAD page" for a stale one.
-# With KVMCLOCK=1 it registers both kvmclock records as Linux does, so that KVM itself writes to the guest's memory,
+# It stamps the first and the last word of PAGES pages, then prints "tick N" (eight hex digits) on COM1,
+# TICKS_PER_SEC times a second. For each tick it checks and stamps PAGES_PER_TICK pages again, and prints "BAD page"
+# for a stale one.
+# It registers both kvmclock records as Linux does, so that KVM itself writes to the guest's memory,
 # and prints "kvmclock" once KVM has filled them in.
     .set FIRST_PAGE, 0x100000
     .set END, FIRST_PAGE + PAGES * 4096
@@ -15,7 +16,7 @@
     .set APIC_TIMER_PERIOD, 0xfee00380
     .set APIC_TIMER_DIVIDER, 0xfee003e0
     .set TIMER_VECTOR, 0x20
-    .set TICK_NS, 20000000
+    .set TICK_NS, 1000000000 / TICKS_PER_SEC
     .set MSR_KVM_WALL_CLOCK, 0x4b564d00
     .set MSR_KVM_SYSTEM_TIME, 0x4b564d01
     # The counter is in memory, so that a stale page shows as a repeated tick. Each record has a page to itself.
@@ -48,7 +49,6 @@ _start:
     xor %bx, %bx
     mov %bx, %ds
 
-    .if KVMCLOCK
     xor %edx, %edx
     mov $MSR_KVM_WALL_CLOCK, %ecx
     mov $WALL_CLOCK, %eax
@@ -56,7 +56,6 @@ _start:
     mov $MSR_KVM_SYSTEM_TIME, %ecx
     mov $SYSTEM_TIME + 1, %eax    # bit 0 enables it
     wrmsr
-    .endif
 
     # The timer wakes the guest, which leaves the processor to others between ticks.
     # It is the local APIC's: with KVM's PIT the guest was seen to get no more interrupts after a migration.
@@ -80,7 +79,6 @@ fill:
     mov $FIRST_PAGE, %edi
     xor %ebp, %ebp
 
-    .if KVMCLOCK
     # KVM raises the version at the start of a record when it writes the record.
 1:  sti
     hlt
@@ -90,7 +88,6 @@ fill:
     cmpl $0, SYSTEM_TIME
     je 1b
     say clock_text
-    .endif
 
 tick:
     mov $PAGES_PER_TICK, %ecx

@@ -13,10 +13,14 @@ import { TwoNodes } from './two-nodes.ts';
 
 const MIGRATIONS = Number(process.env['DWCP_KVM_MIGRATIONS'] ?? 6);
 const MIB = 2 ** 20;
-const SIZE = { memoryBytes: 32 * MIB, dirtyBytesPerSec: 50 * MIB };
+/** In the KVM lab one emulated CPU runs everything, and a busy guest would starve the nodes. */
+const { electionMs, ...SIZE } =
+  process.env['LAB_EXCHANGE'] === undefined
+    ? { memoryBytes: 32 * MIB, dirtyBytesPerSec: 50 * MIB, ticksPerSec: 50, electionMs: 1_000 }
+    : { memoryBytes: 8 * MIB, dirtyBytesPerSec: MIB, ticksPerSec: 2, electionMs: 5_000 };
 const PAGES = SIZE.memoryBytes / 4096;
-/** At 256 pages a tick, the guest has checked every one of its pages after so many ticks. */
-const LAP_TICKS = 26;
+/** After so many ticks the guest has checked every one of its pages. */
+const LAP_TICKS = (SIZE.memoryBytes / SIZE.dirtyBytesPerSec) * SIZE.ticksPerSec;
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-kvm-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -32,7 +36,7 @@ async function withVm(t: TestContext, settings: Partial<StartNodeOptions> = {}):
     directory,
     keys: folder,
     qemu,
-    electionMs: 1_000,
+    electionMs,
     settings,
   });
   t.after(() => nodes.stop());

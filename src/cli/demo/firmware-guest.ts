@@ -3,7 +3,6 @@ import { runScript } from './linux-guest.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
-const TICKS_PER_SEC = 50;
 /** The same share as the Linux guest fills. */
 const FILL_SHARE = 0.8;
 /** The guest has 32-bit addresses, and QEMU may place all RAM beyond the first 2 GiB above them. */
@@ -12,16 +11,18 @@ const FILL_BYTES_MAX = 2047 * MIB;
 export interface FirmwareGuestOptions {
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
+  /** Default 50, like the Linux guest. */
+  readonly ticksPerSec?: number;
 }
 
 /** Assembles the firmware into `imagePath`. Returns the QEMU arguments of a KVM guest that runs it with kvmclock. */
 export async function firmwareGuest(
   imagePath: string,
-  { memoryBytes, dirtyBytesPerSec }: FirmwareGuestOptions,
+  { memoryBytes, dirtyBytesPerSec, ticksPerSec = 50 }: FirmwareGuestOptions,
 ): Promise<readonly string[]> {
   const pages = Math.floor(Math.min(memoryBytes * FILL_SHARE, FILL_BYTES_MAX) / PAGE_BYTES);
-  const perTick = Math.min(pages, Math.ceil(dirtyBytesPerSec / PAGE_BYTES / TICKS_PER_SEC));
-  const symbols = [`PAGES=${pages}`, `PAGES_PER_TICK=${perTick}`, 'KVMCLOCK=1'];
+  const perTick = Math.min(pages, Math.ceil(dirtyBytesPerSec / PAGE_BYTES / ticksPerSec));
+  const symbols = [`PAGES=${pages}`, `PAGES_PER_TICK=${perTick}`, `TICKS_PER_SEC=${ticksPerSec}`];
   await runScript('guests/counter.mjs', imagePath, 'rewriter', ...symbols);
   return [
     ...['-machine', 'q35', '-accel', 'kvm', '-cpu', 'host'],
