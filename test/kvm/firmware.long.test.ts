@@ -50,7 +50,7 @@ async function migrated(
   nodes: TwoNodes,
   options: Partial<MigrateOptions> = {},
 ): Promise<MigrationReceipt> {
-  const receipt = await nodes.migrate({ verify: 'after', maxDowntimeMs: 10_000, ...options });
+  const receipt = await nodes.migrate({ verify: 'strict', maxDowntimeMs: 10_000, ...options });
   const { verified, comparedPages, differentPages } = receipt;
   assert.deepEqual({ verified, differentPages }, { verified: true, differentPages: 0 });
   // QEMU's stream also carries the firmware's pages.
@@ -59,7 +59,7 @@ async function migrated(
   return receipt;
 }
 
-test(`a KVM guest with kvmclock migrates directly ${MIGRATIONS} times, and the comparison finds no difference`, {
+test(`a KVM guest with kvmclock migrates directly ${MIGRATIONS} times, and a strict comparison finds no difference`, {
   skip,
 }, async (t) => {
   const nodes = await withVm(t);

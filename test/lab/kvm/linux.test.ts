@@ -24,8 +24,8 @@ function script<T>(...words: readonly string[]): T {
 function planned(): Plan {
   const { binary, args, env } = script<Plan['qemu']>('scripts/qemu.mjs');
   const { kernel, initrd } = script<Plan>('scripts/guests/linux.mjs', 'kvm-reader');
-  const migrations = Array.from({ length: MIGRATIONS }, () => ({
-    verify: 'after' as const,
+  const migrations = Array.from({ length: MIGRATIONS }, (_, at) => ({
+    verify: at < MIGRATIONS / 2 ? ('after' as const) : ('strict' as const),
     maxDowntimeMs: 20_000,
   }));
   return { qemu: { binary, args, env }, kernel, initrd, memoryMib: MEMORY_MIB, migrations };
