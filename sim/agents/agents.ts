@@ -325,14 +325,13 @@ export class SimAgents {
         done(succeeded(guest));
       });
     };
-    this.node(host)?.adoption.adopt(spec.vm, open, (outcome) => {
+    this.node(host)?.adoption.adopt({ name: spec.vm, open }, (outcome) => {
       this.#launching.delete(spec.vm);
       if (outcome.ok) {
         if (history.lostBecause === unnoted) history.lostBecause = null;
         return;
       }
       history.lostBecause = `it was not taken: ${outcome.error.message}`;
-      for (const process of this.processesOf(spec.vm)) process.kill();
     });
   }
 

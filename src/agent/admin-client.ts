@@ -164,8 +164,8 @@ export class AdminClient {
     return (await this.#call(adminMethods.startVm, { vm, host })).host;
   }
 
-  async stopVm(vm: string, force = false): Promise<string> {
-    return (await this.#call(adminMethods.stopVm, { vm, force })).host;
+  async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {
+    return (await this.#call(adminMethods.stopVm, { vm, force, alreadyOff })).host;
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {

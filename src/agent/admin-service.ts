@@ -187,7 +187,7 @@ function answersOf(options: AdminServiceOptions): Answers {
       json: JSON.stringify(await node.vms.list()),
     }),
     startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
-    stopVm: ({ vm, force }) => node.vms.stop(vm, { force }),
+    stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
     setVmRules: async ({ vm, rulesJson }) => {
       await node.placement.setRules(vm, rulesFromWire(rulesJson));
       return {};

@@ -1,6 +1,6 @@
 /** `dwcp vm define`, `undefine`, `start` and `stop`: VMs that any host of the group can start by name. */
 import { type Command, Option } from 'commander';
-import type { DefinedVm, VmSpec } from '../ports/vms.ts';
+import type { DefinedVm, StopOptions, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 import { shellWord } from '../util/input/name.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
@@ -104,9 +104,16 @@ function addStopCommand(parent: Command): void {
   const about = 'power a VM off, wherever it runs';
   const command = addCommand(parent, 'stop <vm>', about, 'dwcp vm stop vm1 --config agent.yaml');
   command.option('--force', 'end its process instead of pressing its power button');
+  const alreadyOff = new Option(
+    '--already-off',
+    'your word that no process of it runs, where its agent has lost track: only frees its name',
+  );
+  command.addOption(alreadyOff.conflicts('force'));
   addConnectionOptions(command).action(
-    async (vm: string, options: ConnectionOptions & { readonly force?: true }) => {
-      const host = await withAgent(options, (client) => client.stopVm(vm, options.force));
+    async (vm: string, options: ConnectionOptions & StopOptions) => {
+      const host = await withAgent(options, (client) =>
+        client.stopVm(vm, options.force, options.alreadyOff),
+      );
       printResult(options, { vm, host }, `${vm} has stopped on ${host}`);
     },
   );

@@ -19,7 +19,16 @@ export interface Vms {
    * Presses the power button of `vm`, wherever the VM runs; `force` ends its process. Resolves once the log has no owner
    * for the VM, and rejects with `ERR_DWCP_TIMEOUT` after 20 s.
    */
-  stop(vm: string, options?: { readonly force?: boolean }): Promise<VmPlace>;
+  stop(vm: string, options?: StopOptions): Promise<VmPlace>;
+}
+
+export interface StopOptions {
+  readonly force?: boolean;
+  /**
+   * The operator's word that no process of the VM lives on its owner, whose agent has no record of one. Ends nothing, and
+   * frees the name.
+   */
+  readonly alreadyOff?: boolean;
 }
 
 export type VmSpec =

@@ -51,6 +51,8 @@ export class AppliedLog {
   readonly hostListeners: (() => void)[] = [];
   /** Called after entries were applied, and when an era begins. */
   readonly entryListeners: (() => void)[] = [];
+  /** The log has accepted this start of the agent, so everything from before the start is applied. */
+  hasCaughtUp = false;
   #hostsVersion = 0;
   #beginning: Beginning;
   readonly #onNews: (status: ReplicaStatus | null) => void;

@@ -18,6 +18,8 @@ export interface OwnerOptions {
   readonly isJoined: boolean;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
+  /** The log has accepted this life. Called before any other proposal of this life is sent. */
+  readonly onBegun: () => void;
   /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
 }
@@ -202,6 +204,7 @@ class Owner {
     if (!answer.ok) return this.#fail(answer.error, context);
     if (!answer.value.ok) return this.#refused(answer.value.code, context);
     this.#phase = 'begun';
+    this.#options.onBegun();
     for (const proposal of this.#takeWaiting(context)) this.#send(proposal, context);
   }
 

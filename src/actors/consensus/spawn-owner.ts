@@ -69,7 +69,10 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     keepDismissed(storage, () => options.onHalt(dismissed(host)));
   });
   const replica = options.spawnReplica(log.hooks(), log);
-  const parts = { host, dataDir, life, isJoined, storage, replica, onHalt };
+  const onBegun = (): void => {
+    log.hasCaughtUp = true;
+  };
+  const parts = { host, dataDir, life, isJoined, storage, replica, onBegun, onHalt };
   const actor = spawner.spawn(ownerActor(parts));
   owner = actor;
   return { ownership: new OwnerPort(log, actor, options.flags), replica, log };
@@ -111,6 +114,14 @@ class OwnerPort implements Ownership {
 
   onChange(listener: OwnershipListener): void {
     this.#log.listeners.push(listener);
+  }
+
+  hasCaughtUp(): boolean {
+    return this.#log.hasCaughtUp;
+  }
+
+  highestEpochGone(): number {
+    return this.#log.machine.highestEpochGone;
   }
 
   group(): GroupView {

@@ -80,6 +80,14 @@ export class WaryOwnership implements Ownership {
     this.#inner.onChange(listener);
   }
 
+  hasCaughtUp(): boolean {
+    return this.#inner.hasCaughtUp?.() ?? true;
+  }
+
+  highestEpochGone(): number {
+    return this.#inner.highestEpochGone();
+  }
+
   group(): GroupView {
     const { era, backings, consentsNeeded: needed } = this.#log.machine.charter;
     const { engine, number, sinceMs, why } = era;

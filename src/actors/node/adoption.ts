@@ -1,26 +1,44 @@
 /**
  * The adoption of a guest. The log registers the guest before its process starts, so nothing starts without a majority.
- * A failed start is unregistered again.
+ * A failed start is unregistered again, once its process is gone.
  */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
+import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellWord } from '../../util/input/name.ts';
 import type { ActorRef } from '../host/system.ts';
 import { mayRun } from '../migration/admission.ts';
+import type { OffNotes } from './custody/off-notes.ts';
 import type { NodeMessage } from './messages.ts';
 import type { NodeView } from './view.ts';
 
 /** An election takes under a second, but links may need several seconds to come up. */
 const REGISTER_PATIENCE_MS = 10_000;
+const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface AdoptionParts {
   readonly host: string;
   readonly ownership: Ownership;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
+  readonly offNotes: OffNotes;
+}
+
+export interface Candidate {
+  readonly name: string;
+  /** Finds or starts the guest. */
+  readonly open: (done: Completion<Guest>) => void;
+  /** `open` finds a running process. That makes no second copy, and the process is never killed here. */
+  readonly adoptsProcess?: boolean;
+}
+
+/** `isKnownOff`: no other process of the VM can run here, so a failed adoption may free the name. */
+interface Registered {
+  readonly epoch: number;
+  readonly isKnownOff: boolean;
 }
 
 export class Adoption {
@@ -32,9 +50,10 @@ export class Adoption {
     this.#parts = parts;
   }
 
-  /** `open` finds or starts the guest; completes with its name once it is managed here. */
-  adopt(name: string, open: (done: Completion<Guest>) => void, done: Completion<string>): void {
-    const { host, ownership, view } = this.#parts;
+  /** Completes with the guest's name once it is managed here. */
+  adopt(candidate: Candidate, done: Completion<string>): void {
+    const { name } = candidate;
+    const { host, view } = this.#parts;
     const pid = view.silent.get(name);
     // The log already gives a silent guest to this host, and so would not prevent a second copy.
     if (pid !== undefined) return done(failed(mayRun(name, host, pid)));
@@ -46,24 +65,40 @@ export class Adoption {
       this.#names.delete(name);
       done(outcome);
     };
-    ownership.propose({ type: 'register', vm: name, host }, REGISTER_PATIENCE_MS, (answered) => {
-      const epoch = epochOf(name, host, answered);
-      if (!epoch.ok) return end(epoch);
-      open((opened) => {
-        if (!opened.ok) return this.#unregister(name, epoch.value, opened.error, end);
-        this.#manage(opened.value, epoch.value, end);
+    this.#register(candidate, true, (registered) => {
+      if (!registered.ok) return end(registered);
+      const fail = (error: DwcpError): void => {
+        if (registered.value.isKnownOff) this.#unregister(name, registered.value.epoch);
+        end(failed(error));
+      };
+      candidate.open((opened) => {
+        if (!opened.ok) return fail(opened.error);
+        this.#manage(opened.value, registered.value.epoch, (managed) => {
+          if (managed.ok) return end(managed);
+          this.#takeBack(candidate, opened.value, (gone) => {
+            if (gone.ok) return fail(managed.error);
+            end(failed(leftRunning(opened.value, managed.error, gone.error)));
+          });
+        });
       });
     });
   }
 
-  /** Frees the name of a VM that this host owns and does not run, so that another host may start the VM. */
-  giveUp(vm: string, done: Completion<unknown>): void {
+  /**
+   * Frees the name of a VM that this host owns and does not run, so that another host may start the VM. `isSaidOff` is an
+   * operator's word that no process of the VM lives here, which replaces the host's own knowledge.
+   */
+  giveUp(vm: string, isSaidOff: boolean, done: Completion<unknown>): void {
     const { host, ownership, view } = this.#parts;
     const logged = ownership.get(vm);
     const mayBeHere = this.#names.has(vm) || view.guests.has(vm) || view.silent.has(vm);
     if (logged === null) return done(succeeded(null));
-    if (mayBeHere || logged.by.type === 'migrated') {
+    const verdict = this.#verdict(logged);
+    if (mayBeHere || verdict === 'migrating' || (isSaidOff && this.#isArriving(vm))) {
       return done(failed(guestState(`"${vm}" may run on "${host}" already`)));
+    }
+    if (verdict === 'mayRun' && !isSaidOff && logged.owner === host) {
+      return done(failed(unrecorded(vm, host)));
     }
     // Until the log answers, a guest that started here would lose its entry.
     this.#names.add(vm);
@@ -73,35 +108,77 @@ export class Adoption {
     });
   }
 
+  #register(candidate: Candidate, mayRenew: boolean, done: Completion<Registered>): void {
+    const { name: vm, adoptsProcess = false } = candidate;
+    const { host, ownership } = this.#parts;
+    ownership.propose({ type: 'register', vm, host }, REGISTER_PATIENCE_MS, (answered) => {
+      const entry = entryOf(vm, host, answered);
+      if (!entry.ok) return done(entry);
+      const { epoch } = entry.value;
+      // The `unregister` of an earlier process may have been applied right behind this registration.
+      const verdict = ownership.get(vm)?.epoch === epoch ? this.#verdict(entry.value) : 'renew';
+      if (verdict === 'migrating' || this.#isArriving(vm)) {
+        return done(failed(guestState(`"${vm}" is in a migration`)));
+      }
+      if (verdict === 'start') return done(succeeded({ epoch, isKnownOff: true }));
+      if (verdict === 'mayRun' && adoptsProcess) {
+        return done(succeeded({ epoch, isKnownOff: false }));
+      }
+      if (verdict === 'mayRun' || !mayRenew) return done(failed(unrecorded(vm, host)));
+      ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_PATIENCE_MS, (freed) => {
+        if (freed.ok) this.#register(candidate, false, done);
+        else done(freed);
+      });
+    });
+  }
+
+  #verdict(entry: VmOwnership): StartVerdict {
+    return startVerdict(entry, this.#parts.offNotes.get(entry.vm));
+  }
+
+  /** The log gives a VM to its destination before the destination manages the guest. */
+  #isArriving(vm: string): boolean {
+    return [...this.#parts.view.migrations.values()].some(({ guest, side, phase }) => {
+      return guest === vm && side === 'destination' && !ENDED.has(phase);
+    });
+  }
+
   #manage(guest: Guest, epoch: number, done: Completion<string>): void {
-    const { name } = guest.reference;
-    const noted: Completion<string> = (outcome) => {
-      if (outcome.ok) return done(outcome);
-      this.#unregister(name, epoch, outcome.error, done);
-    };
-    if (this.#parts.node.tell({ type: 'adopt', guest, epoch, done: noted }) === 'accepted') return;
-    guest.detach();
-    noted(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node does not take a guest now')));
+    if (this.#parts.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
+    done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node does not take a guest now')));
+  }
+
+  /** Undoes `open`. A started process that cannot be killed keeps its name, and is not known to be off. */
+  #takeBack({ name, adoptsProcess }: Candidate, guest: Guest, done: Completion<void>): void {
+    if (adoptsProcess === true) {
+      guest.detach();
+      return done(succeeded(undefined));
+    }
+    guest.kill((killed) => {
+      if (!killed.ok) {
+        this.#parts.offNotes.drop(name);
+        guest.detach();
+      }
+      done(killed);
+    });
   }
 
   /** The proposal has no time-out, because the name of a guest that never ran must not stay taken. */
-  #unregister(vm: string, epoch: number, error: DwcpError, done: Completion<string>): void {
-    const { host, ownership } = this.#parts;
+  #unregister(vm: string, epoch: number): void {
+    const { host, ownership, offNotes } = this.#parts;
+    offNotes.ended(vm, epoch);
     ownership.propose({ type: 'unregister', vm, host, epoch }, null, () => {});
-    done(failed(error));
   }
 }
 
-function epochOf(name: string, host: string, answered: Outcome<OwnershipAnswer>): Outcome<number> {
+function entryOf(
+  name: string,
+  host: string,
+  answered: Outcome<OwnershipAnswer>,
+): Outcome<VmOwnership> {
   if (!answered.ok) return answered;
   const { value } = answered;
-  if (value.ok && value.vm !== null) {
-    const { by, migration, epoch } = value.vm;
-    // A migrated VM is settled by its session, so a new guest must not take its entry.
-    const isFresh = by.type !== 'migrated' && migration === null;
-    if (isFresh) return succeeded(epoch);
-    return failed(guestState(`"${name}" came to this host by a migration`));
-  }
+  if (value.ok && value.vm !== null) return succeeded(value.vm);
   const owner = value.vm?.owner;
   if (owner !== undefined && owner !== host) {
     return failed(
@@ -119,4 +196,20 @@ function epochOf(name: string, host: string, answered: Outcome<OwnershipAnswer>)
 
 function guestState(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', message);
+}
+
+function unrecorded(vm: string, host: string): DwcpError {
+  const what = `"${vm}" may still run on "${host}": the log gives it to that host, whose agent has no record of its process`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `An emptied or restored data directory does that. Look for the process on ${host}, and adopt it or end it. Once none runs: dwcp vm stop ${shellWord(vm)} --already-off`,
+  });
+}
+
+function leftRunning({ reference }: Guest, cause: DwcpError, unkilled: DwcpError): DwcpError {
+  const { name, pid } = reference;
+  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be ended: ${unkilled.message}`;
+  return new DwcpError(cause.code, what, {
+    hint: `End that process, and then: dwcp vm stop ${shellWord(name)} --already-off`,
+    cause,
+  });
 }

@@ -13,6 +13,8 @@ export interface ManagedGuest {
   readonly guest: Guest;
   /** The epoch under which the log gives the guest to this host. */
   epoch: number;
+  /** The epoch in the guest's stored record. */
+  recordedEpoch: number;
   /** The migration that this host is the source of. */
   migrationId: string | null;
   isGone: boolean;
@@ -48,6 +50,10 @@ export class GuestTable {
         return this.#noted(news, context);
       case 'released':
         return this.#released(news, context);
+      case 'recordRemoved': {
+        const { name: vm, epoch } = news;
+        return this.#insist({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
+      }
       case 'observed':
         return this.#observed(news.guest, news.state, news.workload);
       case 'poll':
@@ -57,26 +63,25 @@ export class GuestTable {
 
   /** Precondition: the log gives the guest to this host under `epoch`. */
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
-    const { reference } = guest;
-    const { name } = reference;
+    const { name } = guest.reference;
     if (this.#guests.has(name)) {
       const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is already managed here`);
       return context.effect(() => done(failed(error)));
     }
-    this.manage(guest, epoch, context);
-    const value = encodeRecordValue({ kind: 'guest', value: { reference, epoch } });
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
-    context.effect(() => this.#options.storage.put(`guest/${name}`, value, noted));
+    // The record is written before `manage` drops the note, so that a crash leaves one of the two.
+    context.effect(() => this.#store(guest, epoch, noted));
+    this.manage(guest, epoch, context);
   }
 
-  /** The adoption fails without a stored record, because a restarted agent would not find the guest. */
+  /** Without a stored record a restarted agent would not find the guest. The adoption fails, and takes the guest back. */
   #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) return context.effect(() => done(succeeded(name)));
     this.forget(name);
     context.effect(() => {
-      guest.detach();
-      done(failed(outcome.error));
+      // A write that failed may have reached the disk all the same.
+      this.#options.storage.remove(`guest/${name}`, () => done(failed(outcome.error)));
     });
   }
 
@@ -93,18 +98,32 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (outcome.ok && managed?.guest === guest) {
       this.forget(name);
-      const { id: host, storage } = this.#options;
-      context.effect(() => storage.remove(`guest/${name}`, () => {}));
-      this.#insist({ type: 'unregister', vm: name, host, epoch: managed.epoch }, context);
+      this.ended(name, managed.epoch, context);
     }
     context.effect(() => done(outcome));
+  }
+
+  /**
+   * Frees the name of a guest that is gone or released. A note replaces the guest's record until the log has the news,
+   * which may take longer than this agent lives. The log is told last: a restarted agent kills a recorded guest that the
+   * log has forgotten, and a released guest must live on.
+   */
+  ended(name: string, epoch: number, context: NodeContext): void {
+    const { offNotes, storage } = this.#options;
+    const removed = context.completion<void>(() => ({ type: 'recordRemoved', name, epoch }));
+    context.effect(() => {
+      offNotes.ended(name, epoch);
+      storage.remove(`guest/${name}`, removed);
+    });
   }
 
   /** `state` is shown until the guest has answered. */
   manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
     const { name } = guest.reference;
     this.#options.view.machines.set(name, guest.description.machine);
-    this.#guests.set(name, { guest, epoch, migrationId: null, isGone: false, isUnwoken: false });
+    const idle = { migrationId: null, isGone: false, isUnwoken: false };
+    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, ...idle });
+    context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
     this.#observed(guest, state, null);
@@ -124,6 +143,7 @@ export class GuestTable {
     if (managed === undefined) return;
     managed.migrationId = null;
     if (managed.isGone) this.#exited(managed.guest, context);
+    else this.#recordEpoch(managed, context);
   }
 
   /**
@@ -136,6 +156,7 @@ export class GuestTable {
     managed.epoch = epoch;
     managed.isUnwoken = managed.migrationId !== null;
     if (managed.isUnwoken) return;
+    this.#recordEpoch(managed, context);
     const { guest } = managed;
     context.effect(() =>
       guest.state((state) => {
@@ -148,7 +169,7 @@ export class GuestTable {
     );
   }
 
-  /** Kills the local copy of a guest that another host owns. */
+  /** Kills the local copy of a guest that the log has taken from this host. */
   disown(name: string, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
@@ -184,9 +205,22 @@ export class GuestTable {
     const what = `the process of "${name}" ended`;
     if (!managed.isStopping)
       reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what));
-    const { id: host, storage } = this.#options;
-    storage.remove(`guest/${name}`, () => {});
-    this.#insist({ type: 'unregister', vm: name, host, epoch: managed.epoch }, context);
+    this.ended(name, managed.epoch, context);
+  }
+
+  /** A claim or a registration changed the epoch. Under the old epoch a later agent could not unregister the guest. */
+  #recordEpoch(managed: ManagedGuest, context: NodeContext): void {
+    const { guest, epoch, recordedEpoch } = managed;
+    managed.recordedEpoch = epoch;
+    context.effect(() => {
+      if (epoch !== recordedEpoch) this.#store(guest, epoch, () => {});
+      this.#options.offNotes.drop(guest.reference.name);
+    });
+  }
+
+  #store({ reference }: Guest, epoch: number, done: Completion<void>): void {
+    const value = encodeRecordValue({ kind: 'guest', value: { reference, epoch } });
+    this.#options.storage.put(`guest/${reference.name}`, value, done);
   }
 
   #look(guest: Guest, context: NodeContext): void {

@@ -105,6 +105,7 @@ export interface GuestReleased {
 export type GuestNews =
   | GuestNoted
   | GuestReleased
+  | { readonly type: 'recordRemoved'; readonly name: string; readonly epoch: number }
   | { readonly type: 'guestExited'; readonly guest: Guest }
   | {
       readonly type: 'observed';
@@ -131,6 +132,8 @@ export interface Insisted {
 export interface Confirmed {
   readonly type: 'confirmed';
   readonly guest: Guest;
+  /** The answer is to a registration, not to a question. */
+  readonly isRegistration: boolean;
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 

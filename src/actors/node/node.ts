@@ -181,6 +181,7 @@ export class NodeState {
         return this.#operations.release(message.guestName, message.done, context);
       case 'noted':
       case 'released':
+      case 'recordRemoved':
       case 'guestExited':
       case 'observed':
         return this.#guests.receive(message, context);
@@ -249,9 +250,14 @@ export class NodeState {
 
   /** Takes over an earlier agent's guests and moves. No stopped guest is woken before the log names its owner. */
   #recover(recovery: Recovery, context: NodeContext): void {
-    const { id: host } = this.#options;
+    const { id: host, offNotes } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
-    for (const { name, epoch } of recovery.gone) {
+    // A crash may have left a note beside the record of a process that lives.
+    for (const { reference } of recovery.silent) offNotes.drop(reference.name);
+    for (const { guest } of recovery.guests) offNotes.drop(guest.reference.name);
+    for (const name of recovery.off.keys()) {
+      const { epoch, isEnded } = offNotes.get(name) ?? { epoch: 0, isEnded: false };
+      if (!isEnded) continue;
       this.#ownership.insist({ type: 'unregister', vm: name, host, epoch }, context);
     }
     for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
@@ -279,9 +285,7 @@ export class NodeState {
     if (guest !== null) this.#guests.manage(guest, epoch, context);
     if (fence !== null) return this.#settleFence({ record: fence, guest }, context);
     if (guest !== null) return this.#ownership.confirm(guest, context);
-    const { id: host, storage } = this.#options;
-    this.#ownership.insist({ type: 'unregister', vm: name, host, epoch }, context);
-    context.effect(() => storage.remove(`guest/${name}`, () => {}));
+    this.#guests.ended(name, epoch, context);
   }
 
   /** An earlier agent fenced the guest and never learned the outcome. */

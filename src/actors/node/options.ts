@@ -3,6 +3,7 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import type { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import type { Hypervisors, Recovery } from './recovery.ts';
 import type { NodeView } from './view.ts';
@@ -14,6 +15,7 @@ export interface NodeActorOptions {
   readonly random: Random;
   readonly ownership: Ownership;
   readonly recovery: Recovery;
+  readonly offNotes: OffNotes;
   readonly maxConcurrentMigrations: number;
   /** How long a move from here waits for a broken link while its guest runs. */
   readonly resumeGraceMs: number;

@@ -1,10 +1,11 @@
 /**
  * The node's dealings with the ownership log. The node informs its sessions, aborts migrations that have no session,
- * and kills guests that another host owns.
+ * and kills guests that the log has taken from this host.
  * News may be old, because a restarted node replays the whole log. News alone therefore never touches a guest: the node
  * asks the log, and the applied answer decides.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
+import { copyVerdict } from '../../protocols/ownership/custody.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -102,7 +103,7 @@ export class NodeOwnership {
   insist(command: OwnershipCommand, context: NodeContext): void {
     if (!('vm' in command)) return;
     const subject = command.type === 'abort' ? command.migrationId : command.vm;
-    const key = `${command.type} ${subject}`;
+    const key = `${command.type} ${subject} ${'epoch' in command ? command.epoch : ''}`;
     if (this.#insisted.has(key)) return;
     this.#insisted.set(key, command);
     this.#propose(key, command, context);
@@ -112,8 +113,13 @@ export class NodeOwnership {
     this.#proposed.delete(key);
     // A guest that ended in a migration is unregistered behind the abort.
     const isEarly = outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
-    if (outcome.ok && !isEarly) return void this.#insisted.delete(key);
-    context.setTimer('insist', context.nowUs() + AGAIN_US, { type: 'insistAgain' });
+    if (!outcome.ok || isEarly) {
+      return context.setTimer('insist', context.nowUs() + AGAIN_US, { type: 'insistAgain' });
+    }
+    const command = this.#insisted.get(key);
+    this.#insisted.delete(key);
+    if (command?.type !== 'unregister') return;
+    context.effect(() => this.#options.offNotes.unregistered(command.vm, command.epoch));
   }
 
   /** Proposed twice, a command changes nothing more. */
@@ -125,9 +131,8 @@ export class NodeOwnership {
 
   heard({ vm, now }: OwnershipNews, context: NodeContext): void {
     this.#sessions.tellAbout(vm, { type: 'applied', vm: now });
-    if (now === null) return;
     const managed = this.#guests.get(vm);
-    if (now.owner === this.#options.id) {
+    if (now?.owner === this.#options.id) {
       // A claim may have raised the epoch. Epochs only grow, so old news changes nothing.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
       this.#abortForgotten(now, context);
@@ -138,45 +143,59 @@ export class NodeOwnership {
 
   /** Rechecks a guest that stayed, because the log may have changed its owner during the session. */
   stayed(name: string, context: NodeContext): void {
-    const vm = this.#options.ownership.get(name);
-    if (vm !== null) this.heard({ type: 'ownershipNews', vm: name, now: vm }, context);
+    const now = this.#options.ownership.get(name);
+    this.heard({ type: 'ownershipNews', vm: name, now }, context);
   }
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
   confirm(guest: Guest, context: NodeContext): void {
     if (this.#asked.has(guest)) return;
     this.#asked.add(guest);
-    const { id, ownership } = this.#options;
-    const command = { type: 'register', vm: guest.reference.name, host: id } as const;
-    const done = context.completion<OwnershipAnswer>((outcome) => {
-      return { type: 'confirmed', guest, outcome };
-    });
-    context.effect(() => ownership.propose(command, null, done));
+    // No VM has epoch 0, so this changes nothing. A registration would bring back a VM that stopped elsewhere.
+    const vm = guest.reference.name;
+    this.#ask(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
   }
 
-  confirmed({ guest, outcome }: Confirmed, context: NodeContext): void {
+  confirmed({ guest, isRegistration, outcome }: Confirmed, context: NodeContext): void {
     this.#asked.delete(guest);
     const { name } = guest.reference;
-    if (this.#guests.get(name)?.guest !== guest) return;
+    const managed = this.#guests.get(name);
+    if (managed?.guest !== guest) return;
     if (!outcome.ok) {
       const again = { type: 'confirmAgain', guest } as const;
       return context.setTimer(`confirm ${name}`, context.nowUs() + AGAIN_US, again);
     }
+    const { id: host, ownership } = this.#options;
     const { vm } = outcome.value;
-    if (vm?.owner === this.#options.id) {
-      this.#guests.confirmed(name, vm.epoch, context);
-      this.#logged(name, context);
-      return this.#abortForgotten(vm, context);
+    // The log is full, or refuses this host. That says nothing about the guest, which keeps running.
+    if (vm === null && (isRegistration || !outcome.value.ok)) return;
+    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unlogged.has(name) };
+    switch (copyVerdict(copy, vm, ownership.highestEpochGone())) {
+      case 'keep':
+        return vm === null ? undefined : this.#keep(vm, context);
+      case 'register':
+        this.#asked.add(guest);
+        return this.#ask(guest, { type: 'register', vm: name, host }, context);
+      case 'namesake':
+        return reportFault(this.#options, namesake(name, vm?.owner ?? ''));
+      case 'kill':
+        reportFault(this.#options, superseded(name, vm));
+        return this.#guests.disown(name, context);
     }
-    // The log is full, so the guest has no owner and keeps running.
-    if (vm === null) return;
-    if (this.#unlogged.has(name)) {
-      return reportFault(this.#options, namesake(name, vm.owner));
-    }
-    const what = `"${name}" is owned by "${vm.owner}" under epoch ${vm.epoch}: its copy here is killed`;
-    const hint = 'An operator gave it to that host. See who owns it with: dwcp status';
-    reportFault(this.#options, new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
-    this.#guests.disown(name, context);
+  }
+
+  #ask(guest: Guest, command: OwnershipCommand, context: NodeContext): void {
+    const isRegistration = command.type === 'register';
+    const done = context.completion<OwnershipAnswer>((outcome) => {
+      return { type: 'confirmed', guest, isRegistration, outcome };
+    });
+    context.effect(() => this.#options.ownership.propose(command, null, done));
+  }
+
+  #keep(vm: VmOwnership, context: NodeContext): void {
+    this.#guests.confirmed(vm.vm, vm.epoch, context);
+    this.#logged(vm.vm, context);
+    this.#abortForgotten(vm, context);
   }
 
   #isAsked(guestName: string): boolean {
@@ -222,5 +241,15 @@ function namesake(name: string, owner: string): DwcpError {
   const what = `"${name}" runs here since before the group had a log, and "${owner}" has registered another VM of that name`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `It runs on, and cannot be moved. End it, or the one on "${owner}", and restart this agent.`,
+  });
+}
+
+function superseded(name: string, vm: VmOwnership | null): DwcpError {
+  const now =
+    vm === null
+      ? 'was claimed by another host and has stopped since'
+      : `is owned by "${vm.owner}" under epoch ${vm.epoch}`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${name}" ${now}: its copy here is killed`, {
+    hint: 'An operator or fencing took it from this host. See who owns it with: dwcp status',
   });
 }

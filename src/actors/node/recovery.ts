@@ -10,6 +10,7 @@ import type {
   IncomingRecord,
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
+import type { OffNote } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 import {
@@ -21,6 +22,7 @@ import {
   decodeWaiting,
   type WaitingRecord,
 } from '../migration/records.ts';
+import { decodeOffNotes, keepOffNote } from './custody/off-notes.ts';
 import { findArrival, findGuest, type SilentGuest } from './search.ts';
 
 export interface Recovery {
@@ -36,8 +38,8 @@ export interface Recovery {
   readonly outgoing: readonly { readonly record: OutgoingRecord; readonly guest: Guest }[];
   /** Moves that had not begun. */
   readonly waiting: readonly WaitingRecord[];
-  /** Guests whose process is gone for certain. */
-  readonly gone: readonly { readonly name: string; readonly epoch: number }[];
+  /** By name, the VMs that certainly do not run here, and that the log may still give to this host. */
+  readonly off: ReadonlyMap<string, OffNote>;
   /** Guests that did not answer: they may run. */
   readonly silent: readonly SilentGuest[];
   /** Guests that predate the group's log and are not registered yet. */
@@ -59,7 +61,7 @@ export function recover(
 ): void {
   const list = (kind: string, listed: Completion<readonly StoredRecord[]>): void =>
     storage.list(`${kind}/`, listed);
-  const kinds = ['fence', 'arrival', 'guest', 'unlogged', 'incoming', 'outgoing', 'waiting'];
+  const kinds = ['fence', 'arrival', 'guest', 'unlogged', 'incoming', 'outgoing', 'waiting', 'off'];
   inTurn(kinds, list, (lists) => {
     const records = lists.ok ? decodeRecords(lists.value) : lists;
     if (!records.ok) return done(records);
@@ -75,11 +77,12 @@ interface Records {
   readonly incoming: readonly IncomingRecord[];
   readonly outgoing: readonly OutgoingRecord[];
   readonly waiting: readonly WaitingRecord[];
+  readonly off: ReadonlyMap<string, OffNote>;
 }
 
 function decodeRecords(lists: readonly (readonly StoredRecord[])[]): Outcome<Records> {
   const [fences = [], arrivals = [], guests = [], unlogged = [], ...moves] = lists;
-  const [incoming = [], outgoing = [], waiting = []] = moves;
+  const [incoming = [], outgoing = [], waiting = [], off = []] = moves;
   try {
     return succeeded({
       fences: fences.map(decodeFence),
@@ -89,6 +92,7 @@ function decodeRecords(lists: readonly (readonly StoredRecord[])[]): Outcome<Rec
       incoming: incoming.map(decodeIncoming),
       outgoing: outgoing.map(decodeOutgoing),
       waiting: waiting.map(decodeWaiting),
+      off: decodeOffNotes(off),
     });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);
@@ -106,7 +110,7 @@ class RecoveryRun {
   readonly #arrivals: Recovery['arrivals'][number][] = [];
   readonly #incoming: Recovery['incoming'][number][] = [];
   readonly #outgoing: Recovery['outgoing'][number][] = [];
-  readonly #gone: Recovery['gone'][number][] = [];
+  readonly #off: Map<string, OffNote>;
   readonly #silent: SilentGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
@@ -114,6 +118,7 @@ class RecoveryRun {
     this.#storage = storage;
     this.#hypervisors = hypervisors;
     this.#records = records;
+    this.#off = new Map(records.off);
     this.#fences = records.fences.filter((fence) => !this.#isStale(fence));
     this.#fenced = new Set(this.#fences.map((fence) => fence.guestName));
   }
@@ -157,9 +162,14 @@ class RecoveryRun {
         return done(succeeded(undefined));
       }
       this.#faults.push(processGone(reference));
-      if (this.#fenced.has(name)) return done(succeeded(undefined));
-      this.#gone.push({ name, epoch });
-      this.#storage.remove(`guest/${name}`, done);
+      // The session of a frozen guest settles its entry in the log, and removes its record.
+      const note = { epoch, isEnded: !this.#fenced.has(name) };
+      if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
+      if (!note.isEnded) return done(succeeded(undefined));
+      keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
+        if (kept.ok) this.#storage.remove(`guest/${name}`, done);
+        else done(kept);
+      });
     });
   }
 
@@ -256,7 +266,7 @@ class RecoveryRun {
       incoming: this.#incoming,
       outgoing: this.#outgoing,
       waiting: this.#records.waiting,
-      gone: this.#gone,
+      off: this.#off,
       silent: this.#silent,
       unlogged: new Set(this.#unlogged()),
       faults: this.#faults,

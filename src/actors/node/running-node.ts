@@ -130,7 +130,7 @@ export class RunningNode implements DwcpNode {
     return this.#calls.begin<string>((done) => {
       const name = acceptGuestName(handle.name);
       handle.check?.();
-      this.#node.adoption.adopt(name, open, done);
+      this.#node.adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
     }, options);
   }
 

@@ -42,6 +42,7 @@ import { spawnPlacement } from '../placement/spawn.ts';
 import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { Adoption } from './adoption.ts';
+import { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import { type NodeMessage, nodeActor } from './node.ts';
 import { type Hypervisors, type Recovery, recover } from './recovery.ts';
@@ -156,8 +157,15 @@ function spawnActors(
   const wired = { ...parts, flags: view.flags };
   const { ownership, routes, steward, log } = joinGroup(host, options, wired, opened.group, links);
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
-  const actor = spawnActor(host, options, parts, view, opened.recovery, ownership, reach);
-  const adoption = new Adoption({ host: options.id, ownership, node: actor, view });
+  const { actor, adoption } = spawnActor(
+    host,
+    options,
+    parts,
+    view,
+    opened.recovery,
+    ownership,
+    reach,
+  );
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
@@ -253,15 +261,17 @@ function spawnActor(
   recovery: Recovery,
   ownership: Ownership,
   reach: Reach,
-): ActorRef<NodeMessage> {
+): Pick<SpawnedNode, 'actor' | 'adoption'> {
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
-  return host.spawn(
+  const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
+  const actor = host.spawn(
     nodeActor({
       id,
       hypervisors,
       storage,
       random,
       recovery,
+      offNotes,
       ownership,
       maxConcurrentMigrations,
       view,
@@ -274,6 +284,7 @@ function spawnActor(
       ...cpuBudget(options.maxCpuPercent ?? 0, cpuUsedUs),
     }),
   );
+  return { actor, adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }) };
 }
 
 function linksOptions(

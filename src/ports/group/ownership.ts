@@ -30,6 +30,10 @@ export interface Ownership {
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
   onChange(listener: (vm: string, now: VmOwnership | null) => void): void;
   group(): GroupView;
+  /** False while changes may be replays of what happened before this agent started. Absent where none is replayed. */
+  hasCaughtUp?(): boolean;
+  /** The highest epoch under which any VM was unregistered. */
+  highestEpochGone(): number;
 }
 
 /** A destination's word that a moved guest runs there. A group without trust wants that word signed. */

@@ -84,6 +84,10 @@ export class OwnershipMachine implements Application {
     return sorted(this.#vms).map(([, { state }]) => state);
   }
 
+  get highestEpochGone(): number {
+    return this.#epochGone;
+  }
+
   lifeOf(host: string): HostLife | null {
     return this.#lives.get(host) ?? null;
   }

@@ -82,6 +82,7 @@ export class InstantOwnership {
       list: () => this.#machine.list(),
       onChange: (listener) => void this.#listeners.push(listener),
       group: () => this.#group(),
+      highestEpochGone: () => this.#machine.highestEpochGone,
     };
   }
 

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { votersOf } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import { Adoption } from '../../../src/actors/node/adoption.ts';
+import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
 import type { NodeMessage } from '../../../src/actors/node/messages.ts';
 import { NodeView } from '../../../src/actors/node/view.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
@@ -14,6 +15,7 @@ import {
   succeeded,
 } from '../../../src/util/errors.ts';
 import { InstantOwnership } from './instant-ownership.ts';
+import { newStorage } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 type Adopt = Extract<NodeMessage, { readonly type: 'adopt' }>;
@@ -41,17 +43,22 @@ class Host {
     } as unknown as ActorRef<NodeMessage>;
     const ownership = this.log.portOf('a');
     const { view } = this;
-    this.adoption = new Adoption({ host: 'a', ownership, node, view });
+    const offNotes = new OffNotes({ host: 'a', storage: newStorage(), ownership }, new Map());
+    this.adoption = new Adoption({ host: 'a', ownership, node, view, offNotes });
   }
 
-  adopt(name: string, error: DwcpError | null = null): Promise<Outcome<string>> {
+  adopt(
+    name: string,
+    error: DwcpError | null = null,
+    adoptsProcess = false,
+  ): Promise<Outcome<string>> {
     const open = (done: Completion<Guest>): void => {
       this.opened += 1;
       const owner = this.log.get(name)?.owner;
       assert.equal(owner, 'a', 'the log says so before the process starts');
       done(error === null ? succeeded(this.hypervisor.launch(name, 4096)) : failed(error));
     };
-    return new Promise((resolve) => this.adoption.adopt(name, open, resolve));
+    return new Promise((resolve) => this.adoption.adopt({ name, open, adoptsProcess }, resolve));
   }
 }
 
@@ -117,6 +124,31 @@ describe('adopting a guest', () => {
     assert.equal(host.log.get('vm1'), null);
     host.noted = succeeded(undefined);
     assert.equal(codeOf(await host.adopt('vm1')), 'ok');
+  });
+
+  it('kills a process that it started and cannot record, but not one that it adopted', async () => {
+    const host = new Host();
+    host.noted = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
+    assert.equal(codeOf(await host.adopt('started')), 'ERR_DWCP_STORAGE');
+    assert.equal(codeOf(await host.adopt('adopted', null, true)), 'ERR_DWCP_STORAGE');
+    const states = [...host.hypervisor.copies.values()].map(({ state }) => state);
+    assert.deepEqual(states, ['killed', 'running']);
+  });
+
+  it('keeps the name of a started process that can be neither recorded nor killed', async () => {
+    const host = new Host();
+    const error = new DwcpError('ERR_DWCP_STORAGE', 'full');
+    host.noted = failed(error);
+    const guest = host.hypervisor.launch('vm1', 4096);
+    const open = (done: Completion<Guest>): void =>
+      done(succeeded({ ...guest, kill: (killed) => killed(failed(error)) }));
+    const outcome = await new Promise<Outcome<string>>((resolve) =>
+      host.adoption.adopt({ name: 'vm1', open }, resolve),
+    );
+    assert.match(outcome.ok ? '' : outcome.error.message, /could not be ended/);
+    await turns();
+    assert.equal(host.log.get('vm1')?.owner, 'a');
+    assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_GUEST_STATE');
   });
 
   it('starts no second one of what may run here and did not answer', async () => {

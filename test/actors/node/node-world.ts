@@ -4,6 +4,7 @@ import { dwcp } from '#wire';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
+import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
 import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
 import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
 import { NodeView } from '../../../src/actors/node/view.ts';
@@ -58,6 +59,8 @@ export async function startTestNode(
       throw error;
     },
   });
+  const ownership = log.portOf(id);
+  const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -68,7 +71,8 @@ export async function startTestNode(
       maxConcurrentMigrations,
       view,
       resumeGraceMs: 300_000,
-      ownership: log.portOf(id),
+      ownership,
+      offNotes,
       log: () => {},
     }),
   );

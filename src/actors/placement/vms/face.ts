@@ -12,7 +12,7 @@ import {
   throwError,
   timeout,
 } from 'rxjs';
-import type { DefinedVm, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
+import type { DefinedVm, StopOptions, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { accept } from '../../../util/input/form.ts';
@@ -92,15 +92,18 @@ export class VmsFace implements Vms {
     return { vm, host };
   }
 
-  async stop(vm: string, { force = false }: { readonly force?: boolean } = {}): Promise<VmPlace> {
+  async stop(vm: string, options: StopOptions = {}): Promise<VmPlace> {
+    const { force = false, alreadyOff = false } = options;
     accept(guestName, 'the name of a VM', vm);
     const { ownership } = this.#node;
     const host = ownership.get(vm)?.owner;
     if (host === undefined) throw unknownVm(vm, []);
-    await this.#ask(host, { type: 'stop', vm, force });
+    // Freeing the name would also end a frozen copy on another host, which may be the last.
+    if (alreadyOff) refuseSecondCopy(vm, host, await this.#survey());
+    await this.#ask(host, alreadyOff ? { type: 'alreadyOff', vm } : { type: 'stop', vm, force });
     await this.#applied(
       () => ownership.get(vm) === null,
-      force ? notApplied(vm, host) : stillOn(vm),
+      force || alreadyOff ? notApplied(vm, host) : stillOn(vm),
     );
     return { vm, host };
   }

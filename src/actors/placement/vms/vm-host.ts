@@ -21,6 +21,8 @@ import { Fence } from './fence.ts';
 export type VmRequest =
   /** The receiver claimed a VM that is to start elsewhere. */
   | { readonly type: 'giveUp'; readonly vm: string }
+  /** As `giveUp`, on an operator's word that the VM does not run on the receiver. */
+  | { readonly type: 'alreadyOff'; readonly vm: string }
   | { readonly type: 'start'; readonly vm: string }
   /** The receiver is to restart the VM of a dead host. */
   | { readonly type: 'inherit'; readonly vm: string }
@@ -29,7 +31,7 @@ export type VmRequest =
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean };
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
-  z.object({ type: z.enum(['giveUp', 'start', 'inherit']), vm: vmName }),
+  z.object({ type: z.enum(['giveUp', 'alreadyOff', 'start', 'inherit']), vm: vmName }),
   z.object({
     type: z.literal('vouch'),
     vm: vmName,
@@ -75,7 +77,10 @@ export class VmHost {
     const { node } = this.#parts;
     switch (request.type) {
       case 'giveUp':
-        return promised((done) => node.adoption.giveUp(request.vm, done));
+      case 'alreadyOff': {
+        const isSaidOff = request.type === 'alreadyOff';
+        return promised((done) => node.adoption.giveUp(request.vm, isSaidOff, done));
+      }
       case 'start':
         return this.#parts.adopt(await this.#guest(request.vm));
       case 'inherit':

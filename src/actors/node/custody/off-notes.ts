@@ -1,0 +1,91 @@
+/**
+ * The VMs that the log gives to this host and that are known not to run here: claimed and not started yet, or ended and
+ * not unregistered yet. Only such a VM may start. A note that is lost costs a refusal, never a second copy.
+ */
+import type { Ownership } from '../../../ports/group/ownership.ts';
+import type { Storage, StoredRecord } from '../../../ports/storage.ts';
+import type { OffNote } from '../../../protocols/ownership/custody.ts';
+import type { VmOwnership } from '../../../protocols/ownership/types.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { readJson } from '../../../util/input/json.ts';
+
+const PREFIX = 'off/';
+
+export interface OffNotesParts {
+  readonly host: string;
+  readonly storage: Storage;
+  readonly ownership: Ownership;
+}
+
+export class OffNotes {
+  readonly #parts: OffNotesParts;
+  readonly #notes: Map<string, OffNote>;
+  /** The last epoch seen of each VM that this host owns. */
+  readonly #owned = new Map<string, number>();
+
+  constructor(parts: OffNotesParts, recovered: ReadonlyMap<string, OffNote>) {
+    this.#parts = parts;
+    this.#notes = new Map(recovered);
+    const { host, ownership } = parts;
+    for (const { vm, owner, epoch } of ownership.list()) {
+      if (owner === host) this.#owned.set(vm, epoch);
+    }
+    ownership.onChange((vm, now) => this.#changed(vm, now));
+  }
+
+  get(vm: string): OffNote | null {
+    return this.#notes.get(vm) ?? null;
+  }
+
+  /** The VM's process under `epoch` is gone, or is no longer managed. */
+  ended(vm: string, epoch: number): void {
+    this.#put(vm, { epoch, isEnded: true });
+  }
+
+  /** A process of the VM lives here, or may. */
+  drop(vm: string): void {
+    if (this.#notes.delete(vm)) this.#parts.storage.remove(PREFIX + vm, () => {});
+  }
+
+  /** The log no longer has the VM under `epoch`. */
+  unregistered(vm: string, epoch: number): void {
+    if (this.get(vm)?.epoch === epoch) this.drop(vm);
+  }
+
+  #changed(vm: string, now: VmOwnership | null): void {
+    const { host, ownership } = this.#parts;
+    const before = this.#owned.get(vm);
+    const entry = now?.owner === host ? now : null;
+    if (entry === null) this.#owned.delete(vm);
+    else this.#owned.set(vm, entry.epoch);
+    // Replayed entries tell of earlier agents, which may have started the VM.
+    if (before === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
+    if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
+    this.#put(vm, { epoch: entry.epoch, isEnded: false });
+  }
+
+  #put(vm: string, note: OffNote): void {
+    this.#notes.set(vm, note);
+    keepOffNote(this.#parts.storage, vm, note, () => {});
+  }
+}
+
+export function keepOffNote(
+  storage: Storage,
+  vm: string,
+  note: OffNote,
+  done: Completion<void>,
+): void {
+  storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(note)), done);
+}
+
+/** By VM. A record that is no note is ignored. */
+export function decodeOffNotes(records: readonly StoredRecord[]): Map<string, OffNote> {
+  const notes = new Map<string, OffNote>();
+  for (const { key, value } of records) {
+    const fields = readJson(new TextDecoder().decode(value)) as Partial<OffNote> | null | undefined;
+    if (typeof fields?.epoch !== 'number') continue;
+    notes.set(key.slice(PREFIX.length), { epoch: fields.epoch, isEnded: fields.isEnded === true });
+  }
+  return notes;
+}
