@@ -2,6 +2,7 @@
 import type { Observable } from 'rxjs';
 import type {
   ClaimReceipt,
+  ClaimTerms,
   GuestStatus,
   MigrationProgress,
   MigrationReceipt,
@@ -72,8 +73,15 @@ export interface DwcpNode extends AsyncDisposable {
   checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck>;
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
-  /** Makes this host the guest's owner in the log, on the operator's word that the old owner is dead or fenced. */
-  claim(guestName: string, operator: string, options?: CallOptions): Promise<ClaimReceipt>;
+  /**
+   * Makes this host the guest's owner in the log, on the operator's word that the old owner is dead or fenced. Rejects with
+   * `ERR_DWCP_NOT_OWNER` while the owner answers, and without `from` while the host of an earlier claim is still absent.
+   */
+  claim(
+    guestName: string,
+    operator: string,
+    options?: ClaimTerms & CallOptions,
+  ): Promise<ClaimReceipt>;
   /** One bucket per link, for every migration on it; 0 is unlimited. */
   setMaxBandwidth(peer: string, bytesPerSec: number): void;
   /** Pins a link's mode, or lets the mode follow measurements. Resolves once the setting is durable. */

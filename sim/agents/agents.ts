@@ -219,7 +219,9 @@ export class SimAgents {
         // With a failed disk, which a supervisor starts again.
         onHalt: (error) => {
           this.halted.add(host.name);
-          if (this.hurt.has(host) || this.dismissed.has(host.name)) return;
+          // A removed agent that went on voting would hide that the cluster still needs it.
+          if (this.dismissed.has(host.name)) return this.#end(host);
+          if (this.hurt.has(host)) return;
           world.violate('owner-halted', `${host.name}: ${error.message}`);
         },
         notary: simNotary(host.name),
@@ -306,14 +308,14 @@ export class SimAgents {
   }
 
   /** A VM that is new: it is registered in the log, then its process is started. */
-  launch(host: SimHost, spec: GuestSpec): void {
+  launch(host: SimHost, spec: GuestSpec, done: Completion<string> = () => {}): void {
     const guests = this.guests(host);
     // A restarted agent kills any guest that has no record yet.
     const history = this.log.vm(spec.vm);
     this.#launching.set(spec.vm, { host, incarnation: host.incarnation });
     const unnoted = 'its agent ended before it had noted it';
     history.lostBecause = unnoted;
-    const open = (done: Completion<Guest>): void => {
+    const open = (opened: Completion<Guest>): void => {
       guests.afterStart(() => {
         const process = guests.start(spec);
         process.fill();
@@ -322,11 +324,12 @@ export class SimAgents {
           process instanceof QemuProcess
             ? new QemuGuestModel(guests, process)
             : memoryGuestIn(guests, process);
-        done(succeeded(guest));
+        opened(succeeded(guest));
       });
     };
     this.node(host)?.adoption.adopt({ name: spec.vm, open }, (outcome) => {
       this.#launching.delete(spec.vm);
+      done(outcome);
       if (outcome.ok) {
         if (history.lostBecause === unnoted) history.lostBecause = null;
         return;
@@ -365,6 +368,14 @@ export class SimAgents {
       for (const process of guests.living) if (process.vm === vm) found.push(process);
     }
     return found;
+  }
+
+  #end(host: SimHost): void {
+    const { world } = this;
+    const { incarnation } = host;
+    world.schedule(world.nowUs, 'exit', host.name, null, () => {
+      if (host.up && host.incarnation === incarnation) host.crash();
+    });
   }
 
   /** Restarts an agent that exited because its start failed. */

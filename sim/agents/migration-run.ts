@@ -315,19 +315,29 @@ export class MigrationRun {
     this.#launch(slot, host);
   }
 
-  /** An operator claims a lost VM for another host and starts the VM there from nothing. */
+  /** An operator claims a lost VM for another host and starts it there. While its owner answers, the name is freed instead. */
   #claimAndStart(slot: number, host: SimHost): boolean {
     const vm = this.vms[slot] as string;
     const node = this.agents.node(host);
     const owner = node?.ownership.get(vm)?.owner ?? null;
     if (node === null || owner === null || owner === host.name) return false;
     const done = (outcome: Outcome<ClaimReceipt>): void => {
-      if (!outcome.ok || outcome.value.resumed || !this.#isGone(vm)) return;
+      if (!this.#isGone(vm)) return;
+      if (!outcome.ok) {
+        return this.agents.node(this.#world.hostNamed(owner))?.adoption.giveUp(vm, true, () => {});
+      }
+      if (outcome.value.resumed) return;
       this.#world.sometimes('a VM was started again by another owner');
       this.agents.log.beginsAnew(vm);
       this.#launch(slot, host, outcome.value.epoch);
     };
-    node.actor.tell({ type: 'claim', guestName: vm, operator: 'ada', done });
+    node.actor.tell({
+      type: 'claim',
+      guestName: vm,
+      operator: 'ada',
+      terms: { from: owner },
+      done,
+    });
     return true;
   }
 

@@ -4,6 +4,7 @@ import { createSecureContext } from 'node:tls';
 import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
 import type {
   ClaimReceipt,
+  ClaimTerms,
   GroupChange,
   GroupMember,
   GuestStatus,
@@ -93,8 +94,9 @@ export class AdminClient {
     await this.#call(adminMethods.cancel, { migrationId });
   }
 
-  async claim(guest: string): Promise<ClaimReceipt> {
-    const { epoch, resumed } = await this.#call(adminMethods.claim, { guest });
+  async claim(guest: string, terms: ClaimTerms = {}): Promise<ClaimReceipt> {
+    const { from = '', discardCopy = false } = terms;
+    const { epoch, resumed } = await this.#call(adminMethods.claim, { guest, from, discardCopy });
     return { guest, epoch, resumed };
   }
 

@@ -138,7 +138,8 @@ function answersOf(options: AdminServiceOptions): Answers {
       return {};
     },
     claim: async (request, operator) => {
-      const { epoch, resumed } = await node.claim(request.guest, operator);
+      const terms = { from: request.from || undefined, discardCopy: request.discardCopy };
+      const { epoch, resumed } = await node.claim(request.guest, operator, terms);
       return { epoch, resumed };
     },
     setMaxBandwidth: (request) => {

@@ -106,6 +106,13 @@ export interface VmOwner {
   readonly movingTo: string | null;
 }
 
+export interface ClaimTerms {
+  /** The host that the operator knows to be off. The claim is refused if another host owns the VM by now. */
+  readonly from?: string | undefined;
+  /** Destroys this host's frozen copy instead of resuming it, for a VM that may have run at the dead host. */
+  readonly discardCopy?: boolean | undefined;
+}
+
 export interface ClaimReceipt {
   readonly guest: string;
   readonly epoch: number;

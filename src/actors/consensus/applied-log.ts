@@ -53,6 +53,12 @@ export class AppliedLog {
   readonly entryListeners: (() => void)[] = [];
   /** The log has accepted this start of the agent, so everything from before the start is applied. */
   hasCaughtUp = false;
+  /** Called after the core's voters changed, or were committed. */
+  readonly voterListeners: (() => void)[] = [];
+  /** This host was removed from the cluster, is no longer needed, and is about to end. */
+  isLeaving = false;
+  /** The last work of a removed host. */
+  beforeLeaving: (done: () => void) => void = (done) => done();
   #hostsVersion = 0;
   #beginning: Beginning;
   readonly #onNews: (status: ReplicaStatus | null) => void;
@@ -105,6 +111,17 @@ export class AppliedLog {
     this.hooks().onApplied(0);
   }
 
+  /** Null while the log is being read. */
+  get status(): ReplicaStatus | null {
+    return this.#now.status;
+  }
+
+  /** True while the core may count on `host`, which it does for a while after the table of hosts has dropped a voter. */
+  mayNeedVoteOf(host: string): boolean {
+    const { status } = this;
+    return status === null || status.isReconfiguring === true || status.voters.includes(host);
+  }
+
   group(): GroupView {
     const { status, appliedIndex: seenIndex, machine } = this.#now;
     const appliedIndex = Math.max(seenIndex, status?.appliedIndex ?? 0);
@@ -131,8 +148,11 @@ export class AppliedLog {
     return {
       application: reading.machine,
       onStatus: (status) => {
+        const isSame = votersKey(reading.status) === votersKey(status);
         reading.status = status;
-        if (this.#now === reading) this.#onNews(status);
+        if (this.#now !== reading) return;
+        this.#onNews(status);
+        if (!isSame) for (const listener of this.voterListeners) listener();
       },
       onApplied: (index) => {
         reading.appliedIndex = index;
@@ -157,4 +177,8 @@ export class AppliedLog {
   #tell(vm: string, now: VmOwnership | null): void {
     for (const listener of this.listeners) listener(vm, now);
   }
+}
+
+function votersKey(status: ReplicaStatus | null): string {
+  return `${status?.voters} ${status?.isReconfiguring}`;
 }

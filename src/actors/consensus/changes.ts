@@ -202,8 +202,14 @@ class Changes {
     const underWay = this.#underWay;
     if (underWay === null) return;
     const members = membersOf(this.#options);
-    const { voters } = this.#options.log.group();
-    if (isDone(underWay.change, voters, members)) return this.#end(succeeded(members), context);
+    const { self, log } = this.#options;
+    const { change } = underWay;
+    // A voter that leaves never gets the configuration without itself.
+    const isLeave = change.type === 'remove' && change.host === self;
+    const isOwnEnd = log.isLeaving && change.type !== 'add' && change.host === self;
+    if (isOwnEnd || (!isLeave && isDone(change, log.group().voters, members))) {
+      return this.#end(succeeded(members), context);
+    }
     const nowUs = context.nowUs();
     if (nowUs < underWay.untilUs) {
       return context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });

@@ -3,6 +3,7 @@
  * inside the replica.
  */
 import type { dwcp } from '#wire';
+import type { DepartureFacts } from '../../protocols/consensus/departure.ts';
 import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 
@@ -59,6 +60,10 @@ export interface ReplicaStatus {
   /** Null while none is known. */
   readonly leader: string | null;
   readonly voters: readonly string[];
+  /** Whether the core still counts on this host. Absent where the table of hosts alone says who votes. */
+  readonly vote?: DepartureFacts['vote'];
+  /** `voters` is not committed yet, so the voters before them may still be needed. */
+  readonly isReconfiguring?: boolean;
   /** Voters that were not heard lately; only told while there is no leader, or by the leader. */
   readonly missing: readonly string[];
   readonly commitIndex: number;

@@ -20,6 +20,8 @@ export interface OwnerOptions {
   readonly replica: ActorRef<ReplicaCommand>;
   /** The log has accepted this life. Called before any other proposal of this life is sent. */
   readonly onBegun: () => void;
+  /** The log refuses this life, because the host was removed. Its vote may still be needed. */
+  readonly onDismissed: () => void;
   /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
 }
@@ -210,12 +212,11 @@ class Owner {
 
   #refused(code: string, context: Context): void {
     const { storage, life } = this.#options;
-    const error =
-      code === 'clonedDirectory'
-        ? cloned(this.#options)
-        : code === 'unknownHost'
-          ? dismissed(this.#options.host)
-          : noPlace(this.#options);
+    if (code === 'unknownHost') {
+      this.#fail(dismissed(this.#options.host), context);
+      return context.effect(() => this.#options.onDismissed());
+    }
+    const error = code === 'clonedDirectory' ? cloned(this.#options) : noPlace(this.#options);
     const tookBack = context.completion<void>(() => ({ type: 'tookBack', error }));
     context.effect(() => takeBackLife(storage, life, tookBack));
   }

@@ -16,10 +16,11 @@ import {
   type ReplicaHooks,
 } from './applied-log.ts';
 import { pbftIsOff } from './change-errors.ts';
+import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
 import type { EngineParts } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
-import { dismissed, keepDismissed, type OwnerLife } from './owner-records.ts';
+import { dismissed, type OwnerLife } from './owner-records.ts';
 
 export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly host: string;
@@ -54,6 +55,17 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (!isHalted) options.onHalt(error);
     isHalted = true;
   };
+  let departing: ActorRef<DepartureMessage> | null = null;
+  const facts: DepartureOptions['facts'] = () => {
+    const { machine, status } = log;
+    const isOwn = isJoined && options.isOfNamesake?.(machine) !== true;
+    const isDismissed = isOwn && machine.hosts.wasDismissed(host);
+    return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
+  };
+  const lookForDeparture = (): void => {
+    const { isDismissed, vote } = facts();
+    if (isDismissed || vote === 'released') departing?.tell({ type: 'look' });
+  };
   const log: AppliedLog = new AppliedLog(beginning, (status) => {
     if (status?.phase === 'halted') return onHalt(diskFailed(dataDir, status.problem));
     const { machine } = log;
@@ -63,16 +75,17 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     const known = machine.lifeOf(host);
     // Asked again after the next entry, should the owner be too busy to hear it.
     if (known !== null && known.life > life.life) owner?.tell({ type: 'superseded' });
-    // A leader that is dismissed leads on until the others have agreed to do without it.
-    if (!machine.hosts.wasDismissed(host) || status?.role === 'leader') return;
-    isHalted = true;
-    keepDismissed(storage, () => options.onHalt(dismissed(host)));
+    lookForDeparture();
   });
+  departing = spawner.spawn(departureActor({ host, log, storage, facts, onHalt }));
   const replica = options.spawnReplica(log.hooks(), log);
   const onBegun = (): void => {
     log.hasCaughtUp = true;
   };
-  const parts = { host, dataDir, life, isJoined, storage, replica, onBegun, onHalt };
+  // A log that does not remember the removal may be another cluster's, so nothing is killed or stored on its word.
+  const onDismissed = (): void =>
+    facts().isDismissed ? lookForDeparture() : onHalt(dismissed(host));
+  const parts = { host, dataDir, life, isJoined, storage, replica, onBegun, onDismissed, onHalt };
   const actor = spawner.spawn(ownerActor(parts));
   owner = actor;
   return { ownership: new OwnerPort(log, actor, options.flags), replica, log };

@@ -214,6 +214,8 @@ class Steward {
     const { host, log } = this.#options;
     const missing = consentMissing(host, log.machine);
     if (missing !== null) return this.#end(failed(missing));
+    // A host that removed itself never sees a leader of the next era.
+    if (log.isLeaving && draft.removes?.host === host) return this.#end(succeeded(undefined));
     if (log.machine.charter.era.number > era && log.group().leader !== null) {
       return this.#end(
         isInForce(draft, log.machine) ? succeeded(undefined) : failed(notTaken('eraOver')),

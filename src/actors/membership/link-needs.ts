@@ -36,10 +36,12 @@ export class LinkNeeds {
     });
   }
 
-  /** This host votes, or is about to. */
+  /** This host votes, is about to, or was removed and still has to. */
   get isSeated(): boolean {
     const { self, log } = this.#parts;
-    return (log.machine.hosts.get(self)?.seat ?? 'none') !== 'none';
+    return (
+      (log.machine.hosts.get(self)?.seat ?? 'none') !== 'none' || log.status?.vote === 'needed'
+    );
   }
 
   /** This host has no vote and hears of no leader. */
@@ -125,7 +127,8 @@ export class LinkNeeds {
     const { hosts } = log.machine;
     const remembered = hosts.isFounding ? peers.seated() : [];
     if (remembered.length > 0) return remembered;
-    return hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
+    const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
+    return [...seated, ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host))];
   }
 
   /** Running moves come before waiting ones, which the bound may cut off. */

@@ -18,6 +18,7 @@ export class Residence {
   constructor(parts: ResidenceParts) {
     this.#parts = parts;
     parts.log.hostListeners.push(() => this.look());
+    parts.log.voterListeners.push(() => this.look());
   }
 
   /**
@@ -28,7 +29,7 @@ export class Residence {
     const { self, log, ownership, peers } = this.#parts;
     const { hosts } = log.machine;
     if (hosts.isFounding) return;
-    peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host));
+    peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host) && !log.mayNeedVoteOf(host));
     const { own } = peers;
     const known = hosts.get(self);
     if (own === null || known === null || isAnyAddress(own.host)) return;

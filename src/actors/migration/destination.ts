@@ -94,6 +94,7 @@ export class DestinationSession {
         return this.#cancel(message.done, context);
       case 'applied':
         return this.#applied(message.vm, context);
+      case 'discardCopy':
       case 'claimed':
         // A claim wakes a frozen source. An incoming guest is settled by its own commit.
         return;

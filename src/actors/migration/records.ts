@@ -66,6 +66,7 @@ export function decodeFence(record: StoredRecord): FenceRecord {
     epoch: count(record, fields, 'epoch'),
     reference: reference(record, fields),
     postcopy: fields['postcopy'] === true,
+    ...(fields['isOutdated'] === true ? { isOutdated: true } : {}),
   };
 }
 

@@ -3,6 +3,7 @@ import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import { nameOf } from '../../protocols/migration/destination.ts';
+import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { GuestTable } from '../node/guests.ts';
@@ -26,6 +27,8 @@ export interface Session {
   /** A source whose rounds an earlier process began. */
   readonly isResumed: boolean;
   readonly done: Completion<MigrationReceipt> | null;
+  /** Absent at a destination. */
+  readonly copy?: () => FrozenCopy;
 }
 
 interface SessionState<M> {
@@ -117,11 +120,12 @@ export class SessionTable {
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
     };
-    const ref = this.#spawn<SourceMessage>(
-      migrationId,
-      (own) => new SourceSession(options, own),
-      context,
-    );
+    let session: SourceSession | null = null;
+    const begin = (own: ActorContext<SourceMessage>): SourceSession => {
+      session = new SourceSession(options, own);
+      return session;
+    };
+    const ref = this.#spawn<SourceMessage>(migrationId, begin, context);
     this.#sessions.set(migrationId, {
       migrationId,
       peer: spec.to,
@@ -129,6 +133,7 @@ export class SessionTable {
       guestName,
       ref,
       isResumed: spec.isResumed ?? false,
+      copy: () => session?.copy ?? 'unknown',
       done,
     });
   }

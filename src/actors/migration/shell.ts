@@ -23,6 +23,8 @@ export type SessionCommand =
   | { readonly type: 'cancel'; readonly done: Completion<void> }
   /** This host applied something about the guest. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
+  /** An operator wants the frozen copy of a committed migration destroyed. */
+  | { readonly type: 'discardCopy' }
   /** This host owns the guest by an operator's claim. */
   | { readonly type: 'claimed'; readonly operator: string };
 

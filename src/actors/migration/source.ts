@@ -17,6 +17,7 @@ import {
   SourceMachine,
   type SourceResult,
 } from '../../protocols/migration/source.ts';
+import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
@@ -61,6 +62,10 @@ export class SourceSession {
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
   }
 
+  get copy(): FrozenCopy {
+    return this.#machine.copy;
+  }
+
   stopped(): void {
     if (!this.#isFinished) this.#end.detach();
   }
@@ -84,6 +89,7 @@ export class SourceSession {
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
+      case 'discardCopy':
       case 'claimed':
         return this.#step(message, context);
       case 'input':
@@ -163,7 +169,8 @@ export class SourceSession {
     const after = this.#machine.phase;
     this.#report.stepped(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
-    if (before !== after && !this.#isFinished) this.#publish(context);
+    const isRecorded = input.type === 'stored' && input.token === 'outdated';
+    if ((before !== after || isRecorded) && !this.#isFinished) this.#publish(context);
   }
 
   #perform(effect: SourceEffect, context: Context): void {
@@ -351,7 +358,7 @@ export class SourceSession {
   }
 
   #publish(context: Context): void {
-    if (this.#triesAgain(this.#machine.failure)) return;
+    if (this.#triesAgain(this.#machine.failure) || this.#machine.isRecordingOutdated) return;
     this.#report.sample(context.nowUs());
     const status = this.#report.status(null, context.nowUs());
     context.effect(() => this.#options.publish(status));

@@ -170,15 +170,16 @@ export class GuestTable {
   }
 
   /** Kills the local copy of a guest that the log has taken from this host. */
-  disown(name: string, context: NodeContext): void {
+  disown(name: string, context: NodeContext, done: () => void = () => {}): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     const { guest } = managed;
     this.forget(name);
     context.effect(() => {
       guest.kill((outcome) => {
-        if (!outcome.ok) return reportFault(this.#options, outcome.error);
-        this.#options.storage.remove(`guest/${name}`, () => {});
+        if (outcome.ok) return this.#options.storage.remove(`guest/${name}`, done);
+        reportFault(this.#options, outcome.error);
+        done();
       });
     });
   }

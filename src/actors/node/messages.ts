@@ -1,5 +1,11 @@
 /** The messages to the node's actor, from links, the public API, guests and sessions. */
-import type { ClaimReceipt, LinkMode, MigrateOptions, MigrationReceipt } from '../../api.ts';
+import type {
+  ClaimReceipt,
+  ClaimTerms,
+  LinkMode,
+  MigrateOptions,
+  MigrationReceipt,
+} from '../../api.ts';
 import type { Guest, GuestDescription, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import type { DestinationResult } from '../../protocols/migration/destination.ts';
@@ -56,6 +62,7 @@ export type NodeCommand =
       readonly type: 'claim';
       readonly guestName: string;
       readonly operator: string;
+      readonly terms?: ClaimTerms;
       readonly done: Completion<ClaimReceipt>;
     }
   | {
@@ -141,6 +148,8 @@ export interface ClaimAnswered {
   readonly type: 'claimAnswered';
   readonly guestName: string;
   readonly operator: string;
+  /** The migration from this host that gave the VM to the dead owner, if its session still runs. */
+  readonly migrationId: string | null;
   readonly done: Completion<ClaimReceipt>;
   readonly outcome: Outcome<OwnershipAnswer>;
 }
@@ -156,6 +165,8 @@ export type LogReport =
   /** A command that must still reach the log after its session has ended. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
+  /** This host was removed from the cluster, and is about to end. */
+  | { readonly type: 'removed'; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
 export type SessionReport =

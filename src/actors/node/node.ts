@@ -175,6 +175,8 @@ export class NodeState {
         return this.#governor?.govern(context);
       case 'received':
         return this.#guests.manage(message.guest, message.epoch, context, message.state);
+      case 'removed':
+        return this.#ownership.removed(message.done, context);
       case 'stopGuest':
         return this.#operations.stopGuest(message, context);
       case 'release':
@@ -290,9 +292,17 @@ export class NodeState {
 
   /** An earlier agent fenced the guest and never learned the outcome. */
   #settleFence({ record, guest }: Recovery['fences'][number], context: NodeContext): void {
-    const { migrationId, guestName, epoch, reference, to, postcopy } = record;
+    const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
     const terms = { ...UNKNOWN_TERMS, migrationId, guestName, epoch, guestKind: reference.kind };
-    const spec = { terms, to, guest, reference, isRestored: true, isPostcopy: postcopy };
+    const spec = {
+      terms,
+      to,
+      guest,
+      reference,
+      isRestored: true,
+      isPostcopy: postcopy,
+      isOutdated,
+    };
     this.#sessions.spawnSource(spec, context);
   }
 

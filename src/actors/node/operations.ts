@@ -1,14 +1,16 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel, claim. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
+import { claimRefusal } from '../../protocols/ownership/claim.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
-import { askedId, newDigestKey } from '../migration/new-id.ts';
+import { newDigestKey } from '../migration/new-id.ts';
 import type { MoveQueue } from '../migration/queue.ts';
-import type { SessionTable } from '../migration/sessions.ts';
-import { nothingToClaim, tooLate } from '../migration/shell.ts';
+import type { Session, SessionTable } from '../migration/sessions.ts';
+import { tooLate } from '../migration/shell.ts';
 import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
 import type { BandwidthTable } from './bandwidth.ts';
+import { claimError, oldCopyHere, unknownVm } from './custody/claim-errors.ts';
 import type { GuestTable, ManagedGuest } from './guests.ts';
 import type { LinkTable } from './links.ts';
 import type {
@@ -144,17 +146,18 @@ export class Operations {
   }
 
   claim(command: NodeMessage & { type: 'claim' }, context: NodeContext): void {
-    const { guestName, operator, done } = command;
+    const { guestName, operator, terms = {}, done } = command;
     const { id, ownership } = this.#parts.options;
     const vm = ownership.get(guestName);
-    if (vm === null || vm.owner === id) {
-      const error = vm === null ? unknownVm(guestName) : nothingToClaim(guestName);
-      return context.effect(() => done(failed(error)));
-    }
+    if (vm === null) return context.effect(() => done(failed(unknownVm(guestName))));
+    const refusal = this.#refusalToClaim(vm, terms.from ?? null);
+    if (refusal !== null) return context.effect(() => done(failed(refusal)));
+    if (terms.discardCopy === true) this.#committedSession(vm)?.ref.tell({ type: 'discardCopy' });
     const { epoch } = vm;
     const claim = { type: 'claim', vm: guestName, epoch, host: id, operator } as const;
+    const migrationId = this.#committedSession(vm)?.migrationId ?? null;
     const answered = context.completion<OwnershipAnswer>((outcome) => {
-      return { type: 'claimAnswered', guestName, operator, done, outcome };
+      return { type: 'claimAnswered', guestName, operator, migrationId, done, outcome };
     });
     context.effect(() => ownership.propose(claim, CLAIM_PATIENCE_MS, answered));
   }
@@ -170,15 +173,31 @@ export class Operations {
       const error = new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
       return context.effect(() => done(failed(error)));
     }
-    const { guests, sessions, options } = this.#parts;
+    const { guests, sessions } = this.#parts;
     const session = sessions.sourceOf(guestName);
-    session?.ref.tell({ type: 'claimed', operator });
-    // In these phases the guest has already run elsewhere, so the local copy is released instead of woken.
-    const phase = options.view.migrations.get(askedId(session?.migrationId ?? ''))?.phase;
-    const isElsewhere = phase === 'verifying' || phase === 'postcopy';
-    const resumed = guests.get(guestName) !== undefined && !isElsewhere;
+    // A copy from an earlier migration is destroyed by its session, which hears of the claim from the log.
+    const isOwnCopy = session !== undefined && session.migrationId === answer.migrationId;
+    if (isOwnCopy) session.ref.tell({ type: 'claimed', operator });
+    const mayRun = session === undefined || (isOwnCopy && session.copy?.() !== 'outdated');
+    const resumed = guests.get(guestName) !== undefined && mayRun;
     const epoch = value.vm?.epoch ?? 0;
     context.effect(() => done(succeeded({ guest: guestName, epoch, resumed })));
+  }
+
+  #refusalToClaim(entry: VmOwnership, from: string | null): DwcpError | null {
+    const { id: self, view, awaitsLink } = this.#parts.options;
+    // In a large cluster a host without a link counts as alive until a link to it fails.
+    const answers = (host: string): boolean => view.links.has(host) || awaitsLink?.(host) === true;
+    const copy = this.#committedSession(entry)?.copy?.() ?? null;
+    const refusal = claimRefusal({ self, entry, from, answers, copy });
+    if (refusal !== null) return claimError(refusal, entry);
+    return this.#parts.guests.get(entry.vm)?.migrationId === null ? oldCopyHere(entry) : null;
+  }
+
+  /** This host's source session of the migration that gave the VM to its owner. */
+  #committedSession({ vm, by }: VmOwnership): Session | undefined {
+    const session = this.#parts.sessions.sourceOf(vm);
+    return by.type === 'migrated' && by.migrationId === session?.migrationId ? session : undefined;
   }
 }
 
@@ -193,12 +212,6 @@ function describe(
     return { type: 'described', migrationId, described };
   });
   context.effect(() => describeFor(guest, command.options, answered, mayGoDirect));
-}
-
-function unknownVm(guestName: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the log of the group knows no "${guestName}"`, {
-    hint: 'Nobody owns it, so nothing is to be claimed: start it.',
-  });
 }
 
 /** Null when the guest may be released. */

@@ -184,6 +184,28 @@ export class NodeOwnership {
     }
   }
 
+  /**
+   * A host that owns VMs is removed only on an operator's word that it is off, so its VMs may run elsewhere by now. A
+   * frozen copy never runs by itself and may be the last, and a guest older than the log is no copy: both are kept.
+   */
+  removed(done: () => void, context: NodeContext): void {
+    const { id, view } = this.#options;
+    const names = [...view.guests.values()]
+      .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
+      .map(({ name }) => name)
+      .filter((name) => !this.#unlogged.has(name) && this.#guests.get(name) !== undefined);
+    let left = names.length;
+    if (left === 0) return context.effect(done);
+    for (const name of names) {
+      const what = `"${id}" was removed from the cluster as fenced: its copy of "${name}" is killed`;
+      reportFault(this.#options, new DwcpError('ERR_DWCP_NOT_OWNER', what));
+      this.#guests.disown(name, context, () => {
+        left -= 1;
+        if (left === 0) done();
+      });
+    }
+  }
+
   #ask(guest: Guest, command: OwnershipCommand, context: NodeContext): void {
     const isRegistration = command.type === 'register';
     const done = context.completion<OwnershipAnswer>((outcome) => {

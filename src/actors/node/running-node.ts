@@ -2,6 +2,7 @@
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
 import type {
   ClaimReceipt,
+  ClaimTerms,
   ContentCacheCounters,
   DwcpNode,
   GroupChange,
@@ -37,7 +38,7 @@ import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
-import { operatorName } from '../../util/input/name.ts';
+import { nodeId, operatorName } from '../../util/input/name.ts';
 import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
 import type { ChangesMessage } from '../consensus/changes.ts';
@@ -226,12 +227,18 @@ export class RunningNode implements DwcpNode {
     return this.#ask<void>((done) => ({ type: 'cancel', migrationId, done }), options);
   }
 
-  claim(guestName: string, operator: string, options?: CallOptions): Promise<ClaimReceipt> {
+  claim(
+    guestName: string,
+    operator: string,
+    options: ClaimTerms & CallOptions = {},
+  ): Promise<ClaimReceipt> {
+    const { from, discardCopy } = options;
     const command = (done: Completion<ClaimReceipt>): NodeMessage => ({
       type: 'claim',
       done,
       guestName: acceptGuestName(guestName),
       operator: accept(operatorName, 'the name of an operator', operator),
+      terms: { from: from === undefined ? from : accept(nodeId, 'the host', from), discardCopy },
     });
     return this.#ask(command, options);
   }

@@ -166,6 +166,9 @@ function spawnActors(
     ownership,
     reach,
   );
+  log.beforeLeaving = (done) => {
+    if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
+  };
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');

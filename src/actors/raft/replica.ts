@@ -32,8 +32,9 @@ import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } 
 import { ReplicaOutbox } from './outbox.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
+import { ReplicaRetirement } from './retirement.ts';
 import { ReplicaSeats, SEATING_REQUEST } from './seats.ts';
-import { ReplicaView } from './status.ts';
+import { haltedError, ReplicaView } from './status.ts';
 import { ReplicaTransfer } from './transfer.ts';
 import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
 import { decodeRaft } from './wire-decode.ts';
@@ -91,6 +92,7 @@ class Replica {
   readonly #guard: ReplicaGuard;
   readonly #view: ReplicaView;
   readonly #feed: ReplicaFeed;
+  readonly #retirement: ReplicaRetirement;
   /** Null where the members stay as they are. */
   readonly #seats: ReplicaSeats | null;
   readonly #retryUs: number;
@@ -139,6 +141,7 @@ class Replica {
     const restored = { ...log.restored, appliedIndex: snapshot.index };
     const stream = random.stream(`raft ${options.group}`);
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
+    this.#retirement = new ReplicaRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
     const standing = { status: this.#raft.status, leader: () => this.#leaderName() };
     this.#feed = new ReplicaFeed({ ...options, ...standing, encode }, snapshot.index);
@@ -216,13 +219,13 @@ class Replica {
 
   #propose(message: Told<'propose'>, context: ReplicaContext): void {
     const { command, patienceMs, done } = message;
-    if (this.#phase === 'halted') return done(failed(this.#haltedError()));
+    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
     this.#proposals.add(command, deadlineUs(patienceMs, context.nowUs()), done);
   }
 
   #read(message: Told<'read'>, context: ReplicaContext): void {
     const { guarantee, patienceMs, done } = message;
-    if (this.#phase === 'halted') return done(failed(this.#haltedError()));
+    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
     const input = this.#reads.add(guarantee, deadlineUs(patienceMs, context.nowUs()), done);
     if (input === null) return;
     if (this.#phase === 'running') this.#step(input);
@@ -262,11 +265,15 @@ class Replica {
     if (id === NOBODY || !this.#numbers.hasSeat(id)) {
       return this.#refuse(peer, 'it is no member of the group');
     }
-    if (raftHosts?.group === group) return this.#numbers.told(raftHosts.hosts ?? []);
+    if (raftHosts?.group === group) {
+      if (this.#retirement.told(id, raftHosts)) this.#tellStatus();
+      return this.#numbers.told(raftHosts.hosts ?? []);
+    }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
     const payload = decoded.value;
     if (payload === null) return;
     this.#view.heard(peer, context.nowUs());
+    this.#retirement.release(id);
     if (payload.type === 'message') {
       const lie = this.#guard.lieIn(payload.message);
       if (lie !== null) return this.#refuse(peer, `the peer told of ${lie}`);
@@ -472,6 +479,7 @@ class Replica {
   #applied(index: number): void {
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
+    if (this.#phase === 'running' && this.#retirement.applied()) this.#tellStatus();
     if (this.#seats?.takeChange() !== true) return;
     this.#seatSoon();
     this.#tellHosts(this.#numbers.members());
@@ -557,13 +565,10 @@ class Replica {
   }
 
   #status(context: ReplicaContext): ReplicaStatus {
-    const status = this.#view.status(
-      this.#raft.status(),
-      this.#phase,
-      this.#proposals,
-      context.nowUs(),
-    );
-    return this.#haltedBy === null ? status : { ...status, problem: this.#haltedBy };
+    const raft = this.#raft.status();
+    const status = this.#view.status(raft, this.#phase, this.#proposals, context.nowUs());
+    const problem = this.#haltedBy ?? status.problem;
+    return { ...status, ...this.#retirement.standing(raft), problem };
   }
 
   #tellStatus(): void {
@@ -580,16 +585,10 @@ class Replica {
     this.#leader = null;
     this.#haltedBy = `this replica has stopped: ${reason}`;
     for (const timer of ['election', 'heartbeat', 'tick', 'seats']) this.#turn.cancelTimer(timer);
-    this.#answerAll(this.#haltedError());
+    this.#answerAll(haltedError(this.#haltedBy));
     const { group, report } = this.#options;
     report?.({ group, reason }, 'the replica has stopped');
     this.#tellStatus();
-  }
-
-  #haltedError(): DwcpError {
-    return new DwcpError('ERR_DWCP_STORAGE', this.#haltedBy ?? 'this replica has stopped', {
-      hint: 'Mend the disk and start this host anew; the others go on while they are a majority.',
-    });
   }
 
   #answerAll(error: DwcpError): void {

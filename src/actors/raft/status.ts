@@ -1,5 +1,6 @@
 /** The status of a replica, with hosts by name. */
 import type { RaftStatus } from '../../protocols/raft/types.ts';
+import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaNumbers } from './numbers.ts';
 import type { ReplicaOptions } from './options.ts';
@@ -66,6 +67,12 @@ export class ReplicaView {
     const heardUs = this.#heardUs.get(host);
     return heardUs === undefined || nowUs - heardUs > this.#heardWithinUs;
   }
+}
+
+export function haltedError(haltedBy: string | null): DwcpError {
+  return new DwcpError('ERR_DWCP_STORAGE', haltedBy ?? 'this replica has stopped', {
+    hint: 'Mend the disk and start this host anew; the others go on while they are a majority.',
+  });
 }
 
 function problemOf(

@@ -1,8 +1,10 @@
 /** `dwcp vm list`, `dwcp vm adopt` for a QEMU that runs, and the operator's word, `dwcp vm claim`. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { VmOwner } from '../../api.ts';
+import type { ClaimTerms, VmOwner } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { nodeId } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeSlowRoads } from '../memory-roads.ts';
@@ -108,15 +110,25 @@ function addClaimCommand(vm: Command): void {
     'claim <vm>',
     'take a VM over for this host: you state that its owner is dead or fenced',
     'dwcp vm claim vm1 --host-is-fenced --config agent.yaml',
-  ).option('--host-is-fenced', 'your word that the VM cannot run on the other host any more');
+  )
+    .option('--host-is-fenced', 'your word that the VM cannot run on the other host any more')
+    .option(
+      '--from <host>',
+      'the host that is off: the claim is refused if another owns the VM by now',
+    )
+    .option('--discard-copy', 'destroy a frozen copy here instead of resuming it');
   addConnectionOptions(command).action(
-    async (name: string, options: ConnectionOptions & { readonly hostIsFenced?: true }) => {
+    async (
+      name: string,
+      options: ConnectionOptions & ClaimTerms & { readonly hostIsFenced?: true },
+    ) => {
       if (!options.hostIsFenced) {
         throw new DwcpError('ERR_DWCP_USAGE', 'vm claim needs --host-is-fenced', {
           hint: 'Make sure first that the other host is off or fenced: two running copies destroy the guest.',
         });
       }
-      const { epoch, resumed } = await withAgent(options, (client) => client.claim(name));
+      if (options.from !== undefined) accept(nodeId, '--from', options.from);
+      const { epoch, resumed } = await withAgent(options, (client) => client.claim(name, options));
       const then = resumed ? 'its frozen copy runs again' : 'no copy of it is here: start it anew';
       const text = `${name} is owned by this host under epoch ${epoch}; ${then}`;
       printResult(options, { guest: name, claimed: true, epoch, resumed }, text);

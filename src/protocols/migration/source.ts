@@ -11,6 +11,7 @@
 import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
+import type { FrozenCopy } from '../ownership/claim.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
@@ -31,6 +32,7 @@ import {
   restore,
   resumed,
 } from './source/outcome.ts';
+import { outdatedStored } from './source/outdated.ts';
 import { broken, goOn, postcopyDone } from './source/postcopy.ts';
 import {
   copied,
@@ -124,6 +126,14 @@ export class SourceMachine {
   get failure(): DwcpError | null {
     return this.#state.failure;
   }
+  get copy(): FrozenCopy {
+    const { peerResumed, hasPeerFailed } = this.#state;
+    return peerResumed ? 'outdated' : hasPeerFailed ? 'last' : 'unknown';
+  }
+  /** Nobody is told that the guest runs at the destination before a restarted agent would know it too. */
+  get isRecordingOutdated(): boolean {
+    return this.#state.outdatedRecord === 'writing';
+  }
   get isPastNoReturn(): boolean {
     return this.#state.isPastNoReturn;
   }
@@ -169,6 +179,8 @@ function take(state: SourceState, input: SourceInput): void {
       return outgoingFailed(state, input.error);
     case 'cancel':
       return cancel(state);
+    case 'discardCopy':
+      return resumed(state, false);
     case 'proposed':
       if (input.token === 'prepare') return prepareApplied(state, input.outcome);
       return abortApplied(state, input.outcome);
@@ -223,6 +235,7 @@ function peerFailed(state: SourceState, error: DwcpError): void {
       return doubt(state, error);
     case 'committed':
     case 'unconfirmed':
+      state.hasPeerFailed = true;
       return unconfirmed(state, error.message);
     case 'switching':
     case 'postcopy':
@@ -244,6 +257,7 @@ function done(state: SourceState, operation: PlainOperation, outcome: Outcome<vo
 
 function stored(state: SourceState, token: string, outcome: Outcome<void>): void {
   if (token === 'fence') return fenceStored(state, outcome);
+  if (token === 'outdated') return outdatedStored(state, outcome);
   if (token === 'forgetFence') return fenceForgotten(state, outcome);
 }
 

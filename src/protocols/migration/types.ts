@@ -122,6 +122,8 @@ export interface FenceRecord {
   readonly reference: GuestReference;
   /** The guest is stopped by its run state alone, because its process must serve pages. */
   readonly postcopy: boolean;
+  /** The guest has run at the destination, so this copy must never run again. */
+  readonly isOutdated?: boolean;
 }
 
 /** `arrival/<migrationId>` at the destination: locates the guest until a guest record exists. */

@@ -18,7 +18,7 @@ export function refuseSecondCopy(vm: string, owner: string | null, cluster: Clus
   if (owner === null || hostOf(cluster, owner) !== undefined) return;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   throw new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellWord(vm)} --host-is-fenced`,
+    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellWord(vm)} --host-is-fenced --from ${owner}`,
   });
 }
 

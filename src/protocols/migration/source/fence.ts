@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import { recordKey } from '../types.ts';
+import { type FenceRecord, recordKey } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
@@ -21,19 +21,21 @@ export function guestFenced(state: SourceState, outcome: Outcome<void>): void {
   persistFence(state);
 }
 
-function persistFence(state: SourceState): void {
-  const { terms, to, reference } = state.options;
+export function fenceRecord({ options, isPostcopy: postcopy }: SourceState): FenceRecord {
+  const { terms, to, reference } = options;
   const { migrationId, guestName, epoch } = terms;
+  return { reference, migrationId, guestName, to, epoch, postcopy };
+}
+
+function persistFence(state: SourceState): void {
+  const { migrationId } = state.options.terms;
   state.enter('fencePersisting', 'noting durably that the source gave the guest up');
   state.busy = 'persistFence';
   state.emit({
     type: 'persist',
     token: 'fence',
     key: recordKey('fence', migrationId),
-    record: {
-      kind: 'fence',
-      value: { reference, migrationId, guestName, to, epoch, postcopy: state.isPostcopy },
-    },
+    record: { kind: 'fence', value: fenceRecord(state) },
   });
 }
 

@@ -13,6 +13,7 @@ import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
 import { isComparedAfterwards } from '../page-space.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
 import { abortCommand } from './log.ts';
+import { recordOutdated } from './outdated.ts';
 import { askWhetherWhole, isShort, runsThere, startPostcopy, wholeAfterAll } from './postcopy.ts';
 import { release } from './settlement.ts';
 import type { SourceState } from './state.ts';
@@ -59,7 +60,10 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   if (vm?.owner !== state.options.self) return lost(state, vm);
   if (isPrepared(state, vm)) return state.setTimer('ask', ASK_AGAIN_US);
   if (isShort(state)) return lost(state, vm);
-  if (vm.by.type === 'claimed' && vm.epoch >= state.options.terms.epoch) {
+  const { epoch } = state.options.terms;
+  if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
+    // Only a claim right behind the commit can be of a VM that has not run since this copy was frozen.
+    if (state.peerResumed || vm.epoch > epoch + 1) return outdated(state);
     return claimed(state, vm.by.operator);
   }
   aborted(state);
@@ -89,6 +93,11 @@ function committed(state: SourceState): void {
 
 /** `resumed` is no proof of ownership. Until the commit is applied here it is only remembered. */
 export function resumed(state: SourceState, isWhole: boolean): void {
+  takeResumed(state, isWhole);
+  if (isAwaited(state) || state.phase === 'verifying') recordOutdated(state);
+}
+
+function takeResumed(state: SourceState, isWhole: boolean): void {
   state.peerResumed = true;
   state.isWholeThere ||= isWhole;
   if (state.phase === 'postcopy') wholeAfterAll(state);
@@ -121,7 +130,7 @@ export function outcomeTimedOut(state: SourceState): void {
 /** An operator's claim is applied, and makes this host the owner. */
 export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
-  if (isShort(state)) return ask(state);
+  if (state.peerResumed) return ask(state);
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `claimed by ${operator}`, {
     hint: 'The guest runs at the source again.',
   });
@@ -168,6 +177,19 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   }
   state.cancelTimer('outcome');
   // The release does not wait for the post-copy operation.
+  if (state.busy === 'postcopy') state.busy = null;
+  release(state);
+}
+
+/** The VM was claimed for this host, but has run elsewhere since this copy was frozen. */
+function outdated(state: SourceState): void {
+  const what = `the frozen copy of "${state.options.terms.guestName}" is destroyed: the VM has run elsewhere since`;
+  state.note('lost', what);
+  state.isLost = true;
+  state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: 'This host owns the VM by a claim. Start the VM again from its disks.',
+  });
+  state.cancelTimer('outcome');
   if (state.busy === 'postcopy') state.busy = null;
   release(state);
 }

@@ -97,7 +97,11 @@ export class SourceState {
   /** The reason for our abort, reported if the abort wins. */
   cause: DwcpError | null = null;
   /** `resumed` has arrived, possibly before this host applied the commit. */
-  peerResumed = false;
+  peerResumed: boolean;
+  /** The destination reported after the commit that the guest does not run there. */
+  hasPeerFailed = false;
+  /** Whether the fence record says that the guest has run at the destination. */
+  outdatedRecord: 'none' | 'writing' | 'written';
   /** The deadline for `resumed`, after which the phase becomes `unconfirmed`. */
   confirmByUs = 0;
   /** The guest ended, or another host got it by other means than this migration. */
@@ -125,6 +129,8 @@ export class SourceState {
     this.options = options;
     this.linkIsUp = options.linkIsUp;
     this.isPostcopy = options.isPostcopy ?? false;
+    this.peerResumed = options.isOutdated ?? false;
+    this.outdatedRecord = this.peerResumed ? 'written' : 'none';
     const { terms, asked } = options;
     this.verify = terms.verify;
     this.ladder = new ConvergenceLadder({

@@ -100,6 +100,8 @@ export type SourceInput =
   /** The outgoing migration failed outside an operation. */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   | { readonly type: 'cancel' }
+  /** The commit is in the log, and an operator says that the guest may have run at the destination. */
+  | { readonly type: 'discardCopy' }
   /** An operator's claim is applied, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string };
 
@@ -157,6 +159,8 @@ export interface SourceMove {
   readonly isRestored?: boolean;
   /** The restored fence record belongs to a post-copy. */
   readonly isPostcopy?: boolean;
+  /** The restored fence record says that the guest has run at the destination. */
+  readonly isOutdated?: boolean;
   /** An outgoing record was found at start: the rounds of an earlier process continue. */
   readonly isResumed?: boolean;
 }

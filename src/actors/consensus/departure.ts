@@ -1,0 +1,88 @@
+/**
+ * Ends a host that was removed from the cluster, when `protocols/consensus/departure.ts` says so.
+ *
+ *   watching -> leaving (a last look) -> the host's VMs are killed -> the removal is stored -> halted
+ */
+import type { Storage } from '../../ports/storage.ts';
+import {
+  type Departure,
+  type DepartureFacts,
+  departure,
+} from '../../protocols/consensus/departure.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { AppliedLog } from './applied-log.ts';
+import { dismissed, keepDismissed } from './owner-records.ts';
+
+export interface DepartureOptions {
+  readonly host: string;
+  readonly log: AppliedLog;
+  readonly storage: Storage;
+  readonly facts: () => Omit<DepartureFacts, 'leaderlessUs'>;
+  readonly onHalt: (error: DwcpError) => void;
+}
+
+export interface DepartureMessage {
+  readonly type: 'look';
+}
+
+const LOOK_EVERY_US = 100_000;
+/** Time for the answer to `host leave` to reach its operator. */
+const LINGER_US = 1_000_000;
+
+export function departureActor(
+  options: DepartureOptions,
+): SpawnOptions<Departing, DepartureMessage> {
+  return {
+    name: 'departure',
+    mailboxLimit: 1,
+    initialState: () => new Departing(options),
+    behavior: (departing, _, context) => {
+      departing.look(context);
+      return departing;
+    },
+  };
+}
+
+class Departing {
+  readonly #options: DepartureOptions;
+  #leaderlessSinceUs: number | null = null;
+  #leavingSinceUs: number | null = null;
+  #isOver = false;
+
+  constructor(options: DepartureOptions) {
+    this.#options = options;
+  }
+
+  look(context: ActorContext<DepartureMessage>): void {
+    if (this.#isOver) return;
+    const { log } = this.#options;
+    const nowUs = context.nowUs();
+    const facts = this.#options.facts();
+    const isAdrift = facts.isDismissed && log.group().leader === null;
+    this.#leaderlessSinceUs = isAdrift ? (this.#leaderlessSinceUs ?? nowUs) : null;
+    const leaderlessUs = nowUs - (this.#leaderlessSinceUs ?? nowUs);
+    const step = departure({ ...facts, leaderlessUs });
+    log.isLeaving = step !== 'stay';
+    this.#leavingSinceUs = log.isLeaving ? (this.#leavingSinceUs ?? nowUs) : null;
+    if (this.#leavingSinceUs !== null && nowUs - this.#leavingSinceUs >= LINGER_US) {
+      this.#isOver = true;
+      return context.effect(() => log.beforeLeaving(() => this.#halt(step)));
+    }
+    if (!facts.isDismissed && !log.isLeaving) return;
+    context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });
+  }
+
+  #halt(step: Departure): void {
+    const { host, storage, onHalt } = this.#options;
+    if (step === 'giveUp') return onHalt(unconfirmed(host));
+    keepDismissed(storage, () => onHalt(dismissed(host)));
+  }
+}
+
+function unconfirmed(host: string): DwcpError {
+  const what = `${dismissed(host).message}, and no voter has confirmed that its vote is no longer needed`;
+  return new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: 'If "dwcp status" on the other voters shows a leader, nothing is left to do. Otherwise start this agent again, with the same data directory.',
+  });
+}

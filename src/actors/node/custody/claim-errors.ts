@@ -1,0 +1,39 @@
+/** Why a claim is refused, and what the operator can do. */
+import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
+import type { VmOwnership } from '../../../protocols/ownership/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellWord } from '../../../util/input/name.ts';
+import { nothingToClaim } from '../../migration/shell.ts';
+
+export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
+  const named = `dwcp vm claim ${shellWord(vm)} --from ${owner} --host-is-fenced`;
+  const ifOff = `The VM may run there. Only if "${owner}" is off too: ${named}`;
+  const refused = (what: string, hint: string): DwcpError =>
+    new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
+  switch (refusal.type) {
+    case 'ownVm':
+      return nothingToClaim(vm);
+    case 'otherOwner':
+      return refused(`"${vm}" is owned by "${owner}", not by the host that the claim names`, ifOff);
+    case 'ambiguous':
+      return refused(`"${vm}" was claimed from "${refusal.absent}" already, by "${owner}"`, ifOff);
+    case 'ownerAnswers':
+      return refused(
+        `"${vm}" is owned by "${owner}", whose agent answers`,
+        'Migrate or stop the VM instead. If that host has only just died, claim again once "dwcp status" shows it disconnected.',
+      );
+  }
+}
+
+export function unknownVm(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the log of the group knows no "${vm}"`, {
+    hint: 'Nobody owns it, so nothing is to be claimed: start it.',
+  });
+}
+
+export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
+  const what = `a process of "${vm}" from before "${owner}" got the VM is still on this host`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'The agent ends it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
+  });
+}

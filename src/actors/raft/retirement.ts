@@ -1,0 +1,69 @@
+/**
+ * Tells a removed voter when it may stop. The leader sends it nothing after the configuration that drops it, so it cannot
+ * see that configuration committed by itself. See `protocols/consensus/departure.ts`.
+ */
+import type { dwcp } from '#wire';
+import { isVoter } from '../../protocols/raft/configuration/configuration.ts';
+import type { RaftStatus } from '../../protocols/raft/types.ts';
+import type { ReplicaStatus } from '../consensus/messages.ts';
+import type { ReplicaOptions } from './options.ts';
+import { replicaPath } from './wire.ts';
+
+export class ReplicaRetirement {
+  readonly #options: ReplicaOptions;
+  readonly #status: () => RaftStatus;
+  /** The voters of the last committed configuration that was seen here. */
+  #voters: ReadonlySet<number>;
+  #isReleased = false;
+  #isReconfiguring = false;
+
+  constructor(options: ReplicaOptions, status: () => RaftStatus) {
+    this.#options = options;
+    this.#status = status;
+    this.#voters = options.log.restored.snapshot.configuration.voters;
+  }
+
+  /** This replica's part of its status. */
+  standing(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
+    const isReconfiguring = raft.configurationIndex > raft.commitIndex;
+    this.#isReconfiguring = isReconfiguring;
+    const vote = this.#isReleased ? 'released' : isOut(raft, raft.id) ? 'none' : 'needed';
+    return { vote, isReconfiguring };
+  }
+
+  /** Call after entries were applied. True when a configuration was committed, which changes the status. */
+  applied(): boolean {
+    if (!this.#isReconfiguring) return false;
+    const raft = this.#status();
+    if (raft.configurationIndex > raft.commitIndex) return false;
+    const { voters, votersOutgoing } = raft.configuration;
+    for (const id of this.#voters) this.release(id);
+    this.#voters = new Set([...voters, ...votersOutgoing]);
+    return true;
+  }
+
+  /** Tells `id` that it may stop, if it may. Also for each of its messages: it may have been away. */
+  release(id: number): void {
+    const { seating, group, send, self } = this.#options;
+    const host = seating?.hosts.hostOf(id) ?? null;
+    if (host === null || host === self || seating?.hosts.wasDismissed(host) !== true) return;
+    if (!isOut(this.#status(), id)) return;
+    const path = replicaPath(group);
+    send(host, { from: path, to: path, raftHosts: { group, released: id } });
+  }
+
+  /** True when this replica was released just now. The word counts only from the leader, or while there is none. */
+  told(from: number, { released }: dwcp.IRaftHosts): boolean {
+    if (!released || this.#isReleased) return false;
+    const { id, leader } = this.#status();
+    this.#isReleased = released === id && (leader ?? from) === from;
+    return this.#isReleased;
+  }
+}
+
+function isOut(
+  { configuration, configurationIndex, commitIndex }: RaftStatus,
+  id: number,
+): boolean {
+  return configurationIndex <= commitIndex && !isVoter(configuration, id);
+}

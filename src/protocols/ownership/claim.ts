@@ -1,0 +1,39 @@
+/**
+ * Whether a host may propose an operator's claim. The operator vouches for one dead host, but the command may come late,
+ * when the VM has been restarted on another. The claim is conditional on the epoch that is judged here, so a judgement on
+ * an old entry has no effect.
+ */
+import type { VmOwnership } from './types.ts';
+
+/** What the source of a migration knows about its frozen copy. */
+export type FrozenCopy =
+  /** The VM has run at the destination since. The copy is older than the VM's disks, and must never run again. */
+  | 'outdated'
+  /** The destination reported that the VM does not run there. */
+  | 'last'
+  | 'unknown';
+
+export interface ClaimFacts {
+  readonly self: string;
+  readonly entry: VmOwnership;
+  /** The host that the operator knows to be off; null when the claim names none. */
+  readonly from: string | null;
+  readonly answers: (host: string) => boolean;
+  /** The claimant's copy from the migration that gave the VM to its owner; null without one. */
+  readonly copy: FrozenCopy | null;
+}
+
+export type ClaimRefusal =
+  | { readonly type: 'ownVm' | 'otherOwner' | 'ownerAnswers' }
+  /** Two hosts are absent, and the operator may mean `absent`, from which the VM was claimed already. */
+  | { readonly type: 'ambiguous'; readonly absent: string };
+
+export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
+  const { self, entry, from, answers, copy } = facts;
+  const { owner, by } = entry;
+  if (owner === self) return { type: 'ownVm' };
+  if (from !== null && from !== owner) return { type: 'otherOwner' };
+  if (answers(owner) && copy !== 'last') return { type: 'ownerAnswers' };
+  if (from !== null || by.type !== 'claimed' || by.from === self || answers(by.from)) return null;
+  return { type: 'ambiguous', absent: by.from };
+}
