@@ -50,6 +50,8 @@ export interface NodeParts {
   readonly rdmaAbsent: () => string | null;
   /** Why guests that this process started end with its control group, or null. */
   readonly sharedGroup: () => string | null;
+  /** Hands out the node's actors, for the demo's dishonest agent, which has to get past its own checks. */
+  readonly onSpawned?: (node: SpawnedNode) => void;
 }
 
 export interface NodeRaftLog {
@@ -121,6 +123,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       spawnNode(host, { ...options, log, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
+    parts.onSpawned?.(node);
     const forecasts = new LinkForecasts(node.view, linkSamples(join(options.dataDir, 'links')));
     host.spawn(forecastActor(forecasts));
     const given = { ...parts, credentials, forecasts };

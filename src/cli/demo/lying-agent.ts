@@ -5,7 +5,7 @@ import { votersOf } from '../../actors/consensus/voters.ts';
 import { realParts } from '../../actors/node/real-parts.ts';
 import { startNodeFrom } from '../../actors/node/start.ts';
 import { pbftParts } from '../../actors/pbft/open.ts';
-import type { DwcpNode } from '../../api.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { promised } from '../../util/promised.ts';
@@ -16,6 +16,7 @@ import { equivocator } from './equivocator.ts';
 /** The host that gets the false votes. */
 const DECEIVED = 'b';
 const CLAIM_EVERY_MS = 300;
+const PATIENCE_MS = 5_000;
 
 async function lyingLibrary(): Promise<Library> {
   const library = await loadLibrary();
@@ -23,8 +24,9 @@ async function lyingLibrary(): Promise<Library> {
     ...library,
     startNode: async (options) => {
       const disk = new NodeDisk(options.dataDir);
-      const node = await startNodeFrom(options, {
+      return await startNodeFrom(options, {
         ...realParts(options),
+        onSpawned: ({ ownership }) => claimAll(options.id, ownership),
         makePbft: () => ({
           open: (storage, identity) => {
             const members = votersOf(options);
@@ -35,17 +37,20 @@ async function lyingLibrary(): Promise<Library> {
           close: () => promised<void>((done) => disk.close(done)),
         }),
       });
-      claimAll(node);
-      return node;
     },
   };
 }
 
-/** Keeps claiming every other host's VM, as if that host were dead. */
-function claimAll(node: DwcpNode): void {
+/** Keeps claiming every other host's VM, as if that host were dead. An honest agent would refuse to propose that. */
+function claimAll(host: string, ownership: Ownership): void {
   const timer = setInterval(() => {
-    for (const { vm, owner } of node.owners()) {
-      if (owner !== node.id) node.claim(vm, 'liar').catch(() => {});
+    for (const { vm, owner, epoch } of ownership.list()) {
+      if (owner === host) continue;
+      ownership.propose(
+        { type: 'claim', vm, epoch, host, operator: 'liar' },
+        PATIENCE_MS,
+        () => {},
+      );
     }
   }, CLAIM_EVERY_MS);
   timer.unref();
