@@ -222,6 +222,8 @@ export interface PreflightOptions {
   readonly disks?: readonly DiskDescription[];
   /** The description's `launch`. */
   readonly launchJson?: string;
+  /** Post-copy may be used, so memory goes in the hypervisor's own stream. Default false. */
+  readonly allowPostcopy?: boolean;
 }
 
 export interface OutgoingOptions extends TransferName {

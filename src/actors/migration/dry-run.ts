@@ -79,6 +79,9 @@ export class DryRuns {
     if (reply.value?.type !== 'prepareReply') return;
     const { outcome } = reply.value;
     if (!outcome.ok) return this.#end(run, outcome, context);
+    // The check went over the control channel, which may be up while a firewall blocks the memory streams.
+    const trouble = this.#host.view.problems.get(peer);
+    if (trouble !== undefined) return this.#end(run, failed(trouble), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
     this.#end(run, succeeded(this.#found(run, run.examined, wouldWait)), context);
   }
@@ -108,7 +111,22 @@ export class DryRuns {
     if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRuns(this.#host.id);
     const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#host.ownership.group();
-    return refusal ?? (leader === null && problem !== null ? noMajority(guestName, problem) : null);
+    if (refusal !== null) return refusal;
+    if (leader === null && problem !== null) return noMajority(guestName, problem);
+    return this.#refusalByLog(guestName);
+  }
+
+  /** What the log would answer to the migration's `prepare`, as far as this host has applied it. */
+  #refusalByLog(guestName: string): DwcpError | null {
+    const { id, ownership } = this.#host;
+    const { owner = id, migration = null } = ownership.get(guestName) ?? {};
+    const hint = 'See what the log says with: dwcp status';
+    if (owner !== id) {
+      return new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" owns "${guestName}"`, { hint });
+    }
+    if (migration === null) return null;
+    const what = `"${guestName}" is in migration ${migration.migrationId}`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
 
   #found(run: DryRun, { terms, dirtyBytesPerSec }: Examined, wouldWait: boolean): MoveCheck {

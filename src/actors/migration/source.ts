@@ -98,9 +98,9 @@ export class SourceSession {
   }
 
   #preflight(guest: Guest, context: Context): void {
-    const { verify, disks = [], launchJson } = this.#options.terms;
+    const { verify, disks = [], launchJson, allowPostcopy } = this.#options.terms;
     const done = context.completion<void>((outcome) => ({ type: 'checked', outcome }));
-    context.effect(() => guest.preflight({ verify, disks, launchJson }, done));
+    context.effect(() => guest.preflight({ verify, disks, launchJson, allowPostcopy }, done));
   }
 
   #checked(outcome: Outcome<void>, context: Context): void {

@@ -124,6 +124,17 @@ test('firmware of another size is refused', async () => {
   await isRefused({ to: 'c' }, 'ERR_DWCP_INCOMPATIBLE', /pc\.bios .* bytes at the source/);
 });
 
+test('RAM that the stream cannot compare is refused where the options need the stream', async () => {
+  await start('a', [
+    ...['-m', '64M,slots=1,maxmem=1G', '-object', 'memory-backend-memfd,id=more,size=64M,share=on'],
+    ...['-device', 'pc-dimm,memdev=more'],
+  ]);
+  assert.equal((await client('a').checkMove(vm, { to: 'c' })).memory, 'direct');
+  for (const needsStream of [{ allowPostcopy: true }, { throttlePercentMax: 50 }]) {
+    await isRefused({ to: 'c', ...needsStream }, 'ERR_DWCP_UNSUPPORTED', /cannot be compared/);
+  }
+});
+
 test('a check with disks starts the destination QEMU too, and makes no image', async () => {
   const [raw, rom] = [join(folder, 'disk.raw'), join(folder, 'rom.bin')];
   for (const file of [raw, rom]) writeFileSync(file, 'x');

@@ -16,14 +16,14 @@ const BLOCKER_LENGTH_MAX = 1_000;
 
 /** Runs for a migration and for `--check` alike. Every refusal that the source can foresee belongs here. */
 export async function checkSource(guest: QemuGuest, options: PreflightOptions): Promise<void> {
-  const { verify, disks = [], launchJson = '{}' } = options;
+  const { verify, disks = [], launchJson = '{}', allowPostcopy = false } = options;
   const { runDirectory } = guest;
   const { name, pid } = guest.reference;
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
   const qmp = await guest.qmp();
   checkMigratable(name, await queryMigration(qmp));
   checkReachesAgent(name, pid, runDirectory);
-  const isDirect = (launch['memory'] ?? guest.memory?.road) === 'direct';
+  const isDirect = !allowPostcopy && (launch['memory'] ?? guest.memory?.road) === 'direct';
   if (verify !== 'off' && !isDirect) openRamDigests(pid, guest.description.memoryBytes).close();
   const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
