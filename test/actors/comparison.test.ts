@@ -1,0 +1,61 @@
+/** What a receipt and a plan say about the comparison. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';
+import { OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
+import { receiptFromWire } from '../../src/agent/admin-wire.ts';
+import { runAndFollow } from '../../src/cli/follow-plan.ts';
+import { PlanRun } from '../../src/protocols/placement/plan-run.ts';
+import { RECEIPT } from '../agent/samples.ts';
+import { cluster, host, planned, vm } from '../protocols/placement/scene.ts';
+
+const EQUAL = {
+  comparedPages: 8,
+  differentPages: 0,
+  complete: true,
+  isKeyed: true,
+  cutShortBy: null,
+  disks: [],
+};
+const compare = (found: object) =>
+  comparisonOf({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
+
+test('a comparison that was cut short is neither verified nor different, and says why', () => {
+  const result = compare({ complete: false, cutShortBy: 'the link broke' });
+  assert.equal(result.verified, null);
+  assert.match(result.unverifiedReason ?? '', /cut short after 8 pages: the link broke/);
+  assert.equal(differenceIn({ ...RECEIPT, ...result }), null);
+});
+
+test('a difference counts also when the comparison was cut short', () => {
+  const result = compare({ complete: false, differentPages: 1 });
+  assert.deepEqual([result.verified, result.unverifiedReason], [false, null]);
+  assert.equal(differenceIn({ ...RECEIPT, ...result })?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
+});
+
+test('the receipt names the comparison that was used', () => {
+  const used = [{}, { isKeyed: false }, { comparedPages: 0, complete: false }];
+  assert.deepEqual(
+    used.map((found) => compare(found).comparison),
+    ['keyed', 'crc32c', null],
+  );
+});
+
+test('the receipt of an older agent is read as a comparison by CRC, and as unknown when cut short', () => {
+  const { verified, comparison } = receiptFromWire({ verified: false, comparedPages: 8 });
+  assert.deepEqual([verified, comparison], [null, 'crc32c']);
+});
+
+test('a plan fails when one of its VMs arrived different', async () => {
+  const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
+  const run = PlanRun.begin(planned(before, { type: 'evacuate', subject: 'a' }), 'ann');
+  const [move] = run.step({ type: 'beat', nowUs: 0, cluster: before });
+  const outcome = { ok: true, value: { ...RECEIPT, differentPages: 1 } };
+  const report = new OrderedMoves({} as never).ended({ move, outcome } as never);
+  run.step({ type: 'report', vm: 'v1', report });
+  assert.equal(run.plan.moves[0]?.state, 'moved');
+  await assert.rejects(runAndFollow({ runPlan: async () => run.plan } as never, {}, 'id'), {
+    code: 'ERR_DWCP_ARRIVED_DIFFERENT',
+    message: 'arrived different: v1 on b',
+  });
+});

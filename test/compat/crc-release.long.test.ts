@@ -1,0 +1,58 @@
+/** Release 35eca741 digests pages by CRC. Its VMs migrate to this checkout and back, on each data path. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { MigrationReceipt } from '../../src/api.ts';
+import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { countsOn, NOISY, qemu } from '../integration/qemu/hosts.ts';
+import { Group, HOSTS, type Host } from './group.ts';
+import { releaseProgram } from './release.ts';
+
+const OLD = 'host-a';
+const NEW = 'host-b';
+
+for (const memory of ['direct', 'stream']) {
+  test(`a VM migrates from 35eca741 and back (${memory}), and the receipt names the CRC`, async (context) => {
+    const program = releaseProgram('35eca741');
+    if (typeof program !== 'string') return context.skip(program.whyNot);
+    // In this mode the link encodes, so pages go as deltas and copies, and are staged where the destination offers it.
+    const group = await Group.onSaved('group.tar.gz', { qemu, link: { mode: 'internet' } });
+    const watch = new TickWatch(HOSTS.map((host) => join(group.folder, 'data', host)));
+    context.after(() => {
+      watch.close();
+      return group.close();
+    });
+    await Promise.all(HOSTS.map((host) => group.start(host, host === NEW ? undefined : program)));
+    await group.gathered();
+    // A disk that goes along keeps the memory in QEMU's stream.
+    const image = join(group.folder, 'disk.raw');
+    writeFileSync(image, randomBytes(2 ** 18));
+    const drive =
+      memory === 'stream' ? ['-drive', `id=vda,if=virtio,format=raw,file=${image}`] : [];
+    await group.startGuest(OLD, 'qemu', 'counter', { args: [...NOISY, ...drive] });
+    await watch.ready();
+
+    const migrate = async (from: Host, to: Host): Promise<void> => {
+      const options = ['--max-downtime', '5000', '--disks', 'copy', '--verify', 'after'];
+      const { status, stderr, documents } = await group.ask(
+        from,
+        'migrate',
+        'counter',
+        '--to',
+        to,
+        ...options,
+      );
+      assert.equal(status, 0, stderr);
+      const { receipt } = documents.at(-1) as { readonly receipt: MigrationReceipt };
+      assert.deepEqual(
+        [receipt.memory, receipt.verified, receipt.comparison],
+        [memory, true, 'crc32c'],
+      );
+      await countsOn(watch, 10);
+    };
+    await migrate(OLD, NEW);
+    await migrate(NEW, OLD);
+  });
+}

@@ -1,0 +1,83 @@
+/** A receiver without a digest key, fed by hand as a source of an older release would feed it. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { createRegion, pageDeltas, pageKernels } from '../../src/native.ts';
+import { pairUp, until } from '../transports/bulk-pair.ts';
+import { changed, PAGE_BYTES } from '../util/same-crc.ts';
+import { FRAME_TYPE, frame } from './frames.ts';
+import { RawPeer } from './raw-peer.ts';
+
+const NAME = { transferId: 1, epoch: 1 };
+/** `EntryKind` of `native/engine/frame.h`. */
+const KIND = { whole: 0, known: 1, delta: 2, copy: 3 } as const;
+const FIRST = Buffer.alloc(PAGE_BYTES, 'first');
+const SECOND = changed(FIRST, { offset: 8, bytes: Uint8Array.of(1) });
+const THIRD = changed(SECOND, { offset: 800, bytes: Uint8Array.of(1) });
+const SAME_CRC = Buffer.from(BigUint64Array.of(pageKernels.crcOfPage(FIRST, false)).buffer);
+const UNKNOWN_CONTENT = Buffer.alloc(32);
+
+function deltaRecord(base: Buffer, result: Buffer): Buffer {
+  const runs = pageDeltas.encodeDelta(base, result) ?? assert.fail('no delta');
+  return Buffer.concat([SAME_CRC, SAME_CRC, Buffer.of(runs.length, 0), runs]);
+}
+
+async function openReceiver(t: TestContext) {
+  const pair = await pairUp({ streams: 1 });
+  const region = createRegion({ name: 'to', sizeBytes: 2 * PAGE_BYTES });
+  const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
+  const peer = new RawPeer(pair.port);
+  t.after(() => {
+    for (const each of [peer, receiver, pair, region]) each.close();
+  });
+  await peer.join();
+  peer.drain();
+  const handled = (): number => {
+    const { landedPages, stalePages, refusedPages } = receiver.counters();
+    return landedPages + stalePages + refusedPages;
+  };
+  const send = async (seq: number, page: number, kind: number, record: Buffer) => {
+    const before = handled();
+    const map = Buffer.from(Uint32Array.of(page, 1 | (kind << 28)).buffer);
+    const fields = {
+      type: FRAME_TYPE.chunkPages,
+      ...NAME,
+      seq,
+      mapEntries: 1,
+      rawBytes: record.length,
+    };
+    peer.send(frame(fields, Buffer.concat([map, record])));
+    await until(() => handled() > before);
+  };
+  const firstPage = () => readFileSync(`/proc/self/fd/${region.fd}`).subarray(0, PAGE_BYTES);
+  return { receiver, send, firstPage };
+}
+
+test('a delta lands on an acknowledged base, and never on a page whose base was refused', async (t) => {
+  const { receiver, send, firstPage } = await openReceiver(t);
+  await send(1, 0, KIND.whole, THIRD);
+  await send(2, 0, KIND.delta, deltaRecord(THIRD, FIRST));
+  assert.ok(firstPage().equals(FIRST));
+  await send(3, 0, KIND.known, UNKNOWN_CONTENT);
+  await send(4, 0, KIND.delta, deltaRecord(SECOND, THIRD));
+  assert.ok(firstPage().equals(FIRST));
+  assert.equal(receiver.counters().refusedPages, 2);
+});
+
+test('a copy of another page is refused, since an equal CRC proves nothing', async (t) => {
+  const { receiver, send } = await openReceiver(t);
+  await send(1, 0, KIND.whole, FIRST);
+  await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), SAME_CRC]));
+  assert.equal(receiver.counters().refusedPages, 1);
+});
+
+test('a transfer has landed only without a gap, and once a refused page has come in a newer chunk', async (t) => {
+  const { receiver, send } = await openReceiver(t);
+  await send(2, 0, KIND.known, UNKNOWN_CONTENT);
+  await send(1, 0, KIND.whole, FIRST);
+  assert.equal(receiver.hasLanded?.(2), false);
+  await send(4, 0, KIND.whole, SECOND);
+  assert.deepEqual([receiver.hasLanded?.(2), receiver.hasLanded?.(4)], [true, false]);
+  await send(3, 1, KIND.whole, FIRST);
+  assert.equal(receiver.hasLanded?.(4), true);
+});
