@@ -294,14 +294,21 @@ describe('a claim', () => {
 });
 
 describe('voters that are removed', () => {
-  function leave(site: Site, names: readonly string[]): readonly string[] {
+  /** The disk of `slow` stalls once all removals are decided, so the change of the configuration takes seconds. */
+  function leave(group: Group, names: readonly string[], slow: string): readonly string[] {
     const answers: string[] = [];
     for (const host of names) {
-      site.agents.dismissed.add(host);
+      group.agents.dismissed.add(host);
       const done = (outcome: Outcome<unknown>): void => void answers.push(refusal(outcome));
-      site.node(host).changes.tell({ type: 'change', change: { type: 'remove', host }, done });
+      group.node(host).changes.tell({ type: 'change', change: { type: 'remove', host }, done });
     }
-    site.until(() => names.every((name) => site.agents.halted.has(name)), 'they end', 10);
+    const { world } = group;
+    const isDecided = (name: string): boolean => group.node(name).members().length === 1;
+    world.run(world.nowUs + 5_000_000, () => world.hosts.some(({ name }) => isDecided(name)));
+    group.host(slow).disk.stall(1);
+    world.run(world.nowUs + 4_000_000);
+    group.host(slow).disk.stall(-1);
+    group.until(() => names.every((name) => group.agents.halted.has(name)), 'they end', 10);
     return answers;
   }
 
@@ -309,21 +316,20 @@ describe('voters that are removed', () => {
     for (const stays of THREE) {
       const site = new Site();
       const others = THREE.filter((name) => name !== stays);
-      assert.deepEqual(leave(site, others), ['done', 'done']);
+      assert.deepEqual(leave(site, others, stays), ['done', 'done']);
       assert.equal(site.start(stays), 'done');
     }
   });
 
   it('keep their links until then, also when they had joined by an address', () => {
-    const site = new Group(['a', 'x'], ['a'], ['x']);
-    site.until(() => site.runs('a') && site.runs('x'), 'both run');
-    assert.ok(site.join('x', 'a').ok);
-    assert.ok(site.change('a', { type: 'add', host: 'x' }).ok);
-    site.agents.dismissed.add('x');
-    assert.ok(site.change('a', { type: 'remove', host: 'x' }).ok);
-    site.until(() => site.agents.halted.has('x'), 'x ends', 10);
-    site.adopts('a', VM);
-    assert.deepEqual(site.node('a').peers.list(), []);
+    const group = new Group(['a', 'x'], ['a'], ['x']);
+    group.until(() => group.runs('a') && group.runs('x'), 'both run');
+    assert.ok(group.join('x', 'a').ok);
+    assert.ok(group.change('a', { type: 'add', host: 'x' }).ok);
+    group.world.run(group.world.nowUs + 2_000_000);
+    assert.deepEqual(leave(group, ['x'], 'x'), ['done']);
+    group.adopts('a', VM);
+    assert.deepEqual(group.node('a').peers.list(), []);
   });
 
   it('are not taken for fenced under PBFT while they answer', () => {
