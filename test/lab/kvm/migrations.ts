@@ -1,5 +1,5 @@
 /**
- * Runs inside the KVM lab, for linux.test.ts: boots Linux under KVM, migrates it, and prints one JSON line for each
+ * Runs inside the KVM lab, for linux.long.test.ts: boots Linux under KVM, migrates it, and prints one JSON line for each
  * migration. The guest has two vCPUs, reads a throttled disk past both page caches, and answers datagrams over vhost-net.
  */
 import { execFileSync } from 'node:child_process';
