@@ -1,4 +1,4 @@
-// Assembles a firmware guest: `node scripts/guests/counter.mjs OUTPUT [writer|rewriter] [SYMBOL=VALUE...]`.
+// Assembles a firmware guest: `node scripts/guests/counter.mjs OUTPUT [writer|rewriter|scribbler] [SYMBOL=VALUE...]`.
 // The writer has a disk. The rewriter checks its memory, and its first comment names its symbols.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -199,9 +199,8 @@ test('the capabilities that an earlier release left on are turned off after an u
 
 test('snapshots work after the direct path and after post-copy', async () => {
   // This guest writes faster than the link below carries.
-  const bios = join(folder, 'rewriter.bin');
-  const symbols = ['PAGES=256', 'PAGES_PER_TICK=256', 'KVMCLOCK=0'];
-  execFileSync('node', ['scripts/guests/counter.mjs', bios, 'rewriter', ...symbols]);
+  const bios = join(folder, 'scribbler.bin');
+  execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
   await start([...GUEST, '-bios', bios, ...(await withDisk('shared.qcow2'))]);
   const settings = await settingsOn('a');
   const diskChoices = { vda: 'shared' };
