@@ -126,6 +126,11 @@ class Link {
       case 'send':
         if (this.#session?.isUp === true) this.#send(this.#session, message.envelope, context);
         return;
+      case 'probe':
+        if (this.#session?.isUp !== true) return;
+        this.#session.probes.push(message.onHeard);
+        if (!this.#session.ping(context.nowUs())) this.#fail(deaf(this.#peer), context);
+        return;
       case 'setMaxBandwidth':
         this.#maxBandwidth = message.bytesPerSec;
         this.#modes.limitBytesPerSec = message.bytesPerSec;
@@ -368,6 +373,7 @@ class Link {
       return this.#fail(event.error ?? lost(this.#peer, 'it closed the channel'), context);
     }
     session.heardUs = context.nowUs();
+    for (const onHeard of session.probes.splice(0)) context.effect(onHeard);
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
     const message = `${this.#peer} sent a frame that is no envelope`;

@@ -34,6 +34,8 @@ export type LinkReport =
 export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | { readonly type: 'setMaxBandwidth'; readonly bytesPerSec: number }
+  /** Pings the peer. `onHeard` runs at its next frame, and never when the link goes down first. */
+  | { readonly type: 'probe'; readonly onHeard: () => void }
   /** A transfer of so many bytes begins. */
   | { readonly type: 'willSend'; readonly bytes: number }
   | { readonly type: 'setMode'; readonly policy: LinkMode | 'auto' }

@@ -28,6 +28,8 @@ export class LinkSession {
   /** Envelopes that came before our own side was up. */
   early: dwcp.IEnvelope[] = [];
   heardUs: number;
+  /** Called once, at the peer's next frame. */
+  readonly probes: (() => void)[] = [];
   rttUs: number | null = null;
   #freshUs: number | null = null;
   #pingedUs = 0;
