@@ -144,6 +144,8 @@ export interface Confirmed {
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 
+export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
+
 export interface ClaimAnswered {
   readonly type: 'claimAnswered';
   readonly guestName: string;
@@ -165,6 +167,9 @@ export type LogReport =
   /** A command that must still reach the log after its session has ended. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
+  | { readonly type: 'reviewClaims' }
+  /** The owner of a VM answered after `claim` had arrived. */
+  | { readonly type: 'ownerHeard'; readonly claim: ClaimCommand }
   /** This host was removed from the cluster, and is about to end. */
   | { readonly type: 'removed'; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };

@@ -153,6 +153,10 @@ export class NodeState {
         return this.#operations.cancel(message.migrationId, message.done, context);
       case 'claim':
         return this.#operations.claim(message, context);
+      case 'reviewClaims':
+        return this.#operations.reviewClaims(context);
+      case 'ownerHeard':
+        return this.#operations.ownerHeard(message.claim, context);
       case 'claimAnswered':
         return this.#operations.claimAnswered(message, context);
       case 'linkMode':

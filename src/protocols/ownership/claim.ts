@@ -25,6 +25,8 @@ export interface ClaimFacts {
 
 export type ClaimRefusal =
   | { readonly type: 'ownVm' | 'otherOwner' | 'ownerAnswers' }
+  /** The VM got a new owner while the claim waited for the old one to answer. */
+  | { readonly type: 'overtaken' }
   /** Two hosts are absent, and the operator may mean `absent`, from which the VM was claimed already. */
   | { readonly type: 'ambiguous'; readonly absent: string };
 

@@ -241,10 +241,27 @@ describe('a claim', () => {
 
   it('is refused while the owner answers, whichever host it names', () => {
     const site = restartedOnB();
+    const beganUs = site.world.nowUs;
     for (const from of [undefined, 'a', 'b']) {
       assert.equal(refusal(site.claim('c', { from })), 'ERR_DWCP_NOT_OWNER');
     }
+    assert.ok(site.world.nowUs - beganUs < 1_000_000, "the owner's answer ends the wait");
     assert.equal(site.copies(), 'b');
+  });
+
+  it('right after the owner fell silent waits for the link to fail, and only one of two succeeds', () => {
+    const site = new Site();
+    site.start('a');
+    site.waits(1);
+    site.host('a').pause();
+    const answers: string[] = [];
+    const done = (outcome: Outcome<ClaimReceipt>): void => void answers.push(refusal(outcome));
+    for (const name of ['b', 'c']) {
+      assert.ok(site.node(name).view.links.has('a'));
+      site.node(name).actor.tell({ type: 'claim', guestName: VM, operator: 'ada', done });
+    }
+    site.until(() => answers.length === 2, 'both are answered');
+    assert.deepEqual(answers.sort(), ['ERR_DWCP_NOT_OWNER', 'done']);
   });
 
   it('has to name the owner while the host of an earlier claim is absent too', () => {

@@ -15,12 +15,14 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
       return nothingToClaim(vm);
     case 'otherOwner':
       return refused(`"${vm}" is owned by "${owner}", not by the host that the claim names`, ifOff);
+    case 'overtaken':
+      return refused(`"${vm}" went to "${owner}" while the claim waited`, ifOff);
     case 'ambiguous':
       return refused(`"${vm}" was claimed from "${refusal.absent}" already, by "${owner}"`, ifOff);
     case 'ownerAnswers':
       return refused(
         `"${vm}" is owned by "${owner}", whose agent answers`,
-        'Migrate or stop the VM instead. If that host has only just died, claim again once "dwcp status" shows it disconnected.',
+        'Migrate or stop the VM instead.',
       );
   }
 }
