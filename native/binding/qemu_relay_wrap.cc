@@ -140,6 +140,7 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
 QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
   const auto staging = RegionWrap::From(info[1]).region();
   const PageDigester digester = DigesterOf(info[4]);
+  const auto ram_pages = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
   const std::string listen_path = info[2].As<Napi::String>();
   const std::string qemu_path = info[3].As<Napi::String>();
   notify_ =
@@ -149,7 +150,7 @@ QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   closed_ = true;
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     target_ = std::make_shared<qemu::Target>(NotifyThrough<qemu::Target>(notify_, slot), staging,
-                                             listen_path, qemu_path, digester);
+                                             listen_path, qemu_path, digester, ram_pages);
     return info.Env().Undefined();
   });
   closed_ = false;

@@ -30,7 +30,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   bool closed_ = false;
 };
 
-// (onEvents, staging, listenPath, qemuPath, digestKey)
+// (onEvents, staging, listenPath, qemuPath, digestKey, ramPages)
 class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);

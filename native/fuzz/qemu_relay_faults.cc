@@ -134,7 +134,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
   std::vector<uint8_t> on_its_way;
   {
     Source source([] {}, shadow, out_path, control_path, 64 * dwcp::kPageBytes);
-    Target target([] {}, staging, carried_path, in_path, dwcp::PageDigester::Random());
+    Target target([] {}, staging, carried_path, in_path, dwcp::PageDigester::Random(), kPages);
     End control, waiting, writing{dwcp::ConnectLocal(out_path)};
     End carried{dwcp::ConnectLocal(carried_path)};
     for (int step = 0; step < kSteps; step++) {

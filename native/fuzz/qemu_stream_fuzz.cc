@@ -63,7 +63,7 @@ void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes) {
   constexpr uint64_t kPages = 1 << 16;
   static const dwcp::PageDigester kDigester = dwcp::PageDigester::Random();
   dwcp::qemu::FedPages fed(kDigester, kPages);
-  dwcp::qemu::StreamTap tap(&fed);
+  dwcp::qemu::StreamTap tap(&fed, 1);
   for (size_t at = 0; at < bytes; at += piece_bytes) {
     tap.Feed(data + at, std::min(piece_bytes, bytes - at));
   }

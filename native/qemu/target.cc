@@ -23,14 +23,14 @@ uint64_t NowUs() {
 }  // namespace
 
 Target::Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
-               const std::string& qemu_path, PageDigester digester)
+               const std::string& qemu_path, PageDigester digester, uint64_t ram_pages)
     : Relay(std::move(notify)),
       staging_(std::move(staging)),
       listen_path_(std::move(listen_path)),
       piece_(kPieceBytes),
       fed_(std::move(digester), staging_->page_count()),
       ram_(staging_, &fed_),
-      tap_(&fed_),
+      tap_(&fed_, ram_pages),
       due_(staging_->page_count()) {
   const int qemu_fd = ConnectLocal(qemu_path);
   if (qemu_fd < 0) throw std::system_error(-qemu_fd, std::generic_category(), qemu_path);

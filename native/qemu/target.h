@@ -29,7 +29,7 @@ class Target final : public Relay {
   // Listens at `listen_path` for the carried stream and connects to QEMU at `qemu_path`. Throws
   // std::system_error.
   Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
-         const std::string& qemu_path, PageDigester digester);
+         const std::string& qemu_path, PageDigester digester, uint64_t ram_pages);
   ~Target() override;
 
   // Gives QEMU these pages as they are in staging, `zeros` as zeros, when it takes them. Pages

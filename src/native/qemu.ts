@@ -18,6 +18,7 @@ export interface QemuAddon {
     listenPath: string,
     qemuPath: string,
     digestKey: Uint8Array | null,
+    ramPages: number,
   ) => NativeQemuTarget;
 }
 
@@ -151,6 +152,8 @@ export interface QemuTargetOptions {
   /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
   readonly digestKey: DigestKey;
+  /** The size of the RAM block to digest in a stream that passes through whole. Absent: none. */
+  readonly ramPages?: number;
 }
 
 /** Throws when nobody waits there. */
@@ -162,9 +165,10 @@ export function openQemuTarget(
   options: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuTarget {
-  const { staging, listenPath, qemuPath, digestKey } = options;
+  const { staging, listenPath, qemuPath, digestKey, ramPages = 0 } = options;
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
   return coded(
-    () => new addon.QemuTarget(onEvents, staging, listenPath, qemuPath, keyBytes(digestKey)),
+    () =>
+      new addon.QemuTarget(onEvents, staging, listenPath, qemuPath, keyBytes(digestKey), ramPages),
   );
 }

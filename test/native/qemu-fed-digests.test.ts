@@ -131,8 +131,8 @@ function wholeStream(blockPages: readonly number[], versions: readonly Buffer[])
 
 test('a stream that passes through whole is digested on its way, and the RAM is found by its size', async (t) => {
   const { loaded, sendStream, digestOf, fedDigest } = await openFeeder(t);
-  // Enough versions that some are cut in two by a read.
-  const stream = wholeStream([4, 1], [...Array<Buffer>(200).fill(LATE), FED]);
+  // A memory module larger than staging comes first. There are enough versions that some are cut in two by a read.
+  const stream = wholeStream([2 ** 20, 1], [...Array<Buffer>(200).fill(LATE), FED]);
   sendStream(stream);
   assert.ok((await loaded).equals(stream));
   assert.deepEqual(fedDigest(), digestOf(FED));
@@ -141,7 +141,7 @@ test('a stream that passes through whole is digested on its way, and the RAM is 
 for (const [what, stream] of Object.entries({
   'ends within its RAM': wholeStream([1], [FED]).subarray(0, -1),
   'has two blocks of the size of the RAM': wholeStream([1, 1], [FED]),
-  'has more RAM than was announced': wholeStream([2 ** 20, 1], [FED]),
+  'has no block of the size of the RAM': wholeStream([2], [FED]),
 })) {
   test(`a stream that ${what} passes through, and gives no digests`, async (t) => {
     const { loaded, sendStream, fedDigest } = await openFeeder(t);

@@ -6,17 +6,19 @@ void StreamTap::OnToken(const Token& token) {
   if (is_over_) return;
   switch (token.kind) {
     case TokenKind::kRamBlock:
-      return AddBlock(token.value / kTargetPageBytes);
+      return AddBlock(token);
+    // The parser has checked that a page lies within its block.
     case TokenKind::kPage:
-      page_ = PageOf(token);
-      in_page_ = true;
+      page_ = token.offset / kTargetPageBytes;
+      in_page_ = ram_block_ == token.block;
       return;
     case TokenKind::kZero:
       is_over_ = token.fill != 0;
-      return fed_->NoteZeros(PageOf(token));
+      if (ram_block_ == token.block) fed_->NoteZeros(token.offset / kTargetPageBytes);
+      return;
     case TokenKind::kFooter:
       is_over_ = parser_.ram_ended();
-      if (is_over_) fed_->End(block_pages_);
+      if (is_over_ && ram_block_) fed_->End({ram_pages_});
       return;
     // With these, the stream does not spell out what a page holds.
     case TokenKind::kGuestAddress:
@@ -43,16 +45,10 @@ void StreamTap::OnBytes(const uint8_t* bytes, size_t count) {
   in_page_ = false;
 }
 
-void StreamTap::AddBlock(uint64_t page_count) {
-  first_pages_.push_back(listed_pages_);
-  block_pages_.push_back(page_count);
-  listed_pages_ += page_count;
-  is_over_ = listed_pages_ > fed_->page_count();
-}
-
-// The parser has checked that the page lies in a listed block.
-uint64_t StreamTap::PageOf(const Token& token) const {
-  return first_pages_[token.block] + token.offset / kTargetPageBytes;
+void StreamTap::AddBlock(const Token& token) {
+  if (token.value / kTargetPageBytes != ram_pages_) return;
+  is_over_ = ram_block_.has_value() || ram_pages_ > fed_->page_count();
+  ram_block_ = token.block;
 }
 
 }  // namespace dwcp::qemu

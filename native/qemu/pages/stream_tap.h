@@ -1,6 +1,9 @@
-// Reads along in a migration stream that goes to QEMU unchanged, and notes the digest of each page.
-// If any part of the RAM is not understood, the digests never end, and nothing is compared by them.
+// Reads along in a migration stream that goes to QEMU unchanged, and notes the digest of each page
+// of the guest's RAM, which is the only block of `ram_pages` pages. Other blocks, such as memory
+// modules, may be of any size. If any page is not understood, the digests never end, and nothing is
+// compared by them.
 #pragma once
+#include <optional>
 #include <vector>
 
 #include "qemu/pages/fed_pages.h"
@@ -10,7 +13,9 @@ namespace dwcp::qemu {
 
 class StreamTap final : private TokenSink {
  public:
-  explicit StreamTap(FedPages* fed) : fed_(fed), parser_(this) { parser_.ReadUntilPostcopy(); }
+  StreamTap(FedPages* fed, uint64_t ram_pages) : fed_(fed), ram_pages_(ram_pages), parser_(this) {
+    parser_.ReadUntilPostcopy();
+  }
   void Feed(const uint8_t* bytes, size_t count) {
     if (!is_over_) parser_.Feed(bytes, count);
   }
@@ -18,15 +23,13 @@ class StreamTap final : private TokenSink {
  private:
   void OnToken(const Token& token) override;
   void OnBytes(const uint8_t* bytes, size_t count) override;
-  void AddBlock(uint64_t page_count);
-  uint64_t PageOf(const Token& token) const;
+  void AddBlock(const Token& token);
 
   FedPages* fed_;
+  const uint64_t ram_pages_;
   StreamParser parser_;
   bool is_over_ = false;
-  std::vector<uint64_t> first_pages_;  // of each block
-  std::vector<uint64_t> block_pages_;
-  uint64_t listed_pages_ = 0;
+  std::optional<uint32_t> ram_block_;
   // The page whose bytes come next, and those that came in earlier pieces.
   bool in_page_ = false;
   uint64_t page_ = 0;

@@ -72,8 +72,9 @@ export class QemuFeeder {
     this.#news = createPageSet(sizeBytes / PAGE_BYTES);
     const listenPath = `${options.qemuPath}.c`;
     const { qemuPath } = options;
+    const ramPages = description.memoryBytes / PAGE_BYTES;
     this.#target = openQemuTarget(
-      { staging: this.#staging, listenPath, qemuPath, digestKey },
+      { staging: this.#staging, listenPath, qemuPath, digestKey, ramPages },
       (event) => this.#happened(event),
     );
     const fail = (error: DwcpError): void => this.#tell({ type: 'failed', error });
