@@ -6,6 +6,7 @@ import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import * as fence from '../../process-fence.ts';
+import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { QemuGuest } from '../guest.ts';
 import { isRunning, leaveSharedRamOut, prepareMigration, queryMigration } from '../migrate.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
@@ -163,7 +164,12 @@ class QmpLeavingQemu implements LeavingQemu {
 
   async #requireLeftOut(): Promise<void> {
     const { ram } = await queryMigration(this.#qmp);
-    if (ram === undefined || ram.total < this.memory.region.sizeBytes) return;
+    const sharedBytes = this.memory.region.sizeBytes;
+    if (ram === undefined || ram.total < sharedBytes) return;
+    // Video memory may be larger than the RAM. The margin is for ACPI tables, which the list of blocks leaves out.
+    const sizes = Object.values(await readRamBlocks(this.#qmp));
+    const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedBytes);
+    if (ram.total < otherBytes + sharedBytes / 2) return;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'this QEMU sends shared memory all the same', {
       hint: 'Please report its version; with private memory the guest moves within its stream.',
     });
