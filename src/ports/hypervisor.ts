@@ -93,6 +93,7 @@ export interface DiskWishes {
 /** The options of a move that decide what its guest takes along, and by which road. */
 export interface MoveWishes extends DiskWishes {
   readonly mayThrottle: boolean;
+  readonly mayPostcopy?: boolean;
   /** The flag `direct-memory`; asked only where nothing else speaks against the direct road. */
   readonly mayGoDirect?: () => boolean;
 }

@@ -185,7 +185,7 @@ function examine(
       );
     });
   };
-  describeFor(guest, options, checkDescribed, () => host.view.flags.isOn('direct-memory'));
+  describeFor(guest, options, host, checkDescribed, () => host.view.flags.isOn('direct-memory'));
 }
 
 function dirtyRateOf(guest: Guest, then: (bytesPerSec: number | null) => void): void {

@@ -12,12 +12,18 @@ export const DEFAULT_MAX_DOWNTIME_MS = 300;
 export function describeFor(
   guest: Guest,
   options: MigrateOptions,
+  host: Pick<NodeActorOptions, 'allowPostcopy'>,
   done: Completion<GuestDescription>,
   mayGoDirect = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
   const { throttlePercentMax = 0 } = options;
-  guest.describe({ ...options, mayThrottle: throttlePercentMax > 0, mayGoDirect }, done);
+  const mayPostcopy =
+    options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
+  guest.describe(
+    { ...options, mayThrottle: throttlePercentMax > 0, mayPostcopy, mayGoDirect },
+    done,
+  );
 }
 
 export function termsOf(

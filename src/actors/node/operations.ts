@@ -63,7 +63,8 @@ export class Operations {
     const { guestName, migrationId } = command;
     const managed = this.#parts.guests.get(guestName);
     const mayGoDirect = () => this.#parts.options.view.flags.choose('direct-memory', migrationId);
-    if (managed !== undefined) return describe(managed.guest, command, context, mayGoDirect);
+    if (managed !== undefined)
+      return describe(managed.guest, command, this.#parts.options, context, mayGoDirect);
     this.#parts.queue.settle(migrationId, unknownGuest(guestName), context);
   }
 
@@ -264,6 +265,7 @@ export class Operations {
 function describe(
   guest: Guest,
   command: MigrateCommand,
+  host: NodeActorOptions,
   context: NodeContext,
   mayGoDirect: () => boolean,
 ): void {
@@ -271,7 +273,7 @@ function describe(
   const answered = context.completion<GuestDescription>((described) => {
     return { type: 'described', migrationId, described };
   });
-  context.effect(() => describeFor(guest, command.options, answered, mayGoDirect));
+  context.effect(() => describeFor(guest, command.options, host, answered, mayGoDirect));
 }
 
 /** Null when the guest may be released. */

@@ -117,7 +117,9 @@ export class QemuGuest implements Guest {
   }
 
   describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
-    const { mayThrottle, mayGoDirect } = wishes;
+    const { mayThrottle, mayPostcopy = false, mayGoDirect } = wishes;
+    // QEMU throttles a guest, or runs it by post-copy, only while its own stream carries the memory.
+    const needsStream = mayThrottle || mayPostcopy;
     complete(async () => {
       const launch = await describeLaunch(this, this.#recordNow(), wishes);
       const { copied } = launch.disks;
@@ -126,10 +128,9 @@ export class QemuGuest implements Guest {
         return { ...this.description, launch, disks: copied.map(toldDisk) };
       }
       const { road, ramBytes } = await this.#lookAtMemory();
-      const isOff = road === 'direct' && !mayThrottle && mayGoDirect?.() === false;
+      const isOff = road === 'direct' && !needsStream && mayGoDirect?.() === false;
       if (isOff) this.memory = { road: 'stream', reason: 'the flag direct-memory is off' };
-      // QEMU slows a guest down only while its own stream carries the memory.
-      const memory = mayThrottle || isOff ? 'stream' : road;
+      const memory = needsStream || isOff ? 'stream' : road;
       // Memory modules count only on the direct road, where they move like all other RAM.
       const memoryBytes = memory === 'direct' ? ramBytes : this.description.memoryBytes;
       return { ...this.description, memoryBytes, launch: { ...launch, memory } };
