@@ -28,13 +28,10 @@ import type { QemuGuest } from './guest.ts';
 import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
-import { queryMigration } from './migrate.ts';
+import { announce, queryMigration } from './migrate.ts';
 import type { Qmp, QmpEvent } from './qmp.ts';
 import { openRamDigests, type RamDigests } from './ram-digests.ts';
 import { QemuFeeder } from './stream/feeder.ts';
-
-/** Gratuitous ARP and the like: milliseconds between the five announcements, growing. */
-const ANNOUNCE = { initial: 50, max: 550, rounds: 5, step: 100 };
 
 /** A twin that is fed again costs a load of all memory. A twin on kept RAM costs only its start. */
 const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
@@ -213,8 +210,7 @@ export class QemuIncoming implements IncomingGuest {
       // The guest runs. A failed resume would invite an operator to wake the source's copy as well.
       const settled = attempt(() => this.#guest.settle());
       if (!settled.ok) this.#options.onFailure(settled.error);
-      // Switches learn where the guest is now; a guest without a network has nobody to tell.
-      this.#qmp.execute('announce-self', ANNOUNCE, () => {});
+      announce(this.#qmp);
       return this.#guest;
     }, done);
   }
