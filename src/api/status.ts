@@ -69,8 +69,8 @@ export interface MigrationReceipt extends PageClasses {
   /** The reason against the direct road; null on the direct road. */
   readonly memoryReason: string | null;
   /**
-   * True when every page was compared and is equal. False when a page differs: the VM runs at its destination, and its
-   * memory or a disk is damaged. Null when the comparison did not run or was cut short; `unverifiedReason` says why.
+   * True when every page of RAM and disks was compared and is equal. False when a page differs: the VM runs at its destination, and its
+   * memory or a disk is damaged. Null when the comparison did not run or was incomplete; `unverifiedReason` says why.
    */
   readonly verified: boolean | null;
   readonly unverifiedReason: string | null;

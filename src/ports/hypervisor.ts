@@ -268,6 +268,8 @@ export interface OutgoingMigration {
   readonly memory?: MemoryRoad;
   /** True when the default comparison should run before the switchover, if it fits into the downtime. */
   readonly comparesBefore?: boolean;
+  /** Says which guest memory `digests` leaves out. The migration then cannot be called verified. */
+  readonly uncompared?: string | null;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
   /** A random key for this outgoing migration, under which the peer hashes the pages it holds. */
@@ -301,7 +303,7 @@ export interface OutgoingMigration {
    * already be applied. Completes when the last page has arrived.
    */
   postcopy?(done: Completion<void>): void;
-  /** Digests of the frozen memory itself, never of send buffers. `PAGE_DIGEST_BYTES` per page. */
+  /** Digests of the frozen memory itself, never of send buffers; all ones for a page that the guest gave up. */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
    * Resumes the guest here. Allowed before `fenced` is sent, or once the abort is decided. A pending `stopAndCopy`

@@ -23,7 +23,7 @@ const compare = (found: object) =>
 test('a comparison that was cut short is neither verified nor different, and says why', () => {
   const result = compare({ complete: false, cutShortBy: 'the link broke' });
   assert.equal(result.verified, null);
-  assert.match(result.unverifiedReason ?? '', /cut short after 8 pages: the link broke/);
+  assert.match(result.unverifiedReason ?? '', /only 8 pages were compared: the link broke/);
   assert.equal(differenceIn({ ...RECEIPT, ...result }), null);
 });
 

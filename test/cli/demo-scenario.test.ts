@@ -109,6 +109,7 @@ test('the document has exactly the keys that people script against', async () =>
     },
     owner: { before: 'a', after: 'b', epoch: 2 },
     verified: true,
+    unverifiedReason: null,
     postcopy: false,
     disks: [
       {

@@ -28,7 +28,7 @@ export function comparisonOf(
   const { comparedPages, differentPages, complete, isKeyed, cutShortBy } = verification;
   const verified = verdictOf(differentPages, complete);
   const cause = cutShortBy === null ? '' : `: ${cutShortBy}`;
-  const cutShort = `the comparison was cut short after ${comparedPages} pages${cause}`;
+  const cutShort = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
   const method = isKeyed ? 'keyed' : 'crc32c';
   return {
     comparedPages,

@@ -254,8 +254,9 @@ function wrong(option: string, value: string, allowed: string): DwcpError {
   });
 }
 
-function verdictOf({ verified, postcopy }: DemoDocument): string {
+function verdictOf({ verified, unverifiedReason, postcopy }: DemoDocument): string {
   if (postcopy) return 'no: it ran before its memory came (post-copy)';
+  if (unverifiedReason !== null) return `unknown: ${unverifiedReason}`;
   return verified ? 'yes, page by page' : 'NO';
 }
 
@@ -265,7 +266,8 @@ function describeTransport({ transport, transportFallback }: DemoDocument): stri
 }
 
 function describeDisk({ name, usedBytes, wireBytes, verified }: MovedDisk): string {
-  const verdict = verified ? 'every block is equal' : 'NOT EQUAL';
+  const compared = verified ? 'every block is equal' : 'NOT EQUAL';
+  const verdict = verified === null ? 'not compared' : compared;
   return `disk       ${name}, ${formatBytes(usedBytes)}, ${formatBytes(wireBytes)} sent: ${verdict}`;
 }
 

@@ -92,6 +92,8 @@ export interface DemoDocument {
   readonly rdma: Omit<BulkRdmaCounters, 'fallback'>;
   readonly owner: { readonly before: string; readonly after: string; readonly epoch: number };
   readonly verified: boolean;
+  /** Set when `verified` is false because the comparison did not run to its end. */
+  readonly unverifiedReason: string | null;
   /** The move did not converge and ended in post-copy, so nothing was compared. */
   readonly postcopy: boolean;
   /** The disks that moved along. */
@@ -293,6 +295,7 @@ function describe(
     rdma,
     owner,
     verified: receipt.verified === true,
+    unverifiedReason: receipt.unverifiedReason,
     postcopy: receipt.postcopy,
     disks: receipt.disks,
     back: null,

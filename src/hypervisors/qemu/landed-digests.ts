@@ -6,7 +6,7 @@ import { PAGE_BYTES } from './memory.ts';
 /** Returns `PAGE_DIGEST_BYTES` per page. */
 export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;
 
-/** Stands for a page that never landed, and equals the digest of no page. */
+/** At the destination, a page that never landed. At the source, a page whose content does not matter. */
 export const NEVER = 0xffffffffffffffffn;
 
 export function digestsIn(bytes: Uint8Array): BigUint64Array {

@@ -5,9 +5,11 @@ import type { DigestKey } from '../../ports/memory.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestError } from '../../util/promised.ts';
 import { textOf } from './find-process.ts';
-import { PAGE_BYTES, sharedFiles } from './memory.ts';
+import { type MappedFile, PAGE_BYTES, sharedFiles } from './memory.ts';
 
 export interface RamDigests {
+  /** Where the RAM begins in QEMU's address space. */
+  readonly address: bigint;
   /** `PAGE_DIGEST_BYTES` for each page, of the memory as it is now. */
   read(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
   close(): void;
@@ -19,17 +21,18 @@ export interface RamDigests {
  */
 export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
   const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-  if (file !== undefined && otherFile === undefined) return ofSharedFile(file.path, memoryBytes);
+  if (file !== undefined && otherFile === undefined) return ofSharedFile(file);
   const [address, otherAddress] = privateMappings(pid, memoryBytes);
   if (address !== undefined && otherAddress === undefined) return ofPrivateMemory(pid, address);
   throw notComparable(pid, 'no single mapping has the size of the RAM');
 }
 
-function ofSharedFile(path: string, sizeBytes: number): RamDigests {
+function ofSharedFile({ path, address, sizeBytes }: MappedFile): RamDigests {
   const fd = openSync(path, constants.O_RDWR);
   try {
     const region = mapRegion({ fd, sizeBytes, offsetBytes: 0 });
     return {
+      address,
       read: (firstPage, pageCount, key) => digestPages(region, firstPage, pageCount, null, key),
       close: () => region.close(),
     };
@@ -46,7 +49,7 @@ function ofPrivateMemory(pid: number, address: bigint): RamDigests {
   } catch (error) {
     throw notComparable(pid, guestError(error).message);
   }
-  return { read, close: () => {} };
+  return { address, read, close: () => {} };
 }
 
 /** QEMU keeps guest RAM out of its children (flag `dc`), which tells RAM from a heap of the same size. */

@@ -3,7 +3,7 @@
  * write comes after its page has left and before the link's limit is lifted, so it is always lost.
  */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -111,6 +111,32 @@ test('a strict comparison finds a write by another process to the RAM at the des
       },
     );
   }));
+
+for (const hasBalloon of [true, false]) {
+  test(`a page that is discarded at the source ${hasBalloon ? 'is excused by a balloon' : 'differs without a balloon'}`, () =>
+    withHosts(async (hosts) => {
+      await start(
+        hosts,
+        [...LOUD, ...(hasBalloon ? ['-device', 'virtio-balloon-pci'] : [])],
+        'stream',
+      );
+      const receipt = await disturbed(hosts, migration(hosts, { verify: 'after' }), async () => {
+        const range = [
+          '--offset',
+          `${(FIRST_NOISE_PAGE + 1) * PAGE_BYTES}`,
+          '--length',
+          `${PAGE_BYTES}`,
+        ];
+        execFileSync('fallocate', [
+          '--punch-hole',
+          ...range,
+          ramFileOf((await hosts.a.guests())[0]?.pid),
+        ]);
+        await damageSource(hosts);
+      });
+      assert.equal(receipt.differentPages, hasBalloon ? 1 : 2);
+    }));
+}
 
 test('dwcp migrate exits 1 for a disk that arrived different, and --json holds the receipt', () =>
   withHosts(async (hosts) => {

@@ -11,7 +11,7 @@ test('a VM with more video memory than RAM takes the direct path', () =>
     await countsOn(hosts.watch, 2);
   }));
 
-test('a VM with a large memory module migrates and is compared when post-copy is allowed', () =>
+test('a VM with a large memory module migrates when post-copy is allowed, and only its base RAM is compared', () =>
   withHosts(async (hosts) => {
     await start(hosts, [
       ...GUEST.map((word) => (word === '64M' ? '64M,slots=1,maxmem=1G' : word)),
@@ -25,6 +25,6 @@ test('a VM with a large memory module migrates and is compared when post-copy is
       maxDowntimeMs: 30_000,
     } as const;
     const { memory, verified, comparedPages } = await hosts.a.migrate('vm', options, () => {});
-    assert.deepEqual([memory, verified, comparedPages], ['stream', true, PAGES]);
+    assert.deepEqual([memory, verified, comparedPages], ['stream', null, PAGES]);
     await countsOn(hosts.watch, 2);
   }));

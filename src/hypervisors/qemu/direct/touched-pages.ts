@@ -1,27 +1,31 @@
-/** Which pages of its RAM files a QEMU process has touched, read from its page tables. */
+/** Which pages of its RAM a QEMU process has in use, read from its page tables. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { type MappedFile, PAGE_BYTES } from '../memory.ts';
 
 const PAGEMAP_ENTRY_BYTES = 8;
 const PRESENT = 1n << 63n;
+/** The flags "page of a file" and "mapped only here". The kernel's shared page of zeros has neither. */
+const REAL_PAGE = (1n << 61n) | (1n << 56n);
 
 /** `page` counts through `files` in their order. */
 export function isTouchedBy(pid: number, files: readonly MappedFile[], page: number): boolean {
   let offset = page * PAGE_BYTES;
   for (const { address, sizeBytes } of files) {
-    if (offset < sizeBytes) return isPresent(pid, address + BigInt(offset));
+    if (offset < sizeBytes) return presentPages(pid, address + BigInt(offset), 1)[0] === true;
     offset -= sizeBytes;
   }
   return false;
 }
 
-function isPresent(pid: number, address: bigint): boolean {
-  const entry = Buffer.alloc(PAGEMAP_ENTRY_BYTES);
+/** For each page from `address` on, whether the process has memory mapped there. */
+export function presentPages(pid: number, address: bigint, pageCount: number): readonly boolean[] {
+  const entries = new BigUint64Array(pageCount);
+  const position = Number(address / BigInt(PAGE_BYTES)) * PAGEMAP_ENTRY_BYTES;
   const fd = openSync(`/proc/${pid}/pagemap`, 'r');
   try {
-    readSync(fd, entry, 0, entry.length, Number(address / BigInt(PAGE_BYTES)) * entry.length);
+    readSync(fd, entries, 0, entries.byteLength, position);
   } finally {
     closeSync(fd);
   }
-  return (entry.readBigUInt64LE() & PRESENT) !== 0n;
+  return Array.from(entries, (entry) => (entry & PRESENT) !== 0n && (entry & REAL_PAGE) !== 0n);
 }

@@ -38,6 +38,7 @@ const POLL_MS = 2;
 export class OutgoingWithDisks implements OutgoingMigration {
   readonly memory: MemoryRoad;
   readonly comparesBefore: boolean;
+  readonly uncompared: string | null;
   readonly #parts: OutgoingWithDisksParts;
   readonly #stretches: readonly Stretch[];
   readonly #departure: Departure;
@@ -52,6 +53,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#parts = parts;
     this.memory = memory.memory ?? { road: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
+    this.uncompared = memory.uncompared ?? null;
     const disks = senders.map(({ disk }) => disk);
     this.#stretches = stretchesOf({ ...guest.description, disks });
     const { migrationId, epoch, digestKey } = options;

@@ -164,7 +164,8 @@ export class QemuFeeder {
       case 'passThrough':
         return this.#isOf('whole');
       case 'pages':
-        if (!this.#options.mayStage) throw badStream('its pages come apart, which nobody offered');
+        if (!this.#options.mayStage)
+          throw badStream('the source staged its pages, although this host did not offer that');
         this.#feeding = new Feeding(() => createPageSet(this.#news.pageCount));
         this.#looks = setInterval(() => this.#whileLinked(() => this.#look()), LOOK_EVERY_MS);
         return this.#isOf('pages');

@@ -40,9 +40,9 @@ import {
   throttleMigration,
 } from '../migrate.ts';
 import type { Qmp, QmpEvent } from '../qmp.ts';
-import { openRamDigests, type RamDigests } from '../ram-digests.ts';
 import { Halt, noteStanding } from '../standing.ts';
 import { PageCarrier } from './page-carrier.ts';
+import { SourceDigests } from './source-digests.ts';
 
 const SAMPLE_INTERVAL_MS = 100;
 /**
@@ -98,7 +98,8 @@ export function openQemuOutgoing(
         ...(mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),
       });
       const halt = await Halt.of(qmp, guest.runDirectory);
-      return new QemuOutgoing({ guest, qmp, halt, byPages, options });
+      const digests = await SourceDigests.of(guest, qmp, options.digestKey);
+      return new QemuOutgoing({ guest, qmp, halt, digests, byPages, options });
     } finally {
       releaseRoom();
     }
@@ -119,6 +120,7 @@ interface OutgoingParts {
   readonly guest: QemuGuest;
   readonly qmp: Qmp;
   readonly halt: Halt;
+  readonly digests: SourceDigests;
   /** The destination takes pages apart from the rest of the stream. */
   readonly byPages: boolean;
   readonly options: OutgoingOptions;
@@ -127,6 +129,7 @@ interface OutgoingParts {
 class QemuOutgoing implements OutgoingMigration {
   readonly memory: MemoryRoad;
   readonly comparesBefore: boolean;
+  readonly uncompared: string | null;
   readonly #guest: QemuGuest;
   readonly #qmp: Qmp;
   readonly #halt: Halt;
@@ -135,12 +138,11 @@ class QemuOutgoing implements OutgoingMigration {
   readonly #maxDowntimeMs: number;
   readonly #mayThrottle: boolean;
   readonly #socketPath: string;
-  readonly #digestKey: OutgoingOptions['digestKey'];
+  readonly #digests: SourceDigests;
   readonly #launch: OutgoingOptions['launch'];
   readonly #onRoundsOver: OutgoingOptions['onRoundsOver'];
   readonly #onFailure: (error: DwcpError) => void;
   readonly #sampling: NodeJS.Timeout;
-  #memory: RamDigests | null = null;
   #round: Round | null = null;
   #info: MigrationInfo = {};
   #pass = 0;
@@ -156,7 +158,7 @@ class QemuOutgoing implements OutgoingMigration {
   #hasStopped = false;
   #isClosed = false;
 
-  constructor({ guest, qmp, halt, byPages, options }: OutgoingParts) {
+  constructor({ guest, qmp, halt, digests, byPages, options }: OutgoingParts) {
     this.memory = streamRoad(guest.memory, options);
     this.comparesBefore = !byPages;
     this.#guest = guest;
@@ -165,7 +167,8 @@ class QemuOutgoing implements OutgoingMigration {
     this.#byPages = byPages;
     this.#maxDowntimeMs = options.maxDowntimeMs;
     this.#mayThrottle = options.mayThrottle ?? false;
-    this.#digestKey = options.digestKey;
+    this.#digests = digests;
+    this.uncompared = digests.uncompared;
     this.#launch = options.launch;
     this.#onFailure = options.onFailure;
     this.#onRoundsOver = options.onRoundsOver;
@@ -292,12 +295,7 @@ class QemuOutgoing implements OutgoingMigration {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const { pid } = this.#guest.reference;
-    const { memoryBytes } = this.#guest.description;
-    complete(async () => {
-      this.#memory ??= openRamDigests(pid, memoryBytes);
-      return this.#memory.read(firstPage, pageCount, this.#digestKey);
-    }, done);
+    complete(async () => this.#digests.read(firstPage, pageCount), done);
   }
 
   abort(done: Completion<void>): void {
@@ -480,7 +478,7 @@ class QemuOutgoing implements OutgoingMigration {
     this.#onRoundsOver?.();
     this.#guest.onEvent(() => {});
     this.#carrier.close();
-    this.#memory?.close();
+    this.#digests.close();
   }
 }
 

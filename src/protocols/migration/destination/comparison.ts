@@ -9,6 +9,8 @@ import type { DestinationState } from './state.ts';
 import type { DigestBlock } from './types.ts';
 
 const FIRST_DIFFERENT_MAX = 16;
+/** The source's mark for a page that the guest gave to its balloon. Any page can have this CRC, but not this digest. */
+const GIVEN_UP = new Uint8Array(PAGE_DIGEST_BYTES).fill(0xff);
 
 export function takeBlock(state: DestinationState, block: DigestBlock): void {
   if (state.phase !== 'loaded' && state.phase !== 'committed') return;
@@ -46,8 +48,11 @@ export function compare(
   if (!outcome.ok) return digestFault(state, outcome.error);
   const pages = pagesOf(block);
   assert(outcome.value.length === block.digests.length, 'a digest for every page');
+  const isKeyed = state.terms?.digestKey !== undefined;
   for (let page = 0; page < pages; page += 1) {
     if (sameDigest(block.digests, outcome.value, page * PAGE_DIGEST_BYTES)) continue;
+    if (isKeyed && sameDigest(block.digests.subarray(page * PAGE_DIGEST_BYTES), GIVEN_UP, 0))
+      continue;
     state.differentPages += 1;
     if (state.firstDifferent.length < FIRST_DIFFERENT_MAX) {
       state.firstDifferent.push(firstPage + page);

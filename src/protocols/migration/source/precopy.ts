@@ -93,6 +93,7 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // An older destination keeps no digests of a stream that it passes through.
   const hasNoDigests = isBefore && state.digestKey === null;
   state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
+  state.uncompared = (outcome.ok && outcome.value?.uncompared) || null;
   // An earlier `written` belonged to another stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);

@@ -67,7 +67,8 @@ function verificationOf(state: SourceState): Verification | null {
     const isEqual = verdictOf(state.differentIn[index] ?? 0, comparedPages >= endPage);
     return disk === null ? [] : [{ name: disk.name, isEqual }];
   });
-  const complete = comparedPages === pageCount;
+  const complete = comparedPages === pageCount && state.uncompared === null;
+  const cutShortBy = state.cutShortBy ?? state.uncompared;
   const isKeyed = state.digestKey !== null;
-  return { comparedPages, differentPages, complete, isKeyed, cutShortBy: state.cutShortBy, disks };
+  return { comparedPages, differentPages, complete, isKeyed, cutShortBy, disks };
 }

@@ -56,6 +56,8 @@ export class SourceState {
   isBeyondComparison = false;
   /** The key that both hosts agreed on for the current attempt. */
   digestKey: DigestKey = null;
+  /** The guest memory that the comparison leaves out. */
+  uncompared: string | null = null;
   /** Why the comparison after the commit ended early. */
   cutShortBy: string | null = null;
   /** The destination restarted after the fence, and lost the digests of the pages that landed. */

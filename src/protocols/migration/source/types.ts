@@ -142,7 +142,7 @@ export interface Verification {
   readonly complete: boolean;
   /** False when a host of an older release allowed only CRCs. */
   readonly isKeyed: boolean;
-  /** What ended the comparison early; null when it is complete, or nobody knows. */
+  /** What kept the comparison from covering every page; null when it is complete, or nobody knows. */
   readonly cutShortBy: string | null;
   /** The disks that moved along. `isEqual` is null for a disk that was not compared fully and showed no difference. */
   readonly disks: readonly { readonly name: string; readonly isEqual: boolean | null }[];

@@ -1,0 +1,69 @@
+/** The source's side of the comparison for a VM that migrates by QEMU's stream. */
+import type { DigestKey } from '../../../ports/memory.ts';
+import { presentPages } from '../direct/touched-pages.ts';
+import type { QemuGuest } from '../guest.ts';
+import { digestOfZeros, digestsIn, NEVER } from '../landed-digests.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import type { Qmp } from '../qmp.ts';
+import { openRamDigests, type RamDigests } from '../ram-digests.ts';
+
+export class SourceDigests {
+  /** Guest memory that the comparison leaves out, or null. */
+  readonly uncompared: string | null;
+  readonly #guest: QemuGuest;
+  readonly #key: DigestKey;
+  readonly #excusesDiscards: boolean;
+  #ram: RamDigests | null = null;
+
+  /** Asks QEMU now, because it is frozen when the digests are read. */
+  static async of(guest: QemuGuest, qmp: Qmp, key: DigestKey): Promise<SourceDigests> {
+    const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
+      'query-memory-size-summary',
+    );
+    const hasBalloon = await qmp.ask('query-balloon').then(
+      () => true,
+      () => false,
+    );
+    return new SourceDigests(guest, key, {
+      hasBalloon,
+      hasModules: (sizes['plugged-memory'] ?? 0) > 0,
+    });
+  }
+
+  private constructor(
+    guest: QemuGuest,
+    key: DigestKey,
+    vm: { readonly hasBalloon: boolean; readonly hasModules: boolean },
+  ) {
+    this.uncompared = vm.hasModules ? 'memory modules are compared only on the direct path' : null;
+    this.#guest = guest;
+    this.#key = key;
+    // An older destination would take the mark of a discarded page for a digest.
+    this.#excusesDiscards = vm.hasBalloon && key !== null;
+  }
+
+  /**
+   * QEMU discards a page that the guest gives to its balloon, and does not send it again. The guest expects nothing of
+   * such a page, so it is marked as one that equals any other.
+   */
+  read(firstPage: number, pageCount: number): Uint8Array {
+    const { pid } = this.#guest.reference;
+    this.#ram ??= openRamDigests(pid, this.#guest.description.memoryBytes);
+    if (!this.#excusesDiscards) return this.#ram.read(firstPage, pageCount, this.#key);
+    const present = presentPages(
+      pid,
+      this.#ram.address + BigInt(firstPage * PAGE_BYTES),
+      pageCount,
+    );
+    const ofZeros = digestOfZeros(this.#key);
+    const digests = digestsIn(this.#ram.read(firstPage, pageCount, this.#key));
+    const marked = digests.map((digest, at) =>
+      digest === ofZeros && !present[at] ? NEVER : digest,
+    );
+    return new Uint8Array(marked.buffer);
+  }
+
+  close(): void {
+    this.#ram?.close();
+  }
+}
