@@ -6,7 +6,14 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { nextBeatUs } from '../host/beat.ts';
 import { askedId } from '../migration/new-id.ts';
 import { encodeRecordValue } from '../migration/records.ts';
-import type { GuestNews, GuestNoted, GuestReleased, GuestState, NodeContext } from './messages.ts';
+import type {
+  GuestNews,
+  GuestNoted,
+  GuestReleased,
+  GuestState,
+  NodeContext,
+  RecordRemoved,
+} from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 
 export interface ManagedGuest {
@@ -25,6 +32,8 @@ export interface ManagedGuest {
 }
 
 const POLL_INTERVAL_US = 200_000;
+/** A release waits this long for the log, and succeeds without it. */
+const RELEASE_PATIENCE_MS = 2_000;
 
 export type Insist = (command: OwnershipCommand, context: NodeContext) => void;
 
@@ -50,10 +59,8 @@ export class GuestTable {
         return this.#noted(news, context);
       case 'released':
         return this.#released(news, context);
-      case 'recordRemoved': {
-        const { name: vm, epoch } = news;
-        return this.#insist({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
-      }
+      case 'recordRemoved':
+        return this.#recordRemoved(news, context);
       case 'observed':
         return this.#observed(news.guest, news.state, news.workload);
       case 'poll':
@@ -96,11 +103,9 @@ export class GuestTable {
   #released({ guest, outcome, done }: GuestReleased, context: NodeContext): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
-    if (outcome.ok && managed?.guest === guest) {
-      this.forget(name);
-      this.ended(name, managed.epoch, context);
-    }
-    context.effect(() => done(outcome));
+    if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
+    this.forget(name);
+    this.ended(name, managed.epoch, context, () => done(outcome));
   }
 
   /**
@@ -108,13 +113,29 @@ export class GuestTable {
    * which may take longer than this agent lives. The log is told last: a restarted agent kills a recorded guest that the
    * log has forgotten, and a released guest must live on.
    */
-  ended(name: string, epoch: number, context: NodeContext): void {
+  ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
     const { offNotes, storage } = this.#options;
-    const removed = context.completion<void>(() => ({ type: 'recordRemoved', name, epoch }));
+    const removed = context.completion<void>((outcome) => {
+      return { type: 'recordRemoved', name, epoch, outcome, onReleased };
+    });
     context.effect(() => {
       offNotes.ended(name, epoch);
       storage.remove(`guest/${name}`, removed);
     });
+  }
+
+  #recordRemoved({ name, epoch, outcome, onReleased }: RecordRemoved, context: NodeContext): void {
+    const { id: host, ownership } = this.#options;
+    const unregister = { type: 'unregister', vm: name, host, epoch } as const;
+    if (onReleased === undefined) return this.#insist(unregister, context);
+    if (!outcome.ok) {
+      // The name stays taken, so that a later agent manages the guest again instead of killing it.
+      reportFault(this.#options, outcome.error);
+      return context.effect(onReleased);
+    }
+    this.#insist(unregister, context);
+    // The caller may use the name on another host next.
+    context.effect(() => ownership.propose(unregister, RELEASE_PATIENCE_MS, onReleased));
   }
 
   /** `state` is shown until the guest has answered. */

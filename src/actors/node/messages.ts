@@ -109,10 +109,19 @@ export interface GuestReleased {
 }
 
 /** Messages for the guest table. The next poll makes up for a lost observation. */
+export interface RecordRemoved {
+  readonly type: 'recordRemoved';
+  readonly name: string;
+  readonly epoch: number;
+  readonly outcome: Outcome<void>;
+  /** Present for a guest that was released, and so still runs. */
+  readonly onReleased: (() => void) | undefined;
+}
+
 export type GuestNews =
   | GuestNoted
   | GuestReleased
-  | { readonly type: 'recordRemoved'; readonly name: string; readonly epoch: number }
+  | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
   | {
       readonly type: 'observed';

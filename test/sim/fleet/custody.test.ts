@@ -1,120 +1,12 @@
 /** Operators start, stop and claim VMs on whole agents, while hosts hang, lose their records and shut down. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { AgentOptions } from '../../../sim/agents/agents.ts';
-import type { NodeMessage } from '../../../src/actors/node/node.ts';
-import type { ClaimReceipt, ClaimTerms } from '../../../src/api.ts';
-import type { Completion, Outcome } from '../../../src/util/errors.ts';
+import { memoryGuestIn } from '../../../sim/hypervisor/memory-hypervisor.ts';
+import type { ClaimReceipt } from '../../../src/api.ts';
+import type { Guest } from '../../../src/ports/hypervisor.ts';
+import { type Completion, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
-
-const VM = 'db';
-const THREE = ['a', 'b', 'c'];
-const FIVE = [...THREE, 'd', 'e'];
-
-class Site extends Group {
-  constructor(hosts: readonly string[] = THREE, options: Partial<AgentOptions> = {}) {
-    super(hosts, hosts, [], options);
-    this.settles();
-  }
-
-  /** The agents that are up have a leader among them, and links to each other alone. */
-  settles(): void {
-    const up = this.world.hosts.filter((host) => host.up).map(({ name }) => name);
-    const isSettled = (name: string): boolean =>
-      this.runs(name) &&
-      up.includes(this.node(name).ownership.group().leader ?? '') &&
-      this.node(name).view.links.size === up.length - 1;
-    this.until(() => up.every(isSettled), `${up} have a leader`, 90);
-    this.waits(2);
-  }
-
-  waits(seconds: number): void {
-    this.world.run(this.world.nowUs + seconds * 1_000_000);
-  }
-
-  answer<T>(ask: (done: Completion<T>) => void): Outcome<T> {
-    let answer: Outcome<T> | null = null;
-    ask((outcome) => {
-      answer = outcome;
-    });
-    this.until(() => answer !== null, 'an answer');
-    return answer ?? assert.fail();
-  }
-
-  asks<T>(name: string, message: (done: Completion<T>) => NodeMessage): Outcome<T> {
-    return this.answer((done) => this.node(name).actor.tell(message(done)));
-  }
-
-  start(name: string): string {
-    const spec = { kind: 'memory', vm: VM, pageCount: 64, epoch: 1 } as const;
-    return refusal(this.answer((done) => this.agents.launch(this.host(name), spec, done)));
-  }
-
-  stop(name: string): void {
-    this.asks<void>(name, (done) => ({ type: 'stopGuest', guestName: VM, force: true, done }));
-    this.until(() => this.node(name).ownership.get(VM) === null, 'the name is free');
-  }
-
-  claim(name: string, terms: ClaimTerms = {}): Outcome<ClaimReceipt> {
-    return this.asks(name, (done) => ({
-      type: 'claim',
-      guestName: VM,
-      operator: 'ada',
-      terms,
-      done,
-    }));
-  }
-
-  giveUp(name: string, isSaidOff: boolean): string {
-    return refusal(this.answer((done) => this.node(name).adoption.giveUp(VM, isSaidOff, done)));
-  }
-
-  migrate(from: string, to: string): void {
-    const move = { guestName: VM, migrationId: 'm1', transferId: 1, done: () => {} };
-    this.node(from).actor.tell({ type: 'migrate', ...move, options: { to, verify: 'after' } });
-  }
-
-  /** Stops the world at the very event that makes `condition` true. */
-  exactlyUntil(condition: () => boolean): void {
-    this.world.run(this.world.nowUs + 30_000_000, condition);
-    assert.ok(condition());
-  }
-
-  powerOff(name: string): void {
-    this.host(name).crash();
-    for (const process of this.agents.guests(this.host(name)).living) process.kill();
-  }
-
-  boots(...names: readonly string[]): void {
-    for (const name of names) this.agents.restart(this.host(name));
-    this.until(() => names.every((name) => this.runs(name)), `${names} run`);
-    this.settles();
-  }
-
-  /** Takes the host's records, as a backup does. The result puts them back in the place of the later ones. */
-  backUp(name: string): () => void {
-    const { disk } = this.host(name);
-    const saved = Object.entries(disk.durableState());
-    return () => {
-      this.host(name).crash();
-      this.host(name).restart();
-      for (const file of Object.keys(disk.durableState())) disk.remove(file, () => {});
-      this.waits(1);
-      for (const [file, bytes] of saved) {
-        this.answer((done) => disk.writeAt(file, 0, bytes, done));
-        this.answer((done) => disk.fdatasync(file, done));
-      }
-      this.answer((done) => disk.syncDir(done));
-      this.boots(name);
-    };
-  }
-
-  /** The hosts that have a process of the VM; frozen ones in brackets. */
-  copies(): string {
-    const processes = this.agents.processesOf(VM);
-    return processes.map(({ host, isExecuting }) => (isExecuting ? host : `(${host})`)).join(' ');
-  }
-}
+import { FIVE, Site, THREE, VM } from './site.ts';
 
 describe('a start', () => {
   it('that cannot be recorded leaves no process, and frees the name', () => {
@@ -182,6 +74,53 @@ describe('a start', () => {
     assert.equal(site.start('b'), 'ERR_DWCP_NOT_OWNER');
     assert.equal(site.giveUp('a', true), 'done');
     assert.equal(site.start('b'), 'done');
+  });
+});
+
+describe('a release', () => {
+  function adoptOnA(site: Site): void {
+    const guests = site.agents.guests(site.host('a'));
+    const open = (opened: Completion<Guest>): void => {
+      const process = guests.start({ kind: 'memory', vm: VM, pageCount: 64, epoch: 1 });
+      process.setRunning(true);
+      const release = (done: Completion<void>): void => done(succeeded(undefined));
+      opened(succeeded(Object.assign(memoryGuestIn(guests, process), { release })));
+    };
+    assert.ok(site.answer((done) => site.node('a').adoption.adopt({ name: VM, open }, done)).ok);
+  }
+
+  function release(site: Site): string {
+    let answer = '';
+    const done = (outcome: Outcome<void>): void => {
+      answer = refusal(outcome);
+    };
+    site.node('a').actor.tell({ type: 'release', guestName: VM, done });
+    site.exactlyUntil(() => answer !== '');
+    return answer;
+  }
+
+  it('has freed the name when it answers', () => {
+    const site = new Site();
+    adoptOnA(site);
+    assert.equal(release(site), 'done');
+    assert.equal(site.node('a').ownership.get(VM), null);
+  });
+
+  it('succeeds without a quorum', () => {
+    const site = new Site();
+    adoptOnA(site);
+    for (const name of ['b', 'c']) site.host(name).crash();
+    assert.equal(release(site), 'done');
+  });
+
+  it('keeps the name while the record may be left, or a later agent would kill the VM', () => {
+    let isBroken = false;
+    const site = new Site(THREE, { failsRecord: () => isBroken });
+    adoptOnA(site);
+    isBroken = true;
+    assert.equal(release(site), 'done');
+    site.waits(1);
+    assert.equal(site.node('b').ownership.get(VM)?.owner, 'a');
   });
 });
 
