@@ -76,6 +76,7 @@ test('no value whatsoever makes a form throw, and none makes a refusal long', ()
       form.read(value);
       assert.ok(shown(value).length < 100);
     }),
+    { examples: [[{ toString: {} }, flag]] },
   );
 });
 

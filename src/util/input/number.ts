@@ -50,10 +50,10 @@ export function word<W extends string>(words: readonly W[]): Form<W> {
 
 export const flag: Form<boolean> = {
   allowed: 'true or false',
-  read: (value) => (typeof value === 'boolean' ? value : (FLAGS.get(String(value)) ?? null)),
+  read: (value) => (typeof value === 'boolean' ? value : (FLAGS.get(value) ?? null)),
 };
 
-const FLAGS: ReadonlyMap<string, boolean> = new Map([
+const FLAGS: ReadonlyMap<unknown, boolean> = new Map([
   ['true', true],
   ['false', false],
 ]);
