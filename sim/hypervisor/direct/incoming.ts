@@ -3,8 +3,8 @@
  * A twin that dies before its devices come is started again on the same file.
  */
 import { attempt } from '../../../src/hypervisors/page-rounds.ts';
+import type { LandedDigests } from '../../../src/hypervisors/qemu/digests/landed-digests.ts';
 import { ArrivingMemory } from '../../../src/hypervisors/qemu/direct/arriving.ts';
-import type { LandedDigests } from '../../../src/hypervisors/qemu/landed-digests.ts';
 import type {
   Guest,
   GuestReference,

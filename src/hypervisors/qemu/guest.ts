@@ -15,10 +15,11 @@ import type {
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import { DIRECT_UNDER_KVM } from '../../ports/hypervisor.ts';
+import type { QmpEvent } from '../../ports/qemu/process.ts';
+import { isRefusal } from '../../protocols/qemu/machine.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { complete, promised } from '../../util/promised.ts';
+import { complete } from '../../util/promised.ts';
 import { attempt } from '../page-rounds.ts';
-import * as fence from '../process-fence.ts';
 import { acceleratorOf } from './accelerator.ts';
 import { blockerIn, checkSource } from './checks/source.ts';
 import { type GuestCpu, readGuestCpu } from './cpu/guest-cpu.ts';
@@ -33,24 +34,22 @@ import { ImageRecords } from './disks/images/records.ts';
 import { openOutgoing } from './disks/open-outgoing.ts';
 import { folderOf } from './find-process.ts';
 import { placed, readDevices, readDrives } from './inventory.ts';
-import { asSaid, DEFAULT_QEMU, openQmp } from './launch.ts';
+import { DEFAULT_QEMU } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
 import { placeMonitors } from './monitors.ts';
-import { isRefusal, type Qmp, type QmpEvent, type QmpListener } from './qmp.ts';
+import { RealQemuProcess } from './process.ts';
+import type { Qmp } from './qmp.ts';
 import { Restorer } from './restore/restorer.ts';
 import {
   dataDirectoryOf,
   type QemuRecord,
   readRecord,
   releaseRunDirectory,
-  removeRunDirectory,
 } from './run-directory.ts';
 import { giveBack, noteStanding, readStanding } from './standing.ts';
 import { describeLaunch } from './twin/launch-terms.ts';
 
-/** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
-const END_WITHIN_MS = 30_000;
 const ASK_AGAIN_MS = 1_000;
 
 export interface QemuGuestParts {
@@ -71,25 +70,16 @@ export class QemuGuest implements Guest {
   readonly runDirectory: string;
   readonly qemu: QemuBinary;
   readonly restorer: Restorer;
+  readonly process: RealQemuProcess;
   memory: MemoryRoad | null = null;
   needs: GuestNeeds = { cpu: null, blocker: null };
   #cpu: GuestCpu | null = null;
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
-  readonly #listener: QmpListener = {
-    onEvent: (event) => {
-      this.#onEvent(event);
-      // Post-copy ends long after the guest has arrived.
-      if (event.name === 'MIGRATION' && !this.#isUnsettled) void this.#restore();
-    },
-    onClose: () => this.#disconnected(),
-  };
-  #qmp: Promise<Qmp> | null;
   #onExit: (error: DwcpError | null) => void = () => {};
   #onEvent: (event: QmpEvent) => void = () => {};
   #isKilled = false;
   #isDetached = false;
-  #hasExited = false;
   /** A full disk or an agent's death may keep a guest that runs from being settled. A later look makes up for that. */
   #isUnsettled: boolean;
   /** Overlapping questions for the state share one probe, so that no late answer replaces a newer one. */
@@ -104,8 +94,13 @@ export class QemuGuest implements Guest {
     this.#record = record;
     this.#directUnderKvm = directUnderKvm;
     this.#isUnsettled = readStanding(runDirectory) === 'stopped';
-    qmp?.subscribe(this.#listener);
-    this.#qmp = qmp === null ? null : Promise.resolve(qmp);
+    this.process = new RealQemuProcess(reference, runDirectory, qmp);
+    this.process.onExit((error) => this.#onExit(this.#isKilled ? null : error));
+    this.process.onEvent((event) => {
+      this.#onEvent(event);
+      // Post-copy ends long after the guest has arrived.
+      if (event.name === 'MIGRATION' && !this.#isUnsettled) void this.#restore();
+    });
     this.description = {
       kind: 'qemu',
       name: reference.name,
@@ -172,26 +167,15 @@ export class QemuGuest implements Guest {
     this.#onEvent = listener;
   }
 
-  /** The shared QMP connection. QEMU allows only one client, and a frozen QEMU answers no new connection. */
   qmp(): Promise<Qmp> {
-    if (this.#qmp !== null) return this.#qmp;
-    // A new connection would keep the VM's next manager out.
-    if (this.#isDetached) {
-      const what = `this agent has let go of "${this.reference.name}"`;
-      return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
-    }
-    const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
-    this.#qmp = opening;
-    opening.catch(() => {
-      this.#qmp = null;
-    });
-    return opening;
+    return this.process.qmp();
   }
 
   state(done: Completion<GuestState>): void {
     complete(async () => {
-      if (!fence.isAlive(this.reference)) throw this.#exited();
-      if (fence.allThreadsStopped(this.reference)) return 'fenced';
+      const exit = this.process.exitError();
+      if (exit !== null) throw exit;
+      if (this.process.isFrozen()) return 'fenced';
       if (this.memory === null) {
         this.#firstLook ??= this.#lookAtMemory().finally(() => {
           this.#firstLook = null;
@@ -246,7 +230,7 @@ export class QemuGuest implements Guest {
       try {
         return await work(await this.qmp());
       } catch (error) {
-        if (isRefusal(error) || this.#isDetached || !fence.isAlive(this.reference)) throw error;
+        if (isRefusal(error) || this.#isDetached || this.process.exitError() !== null) throw error;
       }
       await delay(ASK_AGAIN_MS);
     }
@@ -254,7 +238,7 @@ export class QemuGuest implements Guest {
 
   unfence(done: Completion<void>): void {
     complete(async () => {
-      fence.thaw(this.reference);
+      this.process.thaw();
       await this.giveBack();
       this.settle();
       await stopDiskServer(await this.qmp(), this.runDirectory).catch(() => {});
@@ -326,16 +310,12 @@ export class QemuGuest implements Guest {
 
   kill(done: Completion<void>): void {
     this.#isKilled = true;
-    complete(async () => {
-      await promised<void>((killed) => fence.kill(this.reference, killed));
-      this.#disconnect();
-      removeRunDirectory(this.runDirectory);
-    }, done);
+    this.process.kill(done);
   }
 
   detach(): void {
     this.#isDetached = true;
-    this.#disconnect();
+    this.process.detach();
   }
 
   release(done: Completion<void>): void {
@@ -344,44 +324,6 @@ export class QemuGuest implements Guest {
       releaseRunDirectory(this.runDirectory);
       this.detach();
     }, done);
-  }
-
-  #disconnect(): void {
-    this.#qmp?.then(
-      (qmp) => qmp.close(),
-      () => {},
-    );
-    this.#qmp = null;
-  }
-
-  /**
-   * Polls for the exit, because the socket closes before the process ends. A new connection attempt meanwhile does not
-   * prove that the process lives.
-   */
-  #disconnected(): void {
-    this.#qmp = null;
-    const { name, pid } = this.reference;
-    fence.pollUntil(
-      {
-        holds: () => !fence.isAlive(this.reference),
-        isPossible: () => !this.#isDetached && !this.#hasExited,
-      },
-      { timeoutMs: END_WITHIN_MS, complaint: `QEMU of "${name}" (pid ${pid}) lives on` },
-      (ended) => {
-        if (ended.ok) this.#exited();
-      },
-    );
-  }
-
-  #exited(): DwcpError {
-    const { name, pid } = this.reference;
-    const what = `QEMU of "${name}" (pid ${pid}) is gone${asSaid(this.runDirectory)}`;
-    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what);
-    if (!this.#hasExited && !this.#isDetached) {
-      this.#hasExited = true;
-      this.#onExit(this.#isKilled ? null : error);
-    }
-    return error;
   }
 
   /** The record is reread, because the shared disks may have been declared again. */

@@ -12,6 +12,7 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
+import type { QmpEvent } from '../../ports/qemu/process.ts';
 import type { ByteReceiveEvent, ByteReceiver } from '../../ports/transport.ts';
 import { ReturnPath } from '../../protocols/qemu/return-path.ts';
 import { stagingBytes } from '../../protocols/qemu/staging.ts';
@@ -19,18 +20,18 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { complete, guestError, promised } from '../../util/promised.ts';
 import { attempt } from '../page-rounds.ts';
 import { WINDOW_BYTES } from './carrier.ts';
+import type { LandedDigests } from './digests/landed-digests.ts';
+import { openRamDigests, type RamDigests } from './digests/ram-digests.ts';
 import { ArrivingMemory } from './direct/arriving.ts';
 import type { OwnRam } from './direct/own-ram.ts';
 import { type RamFile, twinRam } from './direct/ram-files.ts';
 import { isTouchedBy } from './direct/touched-pages.ts';
 import { KeptDisks } from './disks/kept-disks.ts';
 import type { QemuGuest } from './guest.ts';
-import type { LandedDigests } from './landed-digests.ts';
 import { asSaid } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { announce, queryMigration } from './migrate.ts';
-import type { Qmp, QmpEvent } from './qmp.ts';
-import { openRamDigests, type RamDigests } from './ram-digests.ts';
+import type { Qmp } from './qmp.ts';
 import { QemuFeeder } from './stream/feeder.ts';
 
 /** A twin that is fed again costs a load of all memory. A twin on kept RAM costs only its start. */

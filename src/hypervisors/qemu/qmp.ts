@@ -3,13 +3,9 @@
  * events come in between. Everything a damaged or hostile QEMU could grow without end is bounded.
  */
 import { connect, type Socket } from 'node:net';
+import type { QmpEvent } from '../../ports/qemu/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-
-export interface QmpEvent {
-  readonly name: string;
-  readonly data: Readonly<Record<string, unknown>>;
-}
 
 export interface QmpListener {
   readonly onEvent: (event: QmpEvent) => void;
@@ -159,11 +155,6 @@ export class Qmp {
     }
     this.pending.clear();
   }
-}
-
-/** True when QEMU answered and said no. After any other error the command may still have run. */
-export function isRefusal(error: unknown): boolean {
-  return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
 }
 
 function isObject(value: unknown): value is Readonly<Record<string, unknown>> {

@@ -3,6 +3,7 @@ import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { GuestDescription, PreflightOptions } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { openRamDigests } from '../digests/ram-digests.ts';
 import { startDiskServer, stopDiskServer } from '../disks/disk-server.ts';
 import { readDiskTerms } from '../disks/disk-terms.ts';
 import { folderOf, textOf } from '../find-process.ts';
@@ -10,7 +11,6 @@ import type { QemuGuest } from '../guest.ts';
 import { readDrives } from '../inventory.ts';
 import { isOver, type MigrationInfo, queryMigration } from '../migrate.ts';
 import { checkDisks, checkJobs, checkNames } from '../preflight.ts';
-import { openRamDigests } from '../ram-digests.ts';
 
 const BLOCKER_LENGTH_MAX = 1_000;
 

@@ -2,6 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { QmpEvent } from '../../../ports/qemu/process.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
@@ -9,7 +10,7 @@ import * as fence from '../../process-fence.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { QemuGuest } from '../guest.ts';
 import { isRunning, leaveSharedRamOut, prepareMigration, queryMigration } from '../migrate.ts';
-import type { Qmp, QmpEvent } from '../qmp.ts';
+import type { Qmp } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
 import { DirectOutgoing } from './outgoing.ts';
 import { findRam, holesOf, type RamFile, trackRam } from './ram-files.ts';

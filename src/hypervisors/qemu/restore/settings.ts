@@ -1,6 +1,7 @@
 /** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
 import { z } from 'zod';
-import { isRefusal, type Qmp } from '../qmp.ts';
+import { isRefusal } from '../../../protocols/qemu/machine.ts';
+import type { Qmp } from '../qmp.ts';
 
 export interface MigrationSettings {
   readonly capabilities: Readonly<Record<string, boolean>>;

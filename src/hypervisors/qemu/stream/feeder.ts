@@ -22,7 +22,7 @@ import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.t
 import { DwcpError } from '../../../util/errors.ts';
 import { holdRoom } from '../../room.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
-import type { LandedDigests } from '../landed-digests.ts';
+import type { LandedDigests } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** The interval between feeds during the first round, which may take minutes. */

@@ -13,6 +13,7 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { QmpEvent } from '../../../ports/qemu/process.ts';
 import { goesByPages } from '../../../protocols/qemu/staging.ts';
 import { assert } from '../../../util/assert.ts';
 import {
@@ -39,7 +40,7 @@ import {
   queryMigration,
   throttleMigration,
 } from '../migrate.ts';
-import type { Qmp, QmpEvent } from '../qmp.ts';
+import type { Qmp } from '../qmp.ts';
 import { Halt, noteStanding } from '../standing.ts';
 import { PageCarrier } from './page-carrier.ts';
 import { SourceDigests } from './source-digests.ts';

@@ -1,11 +1,11 @@
 /** The source's side of the comparison for a VM that migrates by QEMU's stream. */
 import type { DigestKey } from '../../../ports/memory.ts';
+import { digestOfZeros, digestsIn, NEVER } from '../digests/landed-digests.ts';
+import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { presentPages } from '../direct/touched-pages.ts';
 import type { QemuGuest } from '../guest.ts';
-import { digestOfZeros, digestsIn, NEVER } from '../landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
-import { openRamDigests, type RamDigests } from '../ram-digests.ts';
 
 export class SourceDigests {
   /** Guest memory that the comparison leaves out, or null. */

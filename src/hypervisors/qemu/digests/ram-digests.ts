@@ -1,11 +1,11 @@
 /** The RAM of a guest that moves within QEMU's stream, opened for the comparison page by page. */
 import { closeSync, constants, openSync } from 'node:fs';
-import { digestPages, digestProcessPages, mapRegion } from '../../native.ts';
-import type { DigestKey } from '../../ports/memory.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { guestError } from '../../util/promised.ts';
-import { textOf } from './find-process.ts';
-import { type MappedFile, PAGE_BYTES, sharedFiles } from './memory.ts';
+import { digestPages, digestProcessPages, mapRegion } from '../../../native.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { guestError } from '../../../util/promised.ts';
+import { textOf } from '../find-process.ts';
+import { type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 
 export interface RamDigests {
   /** Where the RAM begins in QEMU's address space. */

@@ -1,7 +1,7 @@
 /** The destination's digests of landed pages. */
-import { keyBytes, pageKernels } from '../../native.ts';
-import { type DigestKey, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
-import { PAGE_BYTES } from './memory.ts';
+import { keyBytes, pageKernels } from '../../../native.ts';
+import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
+import { PAGE_BYTES } from '../memory.ts';
 
 /** Returns `PAGE_DIGEST_BYTES` per page. */
 export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;

@@ -1,0 +1,104 @@
+/** Runs one of the driver's state machines against a QEMU process and a clock, real or simulated. */
+import type { Clock, Timer } from '../../ports/clock.ts';
+import type { QemuProcess } from '../../ports/qemu/process.ts';
+import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/qemu/machine.ts';
+import type { Completion } from '../../util/errors.ts';
+
+export interface RunnerParts<Tag, Input, Effect> {
+  readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
+  readonly process: QemuProcess;
+  readonly clock: Clock;
+  /** Carries out the machine's own effects. It may call `send`. */
+  readonly perform: (effect: Effect) => void;
+}
+
+const PROCESS_EFFECTS: ReadonlySet<string> = new Set<ProcessEffect<string>['type']>([
+  ...(['execute', 'freeze', 'kill', 'thaw', 'setTimer', 'cancelTimer'] as const),
+]);
+
+export class MachineRunner<Tag, Input, Effect extends { readonly type: string }> {
+  readonly #parts: RunnerParts<Tag, Input, Effect>;
+  readonly #inputs: (Input | ProcessInput<Tag>)[] = [];
+  readonly #timers = new Map<Tag, Timer>();
+  #process: QemuProcess;
+  #unsubscribers: readonly (() => void)[] = [];
+  #isStepping = false;
+
+  constructor(parts: RunnerParts<Tag, Input, Effect>) {
+    this.#parts = parts;
+    this.#process = parts.process;
+  }
+
+  /** Directs effects to `process`, and passes its events and its exit to the machine. */
+  listen(process: QemuProcess = this.#process): void {
+    this.stopListening();
+    this.#process = process;
+    this.#unsubscribers = [
+      process.onEvent((event) => this.send({ type: 'event', event })),
+      process.onExit((error) => this.send({ type: 'exited', error })),
+    ];
+  }
+
+  /** Answers and timers still reach the machine. */
+  stopListening(): void {
+    for (const unsubscribe of this.#unsubscribers) unsubscribe();
+    this.#unsubscribers = [];
+  }
+
+  /** An input that an effect causes waits until all effects of the current step are carried out. */
+  send(input: Input | ProcessInput<Tag>): void {
+    this.#inputs.push(input);
+    if (this.#isStepping) return;
+    this.#isStepping = true;
+    try {
+      for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift()) {
+        for (const effect of this.#parts.machine.step(next)) {
+          if (isProcessEffect<Tag>(effect)) this.#perform(effect);
+          else this.#parts.perform(effect);
+        }
+      }
+    } finally {
+      this.#isStepping = false;
+    }
+  }
+
+  #perform(effect: ProcessEffect<Tag>): void {
+    switch (effect.type) {
+      case 'execute':
+        return this.#process.execute(effect.command, effect.args, this.#answer(effect.tag));
+      case 'freeze':
+        return this.#process.freeze(this.#answer(effect.tag));
+      case 'kill':
+        return this.#process.kill(this.#answer(effect.tag));
+      case 'thaw':
+        return this.#process.thaw();
+      case 'setTimer':
+        return this.#setTimer(effect.tag, effect.afterMs);
+      case 'cancelTimer':
+        return this.#cancelTimer(effect.tag);
+    }
+  }
+
+  #answer(tag: Tag): Completion<unknown> {
+    return (outcome) => this.send({ type: 'answer', tag, outcome });
+  }
+
+  #setTimer(tag: Tag, afterMs: number): void {
+    const { clock } = this.#parts;
+    this.#cancelTimer(tag);
+    const timer = clock.setTimer(clock.nowUs() + Math.round(afterMs * 1000), () => {
+      this.#timers.delete(tag);
+      this.send({ type: 'timer', tag });
+    });
+    this.#timers.set(tag, timer);
+  }
+
+  #cancelTimer(tag: Tag): void {
+    this.#timers.get(tag)?.cancel();
+    this.#timers.delete(tag);
+  }
+}
+
+function isProcessEffect<Tag>(effect: { readonly type: string }): effect is ProcessEffect<Tag> {
+  return PROCESS_EFFECTS.has(effect.type);
+}

@@ -1,0 +1,156 @@
+/** The `QemuProcess` port over a QMP socket, signals and the VM's run directory. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { PauseCause, QemuProcess, QmpArguments, QmpEvent } from '../../ports/qemu/process.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { complete, guestError, promised } from '../../util/promised.ts';
+import * as fence from '../process-fence.ts';
+import { asSaid, lastWords, openQmp } from './launch.ts';
+import type { Qmp, QmpListener } from './qmp.ts';
+import { removeRunDirectory } from './run-directory.ts';
+
+/** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
+const EXIT_WITHIN_MS = 30_000;
+const PAUSE_CAUSE_FILE = 'standing';
+
+export class RealQemuProcess implements QemuProcess {
+  readonly reference: GuestReference;
+  readonly runDirectory: string;
+  readonly #eventListeners = new Set<(event: QmpEvent) => void>();
+  readonly #exitListeners = new Set<(error: DwcpError) => void>();
+  readonly #listener: QmpListener = {
+    onEvent: (event) => {
+      for (const listener of [...this.#eventListeners]) listener(event);
+    },
+    onClose: () => this.#disconnected(),
+  };
+  #qmp: Promise<Qmp> | null;
+  #isDetached = false;
+  #hasExited = false;
+
+  /** `qmp` is null when nobody is connected yet. */
+  constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null) {
+    this.reference = reference;
+    this.runDirectory = runDirectory;
+    qmp?.subscribe(this.#listener);
+    this.#qmp = qmp === null ? null : Promise.resolve(qmp);
+  }
+
+  /** The shared QMP connection. QEMU allows only one client, and a frozen QEMU answers no new connection. */
+  qmp(): Promise<Qmp> {
+    if (this.#qmp !== null) return this.#qmp;
+    // A new connection would keep the VM's next manager out.
+    if (this.#isDetached) {
+      const what = `this agent has let go of "${this.reference.name}"`;
+      return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
+    }
+    const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
+    this.#qmp = opening;
+    opening.catch(() => {
+      this.#qmp = null;
+    });
+    return opening;
+  }
+
+  execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
+    this.qmp().then(
+      (qmp) => qmp.execute(command, args, done),
+      (error: unknown) => done(failed(guestError(error))),
+    );
+  }
+
+  onEvent(listener: (event: QmpEvent) => void): () => void {
+    this.#eventListeners.add(listener);
+    return () => this.#eventListeners.delete(listener);
+  }
+
+  onExit(listener: (error: DwcpError) => void): () => void {
+    this.#exitListeners.add(listener);
+    return () => this.#exitListeners.delete(listener);
+  }
+
+  exitError(): DwcpError | null {
+    if (fence.isAlive(this.reference)) return null;
+    const { name, pid } = this.reference;
+    const what = `QEMU of "${name}" (pid ${pid}) is gone${asSaid(this.runDirectory)}`;
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what);
+    if (!this.#hasExited && !this.#isDetached) {
+      this.#hasExited = true;
+      for (const listener of [...this.#exitListeners]) listener(error);
+    }
+    return error;
+  }
+
+  isFrozen(): boolean {
+    return fence.allThreadsStopped(this.reference);
+  }
+
+  freeze(done: Completion<void>): void {
+    fence.freeze(this.reference, done);
+  }
+
+  thaw(): void {
+    fence.thaw(this.reference);
+  }
+
+  kill(done: Completion<void>): void {
+    complete(async () => {
+      await promised<void>((killed) => fence.kill(this.reference, killed));
+      this.#disconnect();
+      removeRunDirectory(this.runDirectory);
+    }, done);
+  }
+
+  detach(): void {
+    this.#isDetached = true;
+    this.#disconnect();
+  }
+
+  lastOutput(): string {
+    return lastWords(this.runDirectory);
+  }
+
+  /** Earlier releases noted nothing, and resumed every VM. */
+  pauseCause(): PauseCause {
+    try {
+      const text = readFileSync(join(this.runDirectory, PAUSE_CAUSE_FILE), 'utf8');
+      return text === 'own' || text === 'moving' ? text : 'stopped';
+    } catch {
+      return 'stopped';
+    }
+  }
+
+  notePauseCause(cause: PauseCause): void {
+    const path = join(this.runDirectory, PAUSE_CAUSE_FILE);
+    writeFileSync(`${path}.new`, cause, { mode: 0o600 });
+    renameSync(`${path}.new`, path);
+  }
+
+  #disconnect(): void {
+    this.#qmp?.then(
+      (qmp) => qmp.close(),
+      () => {},
+    );
+    this.#qmp = null;
+  }
+
+  /**
+   * Polls for the exit, because the socket closes before the process ends. A new connection attempt meanwhile does not
+   * prove that the process lives.
+   */
+  #disconnected(): void {
+    this.#qmp = null;
+    const { name, pid } = this.reference;
+    fence.pollUntil(
+      {
+        holds: () => !fence.isAlive(this.reference),
+        isPossible: () => !this.#isDetached && !this.#hasExited,
+      },
+      { timeoutMs: EXIT_WITHIN_MS, complaint: `QEMU of "${name}" (pid ${pid}) lives on` },
+      (ended) => {
+        if (ended.ok) this.exitError();
+      },
+    );
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * One QEMU process, as the driver's state machines reach it. Production implements the port with a QMP socket and signals,
+ * and the simulator with a model of QEMU.
+ */
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { GuestReference } from '../hypervisor.ts';
+
+export type QmpArguments = Readonly<Record<string, unknown>>;
+
+export interface QmpEvent {
+  readonly name: string;
+  readonly data: Readonly<Record<string, unknown>>;
+}
+
+/**
+ * Who controls whether the VM runs. dwcp resumes only a VM that a migration paused. The values are stored, and a
+ * restarted agent reads them.
+ */
+export type PauseCause =
+  /** No migration controls the VM. A pause is its operator's or its guest's. */
+  | 'own'
+  /** The VM was running during its migration, and QEMU may pause it at the end. */
+  | 'moving'
+  /** dwcp paused the VM, or the VM is arriving and has not run yet. */
+  | 'stopped';
+
+export interface QemuProcess {
+  readonly reference: GuestReference;
+  /**
+   * Sends a QMP command, and connects first if needed. Commands run in the order of the calls. `ERR_DWCP_QMP` means that
+   * QEMU refused the command. After any other error the command may still run.
+   */
+  execute(command: string, args: QmpArguments, done: Completion<unknown>): void;
+  /** Returns the function that unsubscribes. Events that happen while nobody is connected are lost. */
+  onEvent(listener: (event: QmpEvent) => void): () => void;
+  /** The listener is called once, when the process is known to be gone. Returns the function that unsubscribes. */
+  onExit(listener: (error: DwcpError) => void): () => void;
+  /** Null while the process lives. Finding it gone also tells the exit listeners. */
+  exitError(): DwcpError | null;
+  isFrozen(): boolean;
+  /** Completes when every thread is stopped. A frozen QEMU answers no command. */
+  freeze(done: Completion<void>): void;
+  thaw(): void;
+  /** Completes when the process has exited and its run directory is gone. Idempotent. */
+  kill(done: Completion<void>): void;
+  /** Closes the connection for good, so that another manager can connect. Commands then fail with `ERR_DWCP_CLOSED`. */
+  detach(): void;
+  /** The end of QEMU's log, for error messages. Empty when QEMU has printed nothing. */
+  lastOutput(): string;
+  /** `stopped` when nothing was noted. */
+  pauseCause(): PauseCause;
+  /** Throws when the note cannot be written. */
+  notePauseCause(cause: PauseCause): void;
+}

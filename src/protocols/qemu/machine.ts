@@ -1,0 +1,43 @@
+/**
+ * What the QEMU driver's state machines have in common: the effects that go to the `QemuProcess` port and the clock, and
+ * the inputs that come back. A `Tag` says which request an answer belongs to.
+ */
+import type { QmpArguments, QmpEvent } from '../../ports/qemu/process.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
+
+export interface Machine<Input, Effect> {
+  step(input: Input): readonly Effect[];
+}
+
+export type ProcessEffect<Tag> =
+  | {
+      readonly type: 'execute';
+      readonly tag: Tag;
+      readonly command: string;
+      readonly args: QmpArguments;
+    }
+  | { readonly type: 'freeze' | 'kill'; readonly tag: Tag }
+  | { readonly type: 'thaw' }
+  /** Replaces a pending timer with the same tag. */
+  | { readonly type: 'setTimer'; readonly tag: Tag; readonly afterMs: number }
+  | { readonly type: 'cancelTimer'; readonly tag: Tag };
+
+export type ProcessInput<Tag> =
+  /** Answers `execute`, `freeze` and `kill`. */
+  | { readonly type: 'answer'; readonly tag: Tag; readonly outcome: Outcome<unknown> }
+  | { readonly type: 'timer'; readonly tag: Tag }
+  | { readonly type: 'event'; readonly event: QmpEvent }
+  | { readonly type: 'exited'; readonly error: DwcpError };
+
+export function execute<Tag>(
+  tag: Tag,
+  command: string,
+  args: QmpArguments = {},
+): ProcessEffect<Tag> {
+  return { type: 'execute', tag, command, args };
+}
+
+/** True when QEMU answered and said no. After any other error the command may still have run. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
+}
