@@ -8,6 +8,9 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
 import type { AuthoredApplication } from './application.ts';
 
+/** What a release answers that cannot decode the command, whoever its author is. */
+const UNKNOWN_COMMAND = { ok: false, code: 'unknownVm', vm: null } as const;
+
 export class OwnWord implements AuthoredApplication {
   readonly #machine: OwnershipMachine;
 
@@ -19,6 +22,7 @@ export class OwnWord implements AuthoredApplication {
   execute(bytes: Uint8Array, author: string): Uint8Array {
     const command = decodeCommand(bytes);
     if (command === null || speakerOf(command) === author) return this.#machine.execute(bytes);
+    if (!this.#machine.knows(command)) return encodeAnswer(UNKNOWN_COMMAND);
     const vm = 'vm' in command ? this.#machine.get(command.vm) : null;
     return encodeAnswer({ ok: false, code: refusalOf(command), vm });
   }

@@ -35,6 +35,7 @@ const COMMANDS = [
   'put',
   'annotate',
   'barrier',
+  'upgrade',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -111,6 +112,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'annotate':
       writer.name(command.host).name(command.key).number(command.revision);
       return writer.name(command.note).finish();
+    case 'upgrade':
+      return writer.name(command.host).name(command.identity).finish();
   }
 }
 
@@ -159,6 +162,8 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, ...readDraft(reader) };
     case 'annotate':
       return { type, host: name(), key: name(), revision: reader.number(), note: name() };
+    case 'upgrade':
+      return { type, host: name(), identity: name() };
     default:
       return reader.damaged(null);
   }

@@ -17,6 +17,7 @@ import {
   UPGRADED_MARK,
   type VmOwnership,
 } from './types.ts';
+import { Upgrade } from './upgrade.ts';
 
 /** Part of the replicated state's meaning: the same on every replica. */
 export interface OwnershipLimits {
@@ -60,6 +61,7 @@ export class OwnershipMachine implements Application {
   readonly charter: Charter;
   readonly testimonies: Testimonies;
   readonly documents: Documents;
+  readonly upgrade: Upgrade;
   #vms: Map<string, VmRecord> = new Map();
   #lives: Map<string, HostLife> = new Map();
   /** The highest epoch of a VM that is gone: a namesake begins above it, so no epoch ever returns. */
@@ -73,6 +75,19 @@ export class OwnershipMachine implements Application {
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter);
+    this.upgrade = new Upgrade(() =>
+      this.hosts.list().map(({ host }) => [host, this.lifeOf(host)?.nonce ?? null]),
+    );
+  }
+
+  /** The rules of data format 3 are in force. Until then, state and answers must be those of the older releases. */
+  get isUpgraded(): boolean {
+    return this.upgrade.identity !== null;
+  }
+
+  /** False for a command that older releases cannot decode, while such a release may still apply the log. */
+  knows(command: OwnershipCommand): boolean {
+    return this.isUpgraded || !FORMAT_3_COMMANDS.has(command.type);
   }
 
   get(vm: string): VmOwnership | null {
@@ -114,10 +129,15 @@ export class OwnershipMachine implements Application {
   }
 
   apply(command: OwnershipCommand): OwnershipAnswer {
-    if (this.charter.carried !== null) return refused('eraOver');
+    const isOpen = this.charter.carried === null;
+    if (command.type === 'upgrade' && isOpen) this.upgrade.apply(command.identity);
+    if (!this.knows(command)) return refused('unknownVm');
+    if (!isOpen) return refused('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
     if (hostsOf(command).some((host) => !this.hosts.has(host))) return refused('unknownHost');
     switch (command.type) {
+      case 'upgrade':
+        return answerOf(null);
       case 'begin':
         return this.#begin(command);
       case 'consent':
@@ -200,7 +220,8 @@ export class OwnershipMachine implements Application {
     const known = this.#lives.get(host);
     const isRepeated = known?.life === life && known.nonce === nonce;
     if (isRepeated) return { ok: true, vm: null };
-    if (known !== undefined && life <= known.life) {
+    const isStale = known !== undefined && life <= known.life;
+    if (isStale || !this.upgrade.admits(nonce, known?.nonce ?? null)) {
       return { ok: false, code: 'clonedDirectory', vm: null };
     }
     if (known === undefined && this.#lives.size >= this.#limits.hosts) {
@@ -225,12 +246,14 @@ export class OwnershipMachine implements Application {
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
     }
-    // The first version knows nothing of what follows, and reads the state as long as it ends here.
-    if (!this.charter.isFounding || !this.testimonies.isEmpty || !this.documents.isUnused) {
+    // Each older release reads the state as long as it ends before the first section that it does not know.
+    const hasDocuments = this.isUpgraded || !this.documents.isUnused;
+    if (hasDocuments || !this.charter.isFounding || !this.testimonies.isEmpty) {
       this.charter.write(writer);
       this.testimonies.write(writer);
     }
-    if (!this.documents.isUnused) this.documents.write(writer);
+    if (hasDocuments) this.documents.write(writer);
+    if (this.isUpgraded) this.upgrade.write(writer);
     return writer.finish();
   }
 
@@ -260,6 +283,7 @@ export class OwnershipMachine implements Application {
       this.testimonies.read(reader);
     }
     this.documents.read(reader);
+    this.upgrade.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
     this.#tellDifferences(before);
@@ -272,6 +296,8 @@ export class OwnershipMachine implements Application {
     }
   }
 }
+
+const FORMAT_3_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set(['upgrade']);
 
 const HOST_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([
   ...(['join', 'locate', 'seat', 'dismiss'] as const),

@@ -23,7 +23,7 @@ const ABORTED_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<
   OwnershipCommand,
-  HostCommand | EraCommand | Testimony | DocumentCommand | { readonly type: 'begin' }
+  HostCommand | EraCommand | Testimony | DocumentCommand | { readonly type: 'begin' | 'upgrade' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

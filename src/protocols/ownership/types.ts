@@ -137,6 +137,13 @@ export type DocumentCommand =
  */
 export const UPGRADED_MARK = 'v2';
 
+/** The entry that begins data format 3; see `upgrade.ts`. */
+export interface UpgradeCommand {
+  readonly type: 'upgrade';
+  readonly host: string;
+  readonly identity: string;
+}
+
 /**
  * Every command is idempotent: proposed twice, it answers the second time what it answered the first,
  * as long as nothing else happened to the VM.
@@ -146,6 +153,7 @@ export type OwnershipCommand =
   | EraCommand
   | Testimony
   | DocumentCommand
+  | UpgradeCommand
   /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
   /** The VM's guest ended on its owner. A prepared migration must be aborted first. */

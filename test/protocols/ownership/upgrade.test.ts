@@ -1,0 +1,84 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { OwnWord } from '../../../src/protocols/consensus/own-word.ts';
+import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { type EngineName, UPGRADED_MARK } from '../../../src/protocols/ownership/types.ts';
+import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+
+const FOUNDERS = ['a', 'b', 'c', 'd'];
+const IDENTITY = 'ab'.repeat(16);
+const UPGRADE = { type: 'upgrade', host: 'a', identity: IDENTITY } as const;
+const NO_COMMAND = Uint8Array.of(254);
+
+function begun(hosts: readonly string[], engine: EngineName = 'raft'): OwnershipMachine {
+  const machine = new OwnershipMachine({ founders: FOUNDERS, engine });
+  for (const host of hosts) begin(machine, host, 1, nonceOf(host, '1'));
+  return machine;
+}
+
+function begin(machine: OwnershipMachine, host: string, life: number, nonce: string): boolean {
+  return machine.apply({ type: 'begin', host, life, nonce }).ok;
+}
+
+function assertIgnored(machine: OwnershipMachine, execute = machine.execute.bind(machine)): void {
+  const before = machine.encode();
+  assert.deepEqual(execute(encodeCommand(UPGRADE)), execute(NO_COMMAND));
+  assert.deepEqual(machine.encode(), before);
+  assert.equal(machine.isUpgraded, false);
+}
+
+test('the upgrade waits for a voter that never started, and for one of an older release', () => {
+  const machine = begun(['a', 'b', 'c']);
+  assertIgnored(machine);
+  begin(machine, 'd', 1, `${UPGRADED_MARK}3f`);
+  assert.deepEqual(machine.upgrade.waitsFor(), ['d']);
+  assertIgnored(machine);
+  begin(machine, 'd', 2, nonceOf('d', '2'));
+  assert.equal(machine.apply(UPGRADE).ok, true);
+  assert.equal(machine.upgrade.identity, IDENTITY);
+});
+
+test('the upgrade waits for a host that joined and never started, and for one that went back', () => {
+  const machine = begun(FOUNDERS);
+  machine.apply({ type: 'join', host: 'e' });
+  begin(machine, 'b', 2, `${UPGRADED_MARK}3f`);
+  assert.deepEqual(machine.upgrade.waitsFor(), ['b', 'e']);
+  assertIgnored(machine);
+});
+
+test('older releases take a nonce of this format for one that knows documents', () => {
+  assert.deepEqual(begun(FOUNDERS).notUpgraded(), []);
+});
+
+test('an upgrade in the name of another host, or behind the end of an era, is an unknown command', () => {
+  const wary = begun(FOUNDERS, 'pbft');
+  assertIgnored(wary, (bytes) => new OwnWord(wary).execute(bytes, 'b'));
+  const motion = { engine: 'raft', cards: [], adds: null, removes: null } as const;
+  for (const host of FOUNDERS)
+    wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion });
+  assert.notEqual(wary.charter.carried, null);
+  assertIgnored(wary);
+});
+
+test('the first identity stays, through a snapshot too, and a malformed one is ignored', () => {
+  const machine = begun(FOUNDERS);
+  const before = machine.encode();
+  assert.equal(machine.apply({ ...UPGRADE, identity: 'x' }).ok, false);
+  machine.apply(UPGRADE);
+  machine.apply({ ...UPGRADE, identity: 'cd'.repeat(16) });
+  const copy = begun([]);
+  copy.restore(machine.encode());
+  assert.equal(copy.upgrade.identity, IDENTITY);
+  assert.deepEqual(copy.encode(), machine.encode());
+  copy.restore(before);
+  assert.equal(copy.isUpgraded, false);
+});
+
+test('after the upgrade a host starts neither with an older release nor on another directory', () => {
+  const machine = begun(FOUNDERS);
+  machine.apply(UPGRADE);
+  assert.equal(begin(machine, 'a', 9, `${UPGRADED_MARK}3f`), false);
+  assert.equal(begin(machine, 'a', 9, nonceOf('emptied', '9')), false);
+  assert.equal(begin(machine, 'a', 2, nonceOf('a', '2')), true);
+});
