@@ -27,6 +27,7 @@ import { checkTargets, prepareWithDisks } from './qemu/disks/prepare-incoming.ts
 import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
 import { QemuGuest } from './qemu/guest.ts';
 import { QemuIncoming, type WaitingQemu } from './qemu/incoming.ts';
+import { type DestinationTerms, readDestinationTerms } from './qemu/launch/destination-terms.ts';
 import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
@@ -46,7 +47,6 @@ import {
 import { DestinationQemu, SANDBOX } from './qemu/startup/destination.ts';
 import { isInUse, killAll, type Managed, manage } from './qemu/startup/managed.ts';
 import { awaitStarted } from './qemu/startup/ready.ts';
-import { readTwinTerms, type TwinTerms } from './qemu/twin/twin-terms.ts';
 import { holdRoom, lacksRoom, roomBytes, smallPagesBytes } from './room.ts';
 
 export { DEFAULT_QEMU, SANDBOX };
@@ -173,7 +173,7 @@ class QemuHypervisor implements Hypervisor {
   #prepareTwin(options: IncomingOptions, done: Completion<QemuIncoming>): void {
     complete(async () => {
       const { description, former } = options;
-      const terms = readTwinTerms(description.launch);
+      const terms = readDestinationTerms(description.launch);
       const wanted = ramParts(terms.args, null);
       // The former twin had the room, and leaves that room to this twin.
       const refusal = former === undefined ? lacksRoom(description.name, wanted) : null;
@@ -207,7 +207,11 @@ class QemuHypervisor implements Hypervisor {
 
   #destination(
     wishes: Pick<IncomingOptions, 'description' | 'mayPostcopy'>,
-    parts: { readonly terms: TwinTerms; readonly ram: OwnRam; readonly runDirectory: string },
+    parts: {
+      readonly terms: DestinationTerms;
+      readonly ram: OwnRam;
+      readonly runDirectory: string;
+    },
   ): DestinationQemu {
     const { description, mayPostcopy = false } = wishes;
     const host = { dataDir: this.#dataDir, qemu: this.#qemu, directUnderKvm: this.#directUnderKvm };
@@ -220,7 +224,7 @@ class QemuHypervisor implements Hypervisor {
     complete(async () => {
       const refusal = lacksRoom(
         description.name,
-        ramParts(readTwinTerms(description.launch).args, null),
+        ramParts(readDestinationTerms(description.launch).args, null),
       );
       if (refusal !== null) throw refusal;
       await checkTargets(this.#dataDir, description);
@@ -228,7 +232,7 @@ class QemuHypervisor implements Hypervisor {
       let ram: OwnRam | null = null;
       try {
         const host = { dataDir: this.#dataDir, qemu: this.#qemu };
-        const terms = readTwinTerms(await withTrialImages(host, description, runDirectory));
+        const terms = readDestinationTerms(await withTrialImages(host, description, runDirectory));
         ram = new OwnRam(terms.args, { isTwin: true, directUnderKvm: this.#directUnderKvm });
         await this.#destination({ description, mayPostcopy }, { terms, ram, runDirectory }).check();
       } finally {

@@ -33,8 +33,8 @@ import {
   type Target,
 } from '../../src/hypervisors/qemu/disks/images/targets.ts';
 import { withImages } from '../../src/hypervisors/qemu/disks/twin-images.ts';
+import { droppingCache } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/launch.ts';
-import { droppingCache } from '../../src/hypervisors/qemu/twin/page-cache.ts';
 import { copiedDisk, MIB } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { withEmptyScripts } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import {
   checkPeerArguments,
   checkWords,
   portableArguments,
 } from '../../src/hypervisors/qemu/launch-arguments.ts';
-import { withEmptyScripts } from '../../src/hypervisors/qemu/twin/tap-links.ts';
 
 test('what belongs to one process on one host does not travel, and its folder becomes a name', () => {
   const words = [

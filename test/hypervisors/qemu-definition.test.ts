@@ -11,7 +11,7 @@ import {
   type MediumDefinition,
   type VmDefinition,
 } from '../../src/hypervisors/qemu/definition.ts';
-import { withDrives } from '../../src/hypervisors/qemu/twin/drives.ts';
+import { withDrives } from '../../src/hypervisors/qemu/launch/drives.ts';
 
 const medium = (file: string, more: Partial<MediumDefinition> = {}): MediumDefinition => ({
   file,

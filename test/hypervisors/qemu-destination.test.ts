@@ -15,11 +15,11 @@ import {
   refuseLesserCpu,
   refuseOtherCpu,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
+import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
+import { checkTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { applySettings, readSettings } from '../../src/hypervisors/qemu/restore/settings.ts';
-import { checkTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
-import { readTwinTerms } from '../../src/hypervisors/qemu/twin/twin-terms.ts';
 import { promised } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
 
@@ -96,7 +96,7 @@ test('fewer physical address bits are refused, and more are hidden', () => {
 });
 
 test('a source of an earlier release sends no CPU, no RAM blocks and no settings', () => {
-  const { cpu, ramBlocks, settings } = readTwinTerms({ args: [] });
+  const { cpu, ramBlocks, settings } = readDestinationTerms({ args: [] });
   assert.deepEqual([cpu, ramBlocks, settings], [null, {}, null]);
 });
 

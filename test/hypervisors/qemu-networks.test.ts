@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
-import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
 import {
   asTapLinks,
   networkOption,
   readNetworks,
-} from '../../src/hypervisors/qemu/twin/networks.ts';
-import { plainTaps } from '../../src/hypervisors/qemu/twin/tap-links.ts';
-import { readTwinTerms } from '../../src/hypervisors/qemu/twin/twin-terms.ts';
+} from '../../src/hypervisors/qemu/launch/networks.ts';
+import { plainTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
+import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 
 /** As QEMU 10 says it. */
 const INFO = `hub 0
@@ -58,9 +58,9 @@ test('no script, helper or open file of the source is asked for by a twin', () =
   );
   assert.equal(plain('-netdev', 'user,id=n', '-S'), '-netdev user,id=n -S');
   const args = ['-netdev', 'tap,id=n,script=/x/up'];
-  assert.equal(readTwinTerms({ args, taps: [] }).args[1], `id=n,${none}`);
+  assert.equal(readDestinationTerms({ args, taps: [] }).args[1], `id=n,${none}`);
   // An earlier release does not say what its script did.
-  assert.throws(() => readTwinTerms({ args }), { code: 'ERR_DWCP_PROTOCOL' });
+  assert.throws(() => readDestinationTerms({ args }), { code: 'ERR_DWCP_PROTOCOL' });
   assert.equal(asTapLinks([{ id: 1 }]), null);
 });
 

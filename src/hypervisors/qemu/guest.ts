@@ -34,6 +34,7 @@ import { ImageRecords } from './disks/images/records.ts';
 import { openOutgoing } from './disks/open-outgoing.ts';
 import { folderOf } from './find-process.ts';
 import { placed, readDevices, readDrives } from './inventory.ts';
+import { describeLaunch } from './launch/launch-terms.ts';
 import { DEFAULT_QEMU } from './launch.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { isRunning, measureDirtyRate, queryMigration, takeDisks } from './migrate.ts';
@@ -48,7 +49,6 @@ import {
   releaseRunDirectory,
 } from './run-directory.ts';
 import { giveBack, noteStanding, readStanding } from './standing.ts';
-import { describeLaunch } from './twin/launch-terms.ts';
 
 const ASK_AGAIN_MS = 1_000;
 

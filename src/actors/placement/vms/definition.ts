@@ -6,9 +6,9 @@ import {
   readCommandLine,
   Settings,
 } from '../../../hypervisors/qemu/command-line.ts';
+import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
-import { driveSettings } from '../../../hypervisors/qemu/twin/drive-names.ts';
 import { qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle, QemuBinary } from '../../../ports/hypervisor.ts';
 import type { VmSpec } from '../../../ports/vms.ts';

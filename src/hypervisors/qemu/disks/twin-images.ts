@@ -8,10 +8,10 @@ import {
   writeCommandLine,
 } from '../command-line.ts';
 import { asDefinition, type DriveDefinition } from '../definition.ts';
+import { nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
+import { driveSettings } from '../launch/drive-names.ts';
+import { DROP_CACHE } from '../launch/page-cache.ts';
 import { checkWords } from '../launch-arguments.ts';
-import { nodeSettings, withoutUnusedNodes } from '../twin/block-nodes.ts';
-import { driveSettings } from '../twin/drive-names.ts';
-import { DROP_CACHE } from '../twin/page-cache.ts';
 
 export interface PlacedImage {
   readonly sourceFile: string;

@@ -10,12 +10,16 @@ import { folderOf } from '../find-process.ts';
 import type { QemuGuest } from '../guest.ts';
 import type { WaitingQemu } from '../incoming.ts';
 import { readDefinition } from '../inventory.ts';
+import {
+  checkDefinition,
+  checkMachine,
+  type DestinationTerms,
+} from '../launch/destination-terms.ts';
+import { checkTaps, connectTaps, withEmptyScripts } from '../launch/tap-links.ts';
 import { launchQemu } from '../launch.ts';
 import { awaitStream, prepareMigration } from '../migrate.ts';
 import { monitorWords } from '../monitors.ts';
 import { noteStanding } from '../standing.ts';
-import { checkTaps, connectTaps, withEmptyScripts } from '../twin/tap-links.ts';
-import { checkDefinition, checkTwin, type TwinTerms } from '../twin/twin-terms.ts';
 import { killAll, manage } from './managed.ts';
 
 /** An incoming QEMU may not start programs, whatever its source asked for. */
@@ -30,7 +34,7 @@ export interface DestinationParts {
   readonly directUnderKvm: boolean;
   readonly runDirectory: string;
   readonly description: GuestDescription;
-  readonly terms: TwinTerms;
+  readonly terms: DestinationTerms;
   readonly ram: OwnRam;
   /** The source offers the direct path, and nothing else needs QEMU's stream. */
   readonly isDirect: boolean;
@@ -81,7 +85,7 @@ export class DestinationQemu {
     const { pid } = guest.reference;
     const qmp = await guest.qmp();
     refuseStaleTwin(dataDir, pid);
-    if (terms.vm === null) checkTwin(description, guest.description);
+    if (terms.vm === null) checkMachine(description, guest.description);
     else checkDefinition(name, terms.vm, await readDefinition(qmp, folderOf(pid)));
     const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);
     if (terms.cpu !== null && cpu !== null) refuseLesserCpu(name, terms.cpu, cpu);

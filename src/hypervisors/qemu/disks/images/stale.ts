@@ -2,8 +2,8 @@
 import { resolve } from 'node:path';
 import { DwcpError } from '../../../../util/errors.ts';
 import { readCommandLine } from '../../command-line.ts';
-import { nodeSettings } from '../../twin/block-nodes.ts';
-import { driveSettings } from '../../twin/drive-names.ts';
+import { nodeSettings } from '../../launch/block-nodes.ts';
+import { driveSettings } from '../../launch/drive-names.ts';
 import { filesOpenIn } from './files.ts';
 import { ImageRecords } from './records.ts';
 

@@ -1,5 +1,5 @@
 /**
- * Where each device sits on its bus. QEMU gives a device without an address the first free place, so in a twin the
+ * Where each device sits on its bus. QEMU gives a device without an address the first free place, so at the destination the
  * neighbours of an unplugged device would move up, and the guest's state would fit none of them.
  */
 import { type CommandOption, Settings } from '../command-line.ts';

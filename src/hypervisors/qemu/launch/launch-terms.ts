@@ -1,4 +1,4 @@
-/** Everything that a source tells its destination about a VM. `readTwinTerms` validates it there. */
+/** Everything that a source tells its destination about a VM. `readDestinationTerms` validates it there. */
 import type { DiskWishes } from '../../../ports/hypervisor.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { DiskTerms } from '../disks/disk-terms.ts';
@@ -8,8 +8,8 @@ import type { QemuGuest } from '../guest.ts';
 import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
 import type { QemuRecord } from '../run-directory.ts';
+import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapLinks } from './networks.ts';
-import { twinArguments } from './twin.ts';
 
 export async function describeLaunch(
   guest: QemuGuest,
@@ -26,7 +26,7 @@ export async function describeLaunch(
     readRamBlocks(qmp),
     guest.restorer.original(qmp),
   ]);
-  const args = await twinArguments({ qmp, vm, words, folder, networks, pid });
+  const args = await destinationArguments({ qmp, vm, words, folder, networks, pid });
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),

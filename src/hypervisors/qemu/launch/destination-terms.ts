@@ -1,4 +1,4 @@
-/** The launch settings of a twin, validated because they come from a peer. */
+/** The launch settings of a destination QEMU, validated because they come from a peer. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
@@ -11,7 +11,7 @@ import { type MigrationSettings, settingsSchema } from '../restore/settings.ts';
 import { asTapLinks, type TapLink } from './networks.ts';
 import { plainTaps } from './tap-links.ts';
 
-export interface TwinTerms {
+export interface DestinationTerms {
   readonly args: readonly string[];
   /** Where files without a full path lie. */
   readonly folder: string;
@@ -27,7 +27,7 @@ export interface TwinTerms {
   readonly settings: MigrationSettings | null;
 }
 
-export function readTwinTerms(launch: Readonly<Record<string, unknown>>): TwinTerms {
+export function readDestinationTerms(launch: Readonly<Record<string, unknown>>): DestinationTerms {
   const words = checkWords(launch['args']);
   const taps = asTapLinks(launch['taps']);
   // `taps` replaces the source's scripts. Without `taps` the scripts stay, and `checkPeerArguments` refuses them.
@@ -50,18 +50,18 @@ function isText(value: unknown): value is string {
   return typeof value === 'string';
 }
 
-/** Throws `ERR_DWCP_INCOMPATIBLE` when the twin differs from the source's VM. */
+/** Throws `ERR_DWCP_INCOMPATIBLE` when the destination QEMU differs from the source's VM. */
 export function checkDefinition(name: string, wanted: VmDefinition, found: VmDefinition): void {
   const difference = differenceBetween(wanted, found);
   if (difference === null) return;
-  const what = `the twin of "${name}" would be another VM: ${difference}`;
+  const what = `the destination QEMU of "${name}" would be another VM: ${difference}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Both hosts need the same devices, files and storage, and a QEMU that knows them.',
   });
 }
 
 /** The fallback check for a source of an earlier release, which sends no definition. */
-export function checkTwin(wanted: GuestDescription, found: GuestDescription): void {
+export function checkMachine(wanted: GuestDescription, found: GuestDescription): void {
   const keys = new Set([...Object.keys(wanted.machine), ...Object.keys(found.machine)]);
   const pairs = [...keys].map((key) => [key, wanted.machine[key], found.machine[key]] as const);
   for (const [key, theirs, ours] of [

@@ -1,6 +1,6 @@
 /**
- * A twin drops its host's page cache of a disk when its guest starts, because the source wrote that disk meanwhile.
- * The twin of a copied disk is spared that. A later twin must not inherit the favour: the disk may be shared by then.
+ * A destination QEMU drops the host's page cache of a disk when the VM starts, because the source wrote to the disk.
+ * That is turned off for a copied disk. The next destination must not inherit the setting: the disk may be shared by then.
  */
 import type { CommandOption } from '../command-line.ts';
 import { nodeSettings } from './block-nodes.ts';

@@ -1,5 +1,5 @@
 /**
- * The twin's command line: the VM's original arguments plus every change made at run time. A change that no argument
+ * The destination's command line: the VM's original arguments plus every change made at run time. A change that no argument
  * can express is refused by name before anything moves.
  */
 
@@ -28,7 +28,7 @@ import {
   refuseModule,
 } from './plugged-devices.ts';
 
-export interface TwinParts {
+export interface ArgumentParts {
   readonly qmp: Qmp;
   readonly vm: VmDefinition;
   /** The arguments that started the VM. */
@@ -39,7 +39,7 @@ export interface TwinParts {
   readonly pid: number;
 }
 
-export async function twinArguments(parts: TwinParts): Promise<string[]> {
+export async function destinationArguments(parts: ArgumentParts): Promise<string[]> {
   const { qmp, vm, words, folder } = parts;
   const plugged: DeviceDefinition[] = [];
   for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
@@ -85,7 +85,7 @@ function withoutUnplugged(
 function withNetworks(
   options: readonly CommandOption[],
   added: readonly PluggedDevice[],
-  { networks, pid }: TwinParts,
+  { networks, pid }: ArgumentParts,
 ): readonly CommandOption[] {
   const typed = idsOf(options, 'netdev', 'type');
   const kept = options.filter(({ name, value }) => {

@@ -8,10 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { differenceBetween } from '../../src/hypervisors/qemu/definition.ts';
 import { folderOf } from '../../src/hypervisors/qemu/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
+import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
+import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { readNetworks } from '../../src/hypervisors/qemu/twin/networks.ts';
-import { twinArguments } from '../../src/hypervisors/qemu/twin/twin.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { kill } from './waiting.ts';
 
@@ -54,7 +54,7 @@ async function twinOf(
   const vm = await readDefinition(qmp, place);
   const { pid } = running.process;
   const networks = await readNetworks(qmp);
-  const args = await twinArguments({ qmp, vm, words, folder: place, networks, pid });
+  const args = await destinationArguments({ qmp, vm, words, folder: place, networks, pid });
   const [twin, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
   const found = await readDefinition(itsQmp, folderOf(twin.process.pid));
   itsQmp.close();
