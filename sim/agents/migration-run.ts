@@ -8,6 +8,7 @@ import { GuestWrites } from '../checkers/guest-writes.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
 import { SimRamFile } from '../hypervisor/direct/ram-file.ts';
+import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
@@ -296,10 +297,12 @@ export class MigrationRun {
   #launch(slot: number, host: SimHost, epoch: number = 1): void {
     const { kind, pages: pageCount } = SLOTS[slot] as (typeof SLOTS)[number];
     if (this.agents.node(host) === null) return;
-    const diskPages = kind === 'qemu' && this.#hasDisk ? DISK_PAGES : 0;
     const ram = kind === 'qemu' && this.#hasSharedRam ? new SimRamFile(pageCount) : null;
     const vm = this.vms[slot] as string;
-    this.agents.launch(host, { kind, vm, pageCount, diskPages, ram, epoch });
+    const diskFiles = kind === 'qemu' && this.#hasDisk ? [`/images/${vm}.raw`] : [];
+    for (const file of diskFiles) storageOf(host).install(file, DISK_PAGES);
+    storageOf(host).lastWrites.forget(vm);
+    this.agents.launch(host, { kind, vm, pageCount, diskFiles, ram, epoch });
   }
 
   #replace(slot: number, to: number): void {
@@ -374,6 +377,7 @@ export class MigrationRun {
 
   #losePower(fault: Fault): boolean {
     if (fault.kind !== 'power-loss') return false;
+    storageOf(this.#world.hostAt(fault.host)).losePower();
     for (const process of this.agents.guests(this.#world.hostAt(fault.host)).processes.values()) {
       if (process.isAlive) this.#kill(process);
     }

@@ -3,7 +3,7 @@
  * when, from which point of the workload, with which memory. Checkers judge this and nothing else.
  */
 import type { RunInterval } from '../checkers/ownership.ts';
-import type { SimImage } from './disk/image.ts';
+import type { BlockLayer } from './disk/block-layer.ts';
 import type { SimMemory } from './memory.ts';
 
 /** One copy of a VM: a process on a host. */
@@ -13,7 +13,7 @@ export interface GuestInstance {
   readonly host: string;
   readonly epoch: number;
   readonly memory: SimMemory;
-  readonly disk: SimImage | null;
+  readonly block: BlockLayer;
   readonly isExecuting: boolean;
 }
 
@@ -27,7 +27,7 @@ export interface GuestStart {
   readonly doneBefore: number;
   /** The first page that differs from the copy that ran last; null when none does. */
   readonly differentPage: number | null;
-  /** The flaw of the copy's local disk, or null. */
+  /** The flaw of the copy's disks, or null. */
   readonly diskFlaw: string | null;
   /** Another copy that executes right now. */
   readonly beside: number | null;
@@ -83,7 +83,7 @@ export class GuestLog {
       counter,
       doneBefore: last === null ? counter : history.done,
       differentPage: last === null || last === guest ? null : firstDifferent(guest, last),
-      diskFlaw: guest.disk?.flawAfter(last?.disk ?? guest.disk) ?? null,
+      diskFlaw: guest.block.flaw(),
       beside: runner !== null && runner !== guest ? runner.instance : null,
     });
     history.runner = guest;

@@ -7,7 +7,7 @@
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import type { SimHost } from '../world/host.ts';
 import type { SimRamFile } from './direct/ram-file.ts';
-import { SimImage } from './disk/image.ts';
+import { BlockLayer } from './disk/block-layer.ts';
 import type { GuestInstance, GuestLog } from './guest-log.ts';
 import { SimMemory } from './memory.ts';
 
@@ -18,8 +18,8 @@ export interface GuestProcessOptions {
   readonly log: GuestLog;
   readonly instance: number;
   readonly pageCount: number;
-  /** The size of the local disk. Default: no disk. */
-  readonly diskPages?: number;
+  /** The top image of each drive, which the host must have. Default: no drives. */
+  readonly diskFiles?: readonly string[];
   /** The shared file that holds the memory. Default: private memory. */
   readonly ram?: SimRamFile | null;
   readonly epoch: number;
@@ -46,7 +46,7 @@ export class GuestProcess implements GuestInstance {
   readonly memory: SimMemory;
   /** The same object as `memory`, where the memory is a shared file. */
   readonly ram: SimRamFile | null;
-  readonly disk: SimImage | null;
+  readonly block: BlockLayer;
   readonly operationUs: number;
   readonly #host: SimHost;
   readonly #log: GuestLog;
@@ -71,7 +71,7 @@ export class GuestProcess implements GuestInstance {
     this.operationUs = options.operationUs;
     this.ram = options.ram ?? null;
     this.memory = this.ram ?? new SimMemory(options.pageCount);
-    this.disk = options.diskPages ? new SimImage(options.diskPages) : null;
+    this.block = new BlockLayer(options.host, options.vm, options.diskFiles ?? []);
   }
 
   get host(): string {
@@ -150,6 +150,7 @@ export class GuestProcess implements GuestInstance {
     this.#change(() => {
       this.#isAlive = false;
     });
+    this.block.close();
     this.died();
     for (const tell of [...this.#exitListeners]) tell();
   }
@@ -160,10 +161,9 @@ export class GuestProcess implements GuestInstance {
     return () => this.#exitListeners.delete(tell);
   }
 
-  /** Drops the listeners and the disk writer of an agent that ended. */
+  /** Drops the listeners of an agent that ended. */
   forgetAgent(): void {
     this.#exitListeners.clear();
-    if (this.disk !== null) this.disk.hasWriter = false;
   }
 
   /** Runs the workload's operations that are due by now. */
@@ -191,8 +191,7 @@ export class GuestProcess implements GuestInstance {
     for (let word = 0; word < WORDS_PER_OPERATION; word += 1) {
       memory.write(page, first + word, mix(counter, word));
     }
-    if (counter % OPERATIONS_PER_DISK_WRITE === 0)
-      this.disk?.write(page % this.disk.pageCount, first, counter);
+    if (counter % OPERATIONS_PER_DISK_WRITE === 0) this.block.write(page, first);
     if (counter % OPERATIONS_PER_DISK_READ === 0)
       this.ram?.beginRead(1 + (first % (memory.pageCount - 1)), draw);
     memory.write(0, COUNTER_WORD, counter);

@@ -33,7 +33,7 @@ export interface GuestWorld {
 
 export type GuestSpec = Pick<
   GuestProcessOptions,
-  'kind' | 'vm' | 'pageCount' | 'diskPages' | 'ram' | 'epoch'
+  'kind' | 'vm' | 'pageCount' | 'diskFiles' | 'ram' | 'epoch'
 >;
 
 export class HostGuests {

@@ -37,7 +37,7 @@ export class QemuGuestModel implements Guest {
     this.guests = guests;
     this.process = process;
     this.reference = process.reference;
-    const sizeBytes = (process.disk?.pageCount ?? 0) * PAGE_BYTES;
+    const sizeBytes = (process.block.images[0]?.pageCount ?? 0) * PAGE_BYTES;
     const disks = [{ name: 'vda', format: 'raw', sizeBytes, usedBytes: sizeBytes }];
     this.description = {
       kind: 'qemu',
@@ -46,7 +46,7 @@ export class QemuGuestModel implements Guest {
       memoryBytes: process.memory.pageCount * PAGE_BYTES,
       machine: { type: 'simulated' },
       launch: { args: [], sharedDisks: [], ...(process.ram === null ? {} : { memory: 'direct' }) },
-      ...(process.disk === null ? {} : { disks }),
+      ...(sizeBytes === 0 ? {} : { disks }),
     };
     process.onEvent((event) => guests.later(EVENT_US, () => this.#onEvent(event)));
   }
@@ -158,8 +158,9 @@ export class QemuGuestModel implements Guest {
   }
 
   #outgoing(wasRunning: boolean, options: OutgoingOptions): OutgoingMigration {
-    const { disk, ram } = this.process;
-    if (disk !== null) return new DiskOutgoing(this, wasRunning, options, disk);
+    const { block, ram } = this.process;
+    const [disk] = block.images;
+    if (disk !== undefined) return new DiskOutgoing(this, wasRunning, options, disk);
     if (ram === null) return new QemuOutgoing(this, wasRunning, options);
     return new DirectOutgoing(new SimLeavingQemu(this, wasRunning, options, ram), options);
   }

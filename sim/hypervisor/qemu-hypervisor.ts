@@ -57,7 +57,7 @@ export class QemuHypervisorModel implements Hypervisor {
       return new DirectIncoming(this.#guests, options, ram);
     }
     return withTwin(this.#guests, options, null, (twin) => {
-      const { disk } = twin.process;
+      const [disk] = twin.process.block.images;
       return disk ? new DiskIncoming(twin, options, disk) : new QemuIncoming(twin, options);
     });
   }

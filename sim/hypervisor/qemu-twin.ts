@@ -2,6 +2,7 @@
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { SimRamFile } from './direct/ram-file.ts';
+import { storageOf } from './disk/storage.ts';
 import type { HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { QemuGuestModel } from './qemu-guest.ts';
@@ -15,9 +16,12 @@ export function withTwin<T>(
   open: (twin: QemuGuestModel) => T,
 ): T {
   const pageCount = description.memoryBytes / PAGE_BYTES;
-  const diskPages = (description.disks?.[0]?.sizeBytes ?? 0) / PAGE_BYTES;
   const vm = description.name;
-  const process = guests.start({ kind: 'qemu', vm, pageCount, diskPages, ram, epoch });
+  const diskFiles = (description.disks ?? []).map(({ name, sizeBytes }) => {
+    const image = { path: `/images/${vm}-${name}.raw`, pageCount: sizeBytes / PAGE_BYTES };
+    return storageOf(guests.host).create({ ...image, format: 'raw' }).path;
+  });
+  const process = guests.start({ kind: 'qemu', vm, pageCount, diskFiles, ram, epoch });
   assert(process instanceof QemuProcess, 'a QEMU was started');
   process.listen();
   try {

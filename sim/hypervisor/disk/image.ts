@@ -1,28 +1,66 @@
-/** The image of a simulated QEMU's local disk: pages as in memory, and the file system's state. */
+/** One image file, with the blocks that a guest would read from it. An overlay begins as a copy of its backing file. */
 import { SimMemory } from '../memory.ts';
 
+export type ImageFormat = 'raw' | 'qcow2';
+
+export interface ImageSpec {
+  readonly path: string;
+  readonly format: ImageFormat;
+  readonly pageCount: number;
+  readonly backing?: SimImage | null;
+}
+
 export class SimImage extends SimMemory {
-  /** Blocks that an agent wrote and a power loss would take. */
-  readonly unflushed: Set<number> = new Set();
-  /** An agent has the image open to land blocks. */
-  hasWriter = false;
+  readonly path: string;
+  readonly format: ImageFormat;
+  readonly backing: SimImage | null;
+  /** Differs from that of a later file with the same path. */
+  readonly identity: string;
+  /** The QEMU processes that have the file open. */
+  readonly users: Set<object> = new Set();
+  /** Stands in for the modification time: every write raises it. */
+  version = 1;
+  /** The host whose agent has the image open for writing. */
+  writer: string | null = null;
+  /** The durable contents of the blocks that an agent wrote and has not flushed. */
+  readonly #unflushed = new Map<number, Uint8Array>();
+
+  constructor({ path, format, pageCount, backing = null }: ImageSpec, identity: string) {
+    super(pageCount);
+    this.path = path;
+    this.format = format;
+    this.backing = backing;
+    this.identity = identity;
+    if (backing !== null) this.bytes.set(backing.bytes);
+  }
+
+  /** This image and its backing files, nearest first. */
+  get chain(): readonly SimImage[] {
+    return [this, ...(this.backing?.chain ?? [])];
+  }
+
+  get unflushedBlocks(): number {
+    return this.#unflushed.size;
+  }
+
+  /** A guest's write is durable at once, as if the guest flushed each one. */
+  override write(page: number, word: number, value: number): void {
+    super.write(page, word, value);
+    this.version += 1;
+  }
 
   override land(page: number, bytes: Uint8Array | null): void {
+    if (!this.#unflushed.has(page)) this.#unflushed.set(page, this.page(page).slice());
     super.land(page, bytes);
-    this.unflushed.add(page);
+    this.version += 1;
   }
 
   flush(): void {
-    this.unflushed.clear();
+    this.#unflushed.clear();
   }
 
-  /** Why no guest may begin to run on this image, after it ran on `before`; null when all is well. */
-  flawAfter(before: SimImage): string | null {
-    for (let page = 0; page < this.pageCount; page += 1) {
-      if (Buffer.compare(this.page(page), before.page(page)) !== 0)
-        return `lost a write to block ${page}`;
-    }
-    if (this.unflushed.size > 0) return `has ${this.unflushed.size} blocks that are not flushed`;
-    return this.hasWriter ? 'still has a writer beside the guest' : null;
+  loseUnflushed(): void {
+    for (const [page, bytes] of this.#unflushed) super.land(page, bytes);
+    this.#unflushed.clear();
   }
 }

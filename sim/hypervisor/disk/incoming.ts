@@ -24,9 +24,9 @@ export class DiskIncoming extends QemuIncoming {
     const { link, transferId, epoch, onFailure } = options;
     const name = { transferId: diskTransferId(transferId, 0), epoch };
     this.#receiver = link.receivePages({ ...name, region: new SimRegion(image) }, ({ error }) => {
-      if (image.hasWriter) onFailure(error);
+      if (image.writer !== null) onFailure(error);
     });
-    image.hasWriter = true;
+    image.writer = guest.process.host;
   }
 
   override loaded(done: Completion<void>): void {
@@ -53,7 +53,7 @@ export class DiskIncoming extends QemuIncoming {
   }
 
   closeImage(): void {
-    if (this.#image.hasWriter) this.#receiver.close();
-    this.#image.hasWriter = false;
+    if (this.#image.writer !== null) this.#receiver.close();
+    this.#image.writer = null;
   }
 }

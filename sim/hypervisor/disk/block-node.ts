@@ -1,0 +1,73 @@
+/** An image that a simulated QEMU has open, with its dirty bitmaps. */
+import { DwcpError } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import type { SimImage } from './image.ts';
+
+export interface SimBitmap {
+  readonly blocks: Set<number>;
+  isRecording: boolean;
+}
+
+export function refusal(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_QMP', what);
+}
+
+export class BlockNode {
+  readonly name: string;
+  readonly image: SimImage;
+  readonly bitmaps: Map<string, SimBitmap> = new Map();
+  /** A snapshot makes the node a backing file. */
+  isReadOnly = false;
+
+  constructor(name: string, image: SimImage) {
+    this.name = name;
+    this.image = image;
+  }
+
+  bitmap(name: string): SimBitmap {
+    const bitmap = this.bitmaps.get(name);
+    if (bitmap === undefined) throw refusal(`Dirty bitmap '${name}' not found`);
+    return bitmap;
+  }
+
+  addBitmap(name: string): void {
+    if (this.bitmaps.has(name)) throw refusal(`Bitmap already exists: ${name}`);
+    this.bitmaps.set(name, { blocks: new Set(), isRecording: true });
+  }
+
+  markDirty(block: number): void {
+    for (const { blocks, isRecording } of this.bitmaps.values()) if (isRecording) blocks.add(block);
+  }
+
+  /** QEMU's `BlockDeviceInfo`. */
+  describe(): Record<string, unknown> {
+    const { path, format, backing, chain } = this.image;
+    const bitmaps = [...this.bitmaps].map(([name, { blocks, isRecording }]) => {
+      return { name, count: blocks.size * PAGE_BYTES, recording: isRecording };
+    });
+    return {
+      'node-name': this.name,
+      file: path,
+      drv: format,
+      ro: this.isReadOnly,
+      ...(backing === null ? {} : { backing_file: backing.path }),
+      backing_file_depth: chain.length - 1,
+      cache: { direct: true },
+      image: describeImage(this.image),
+      ...(bitmaps.length === 0 ? {} : { 'dirty-bitmaps': bitmaps }),
+    };
+  }
+}
+
+function describeImage({ path, format, pageCount, backing }: SimImage): Record<string, unknown> {
+  const sizeBytes = pageCount * PAGE_BYTES;
+  return {
+    filename: path,
+    format,
+    'virtual-size': sizeBytes,
+    'actual-size': sizeBytes,
+    ...(backing === null
+      ? {}
+      : { 'backing-filename': backing.path, 'backing-image': describeImage(backing) }),
+  };
+}

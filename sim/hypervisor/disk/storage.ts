@@ -1,0 +1,99 @@
+/** The image files of a world: on each host's own disk, or on a volume that all hosts share. They outlive every process. */
+import type { SimHost } from '../../world/host.ts';
+import type { World } from '../../world/world.ts';
+import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
+import { LastWrites } from './last-writes.ts';
+
+/** Every host sees the same file under a path that begins like this. */
+export const SHARED_VOLUME = '/shared/';
+
+interface WorldStorage {
+  readonly shared: Map<string, SimImage>;
+  readonly lastWrites: LastWrites;
+  readonly hosts: Map<SimHost, HostStorage>;
+  filesMade: number;
+}
+
+const worlds = new WeakMap<World, WorldStorage>();
+
+export function storageOf(host: SimHost): HostStorage {
+  const all = worlds.get(host.world) ?? {
+    shared: new Map(),
+    lastWrites: new LastWrites(),
+    hosts: new Map(),
+    filesMade: 0,
+  };
+  worlds.set(host.world, all);
+  const storage = all.hosts.get(host) ?? new HostStorage(host, all);
+  all.hosts.set(host, storage);
+  return storage;
+}
+
+export class HostStorage {
+  /** The agent's image records as JSON, keyed by path. They lie in its data directory, and are durable when written. */
+  readonly records: Map<string, string> = new Map();
+  readonly #host: string;
+  readonly #world: WorldStorage;
+  readonly #local = new Map<string, SimImage>();
+
+  constructor(host: SimHost, world: WorldStorage) {
+    this.#host = host.name;
+    this.#world = world;
+    host.whenCrashed(() => {
+      for (const image of this.images) if (image.writer === host.name) image.writer = null;
+    });
+  }
+
+  /** The same object on every host. */
+  get lastWrites(): LastWrites {
+    return this.#world.lastWrites;
+  }
+
+  /** Every image that this host sees. */
+  get images(): readonly SimImage[] {
+    return [...this.#local.values(), ...this.#world.shared.values()];
+  }
+
+  find(path: string): SimImage | null {
+    return this.#volumeOf(path).get(path) ?? null;
+  }
+
+  /** Replaces a file with that path. */
+  create(spec: ImageSpec): SimImage {
+    this.#world.filesMade += 1;
+    const image = new SimImage(spec, `inode ${this.#world.filesMade}`);
+    this.#volumeOf(spec.path).set(spec.path, image);
+    return image;
+  }
+
+  /** Creates the disk of a new VM: most blocks hold data, and some are zero. */
+  install(path: string, pageCount: number, format: ImageFormat = 'raw'): SimImage {
+    const image = this.create({ path, format, pageCount });
+    for (let page = 0; page < pageCount; page += 1) {
+      if (page % 4 !== 3) image.write(page, 1023, this.#world.filesMade * pageCount + page);
+    }
+    return image;
+  }
+
+  remove(path: string): void {
+    this.#volumeOf(path).delete(path);
+  }
+
+  /** Removes the images and records below `directory`, as an operator does who empties it. */
+  removeBelow(directory: string): void {
+    for (const files of [this.#local, this.records]) {
+      for (const path of files.keys()) if (path.startsWith(`${directory}/`)) files.delete(path);
+    }
+  }
+
+  /** Call it before the host crashes. Blocks that its agent wrote and did not flush are lost. */
+  losePower(): void {
+    for (const image of this.images) {
+      if (this.#local.has(image.path) || image.writer === this.#host) image.loseUnflushed();
+    }
+  }
+
+  #volumeOf(path: string): Map<string, SimImage> {
+    return path.startsWith(SHARED_VOLUME) ? this.#world.shared : this.#local;
+  }
+}
