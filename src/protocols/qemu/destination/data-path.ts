@@ -1,0 +1,42 @@
+/** The destination's choice of how a VM's memory arrives. */
+
+/** What the source asks for. */
+export interface PathWishes {
+  readonly isDirectOffered: boolean;
+  readonly mayPostcopy: boolean;
+  /** Earlier releases send none. */
+  readonly hasDigestKey: boolean;
+}
+
+/** What the launched QEMU and its host can do. */
+export interface PathAbilities {
+  readonly hasSharedRam: boolean;
+  readonly hasRoomToStage: boolean;
+}
+
+export type DestinationPath =
+  /** Pages land in QEMU's shared RAM, and QEMU's stream carries only the devices. */
+  | { readonly kind: 'direct'; readonly reason: null }
+  /** QEMU loads its stream. The source may send the pages apart, into a staging area. */
+  | { readonly kind: 'staged'; readonly reason: string }
+  /** QEMU loads its stream as the source's QEMU wrote it. */
+  | { readonly kind: 'whole'; readonly reason: string };
+
+export function chooseDestinationPath(
+  wishes: PathWishes,
+  abilities: PathAbilities,
+): DestinationPath {
+  if (wishes.mayPostcopy) return { kind: 'whole', reason: "post-copy needs QEMU's own stream" };
+  if (wishes.isDirectOffered && abilities.hasSharedRam) return { kind: 'direct', reason: null };
+  const reason = wishes.isDirectOffered
+    ? 'its RAM is in no shared file at the destination'
+    : 'the source did not offer the direct path';
+  if (!abilities.hasRoomToStage) {
+    return { kind: 'whole', reason: `${reason}, and no memory is free there to stage pages` };
+  }
+  // Such a source names its last pages by CRC, which cannot show that they have landed.
+  if (!wishes.hasDigestKey) {
+    return { kind: 'whole', reason: `${reason}, and the source's release cannot stage pages` };
+  }
+  return { kind: 'staged', reason };
+}
