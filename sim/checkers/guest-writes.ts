@@ -14,7 +14,8 @@ export class GuestWrites {
   }
 
   look(): Finding | null {
-    const { starts } = this.#log;
+    const { starts, wrongLatePage } = this.#log;
+    if (wrongLatePage !== null) return { message: wrongLatePage };
     for (; this.#seen < starts.length; this.#seen += 1) {
       const start = starts[this.#seen];
       if (start === undefined) continue;

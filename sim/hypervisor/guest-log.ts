@@ -15,6 +15,8 @@ export interface GuestInstance {
   readonly memory: SimMemory;
   readonly block: BlockLayer;
   readonly isExecuting: boolean;
+  /** The pages that post-copy has yet to bring. */
+  readonly missingPages: ReadonlySet<number>;
 }
 
 export interface GuestStart {
@@ -47,6 +49,8 @@ export interface VmHistory {
   done: number;
   /** A fault killed the only copy that had its state: nothing can bring it back. */
   lostBecause: string | null;
+  /** An operator has paused the VM and not resumed it. */
+  isPausedByOperator: boolean;
 }
 
 export class GuestLog {
@@ -54,12 +58,23 @@ export class GuestLog {
   readonly starts: GuestStart[] = [];
   readonly intervals: RunInterval[] = [];
   readonly freezes: GuestFreeze[] = [];
+  /** Describes the first page that post-copy brought with another content than the source's. */
+  wrongLatePage: string | null = null;
+  /** For a copy that started with missing pages, the copy that ran before. */
+  readonly #sources = new Map<GuestInstance, GuestInstance>();
   readonly #open = new Map<number, number>();
 
   vm(name: string): VmHistory {
     let history = this.vms.get(name);
     if (history === undefined) {
-      history = { vm: name, runner: null, last: null, done: 0, lostBecause: null };
+      history = {
+        vm: name,
+        runner: null,
+        last: null,
+        done: 0,
+        lostBecause: null,
+        isPausedByOperator: false,
+      };
       this.vms.set(name, history);
     }
     return history;
@@ -86,11 +101,20 @@ export class GuestLog {
       diskFlaw: guest.block.flaw(),
       beside: runner !== null && runner !== guest ? runner.instance : null,
     });
+    if (guest.missingPages.size > 0 && last !== null && last !== guest)
+      this.#sources.set(guest, last);
     history.runner = guest;
     history.last = guest;
     this.#open.set(guest.instance, this.intervals.length);
     const { vm, instance, host, epoch } = guest;
     this.intervals.push({ vm, instance, host, epoch, fromUs: atUs, toUs: null });
+  }
+
+  /** A page that was missing when the copy started is compared when it arrives. */
+  arrivedLate(guest: GuestInstance, page: number): void {
+    const source = this.#sources.get(guest);
+    if (source === undefined || isSamePage(guest, source, page)) return;
+    this.wrongLatePage ??= `${guest.vm} runs at ${guest.host} with another page ${page} than it had before`;
   }
 
   stopped(guest: GuestInstance, counter: number, atUs: number): void {
@@ -105,11 +129,15 @@ export class GuestLog {
   }
 }
 
-function firstDifferent({ memory }: GuestInstance, last: GuestInstance): number | null {
-  const other = last.memory;
-  if (memory.pageCount !== other.pageCount) return 0;
-  for (let page = 0; page < memory.pageCount; page += 1) {
-    if (Buffer.compare(memory.page(page), other.page(page)) !== 0) return page;
+function firstDifferent(guest: GuestInstance, last: GuestInstance): number | null {
+  const { pageCount } = guest.memory;
+  if (pageCount !== last.memory.pageCount) return 0;
+  for (let page = 0; page < pageCount; page += 1) {
+    if (!guest.missingPages.has(page) && !isSamePage(guest, last, page)) return page;
   }
   return null;
+}
+
+function isSamePage(one: GuestInstance, other: GuestInstance, page: number): boolean {
+  return Buffer.compare(one.memory.page(page), other.memory.page(page)) === 0;
 }

@@ -48,6 +48,8 @@ export class GuestProcess implements GuestInstance {
   readonly ram: SimRamFile | null;
   readonly block: BlockLayer;
   readonly operationUs: number;
+  /** The pages that post-copy has yet to bring. The guest waits when it touches one. */
+  readonly missingPages: Set<number> = new Set();
   readonly #host: SimHost;
   readonly #log: GuestLog;
   /** The share of the guest's time that a throttling hypervisor takes. */
@@ -172,32 +174,46 @@ export class GuestProcess implements GuestInstance {
     const { nowUs } = this.#host.world;
     const intervalUs = Math.round(this.operationUs / (1 - this.#throttlePercent / 100));
     while (this.#doneUs + intervalUs <= nowUs) {
-      this.#doneUs += intervalUs;
-      this.#operate();
+      this.#doneUs = this.#operate() ? this.#doneUs + intervalUs : nowUs;
     }
   }
+
+  /** Writes a page that a migration brought. */
+  landPage(page: number, bytes: Uint8Array | null): void {
+    this.catchUp();
+    this.memory.land(page, bytes);
+    if (this.missingPages.delete(page)) this.#log.arrivedLate(this, page);
+  }
+
+  protected touchedMissing(_page: number): void {}
 
   protected thawed(): void {}
 
   protected died(): void {}
 
-  #operate(): void {
+  /** False when the operation has to wait for a page. */
+  #operate(): boolean {
     const { memory, instance } = this;
     const counter = this.counter + 1;
     const draw = mix(counter, this.operationUs);
     const among = draw % 8 === 0 ? memory.pageCount - 1 : Math.min(HOT_PAGES, memory.pageCount - 1);
     const page = 1 + ((draw >>> 3) % among);
+    if (this.missingPages.has(page)) {
+      this.touchedMissing(page);
+      return false;
+    }
     const first = (draw >>> 16) % 1_000;
     for (let word = 0; word < WORDS_PER_OPERATION; word += 1) {
       memory.write(page, first + word, mix(counter, word));
     }
     if (counter % OPERATIONS_PER_DISK_WRITE === 0) this.block.write(page, first);
-    if (counter % OPERATIONS_PER_DISK_READ === 0)
+    if (counter % OPERATIONS_PER_DISK_READ === 0 && this.missingPages.size === 0)
       this.ram?.beginRead(1 + (first % (memory.pageCount - 1)), draw);
     memory.write(0, COUNTER_WORD, counter);
     const entry = LOG_WORD + (counter % LOG_ENTRIES) * 2;
     memory.write(0, entry, counter);
     memory.write(0, entry + 1, instance);
+    return true;
   }
 
   #change(how: () => void): void {

@@ -11,6 +11,8 @@ import type { LocalSockets } from '../transport/bulk/local-socket.ts';
 import type { SimHost } from '../world/host.ts';
 import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';
+import { type AllowsFault, QemuFaults } from './qemu/faults.ts';
+import { type QemuOptions, SimQemu } from './qemu/qemu.ts';
 import { QemuProcess } from './qemu-process.ts';
 
 /** The time that a host takes for a request, drawn each time. */
@@ -29,17 +31,21 @@ export interface GuestWorld {
   readonly held: (process: GuestProcess, page: number) => void;
   /** The agent takes this page for missing at the destination. */
   readonly missing: (process: GuestProcess, page: number) => void;
+  /** Default: no faults of QEMU. */
+  readonly allowsQemuFault?: AllowsFault;
 }
 
 export type GuestSpec = Pick<
   GuestProcessOptions,
   'kind' | 'vm' | 'pageCount' | 'diskFiles' | 'ram' | 'epoch'
->;
+> &
+  QemuOptions;
 
 export class HostGuests {
   readonly host: SimHost;
   readonly world: GuestWorld;
   readonly sockets: LocalSockets;
+  readonly faults: QemuFaults | null;
   readonly processes: Map<string, GuestProcess> = new Map();
   #living: GuestProcess[] = [];
 
@@ -47,6 +53,9 @@ export class HostGuests {
     this.host = host;
     this.world = world;
     this.sockets = sockets;
+    this.faults = world.allowsQemuFault
+      ? new QemuFaults(host, world.log, world.allowsQemuFault)
+      : null;
     host.whenCrashed(() => {
       for (const process of this.processes.values()) process.forgetAgent();
     });
@@ -62,7 +71,12 @@ export class HostGuests {
       options.kind === 'qemu' ? new QemuProcess(all, this.sockets) : new GuestProcess(all);
     this.processes.set(process.reference.socketPath, process);
     this.#living.push(process);
+    if (process instanceof SimQemu) this.faults?.started(process);
     return process;
+  }
+
+  startQemu(options: Omit<GuestSpec, 'kind'>): SimQemu {
+    return this.start({ ...options, kind: 'qemu' }) as SimQemu;
   }
 
   /** The processes that have not ended. Checkers ask after every event. */
@@ -111,10 +125,12 @@ export class HostGuests {
 
   /** SIGSTOP works at once and is seen a little later, thread by thread. */
   freeze(process: GuestProcess, done: Completion<void>): void {
-    const owesDevices = process instanceof QemuProcess && process.owesDevices;
+    const owesDevices = process instanceof SimQemu && process.owesDevices;
     this.world.log.freezes.push({ vm: process.vm, host: process.host, owesDevices });
     process.freeze();
-    this.answer(done, () => (process.isFrozen ? succeeded(undefined) : failed(gone(process.vm))));
+    this.answer(done, () =>
+      process.isAlive && process.isFrozen ? succeeded(undefined) : failed(gone(process.vm)),
+    );
   }
 
   /** Kills the guests that earlier attempts left behind, except those in `keep`. */

@@ -233,6 +233,7 @@ function qemu(world: World): { process: QemuProcess; agent: LocalEnd; log: Guest
   const accepted: LocalEnd[] = [];
   sockets.listen('/out', 'agent', (end) => accepted.push(end));
   process.migrate('/out');
+  world.run(world.nowUs + 100);
   const [agent] = accepted as [LocalEnd];
   return { process, agent, log };
 }
@@ -251,7 +252,7 @@ describe('the QEMU model', () => {
     const { process, agent, log } = qemu(world);
     drained(world, agent);
     assert.equal(process.runs, false);
-    assert.equal(process.status, 'active', 'it waits for SHUT');
+    assert.equal(process.status, 'device', 'it waits for SHUT');
     agent.close();
     world.run(world.nowUs + SECOND_US);
     assert.equal(process.status, 'failed');

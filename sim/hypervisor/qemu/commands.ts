@@ -1,0 +1,107 @@
+/** The QMP commands of the model, apart from the block layer's. */
+
+import { refusal } from '../disk/block-node.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import { type Commands, socketPathOf } from './command.ts';
+import type { SimQemu } from './qemu.ts';
+import { Receiving } from './receiving.ts';
+import { Sending } from './sending.ts';
+import { isOver } from './states.ts';
+
+const IN_PROGRESS = "There's a migration process in progress";
+const SHUTDOWN_US = [1_000, 400_000] as const;
+
+export function commandsOf(qemu: SimQemu): Commands {
+  return { ...runStateCommands(qemu), ...migrationCommands(qemu), ...otherCommands(qemu) };
+}
+
+function runStateCommands(qemu: SimQemu): Commands {
+  return {
+    'query-status': () => ({ status: qemu.runState, running: qemu.runs }),
+    stop: () => {
+      if (qemu.runState === 'inmigrate') qemu.autostart = false;
+      if (qemu.runs) qemu.enter('paused');
+    },
+    cont: () => {
+      const { runState } = qemu;
+      if (runState === 'shutdown') throw refusal('Resetting the Virtual Machine is required');
+      if (runState === 'finish-migrate') throw refusal('Migration is not finalized yet');
+      if (runState === 'inmigrate') qemu.autostart = true;
+      else qemu.enter('running');
+    },
+    system_reset: () => {
+      qemu.emit('RESET', { guest: false, reason: 'host-qmp-system-reset' });
+      if (['paused', 'postmigrate', 'shutdown'].includes(qemu.runState)) qemu.enter('prelaunch');
+    },
+    system_powerdown: () => {
+      qemu.emit('POWERDOWN');
+      if (qemu.ignoresPowerButton) return;
+      qemu.after(qemu.simHost.random('guests').between(...SHUTDOWN_US), () => qemu.shutDown());
+    },
+  };
+}
+
+function migrationCommands(qemu: SimQemu): Commands {
+  const { settings } = qemu;
+  const refuseWhileSending = (): void => {
+    if (qemu.sending !== null && !isOver(qemu.sending.status)) throw refusal(IN_PROGRESS);
+  };
+  return {
+    'query-migrate-capabilities': () => settings.capabilities(),
+    'query-migrate-parameters': () => settings.parameters,
+    'migrate-set-capabilities': (args) => {
+      refuseWhileSending();
+      settings.setCapabilities(args);
+    },
+    'migrate-set-parameters': (args) => settings.setParameters(args),
+    'query-migrate': () => (qemu.sending ?? qemu.receiving)?.info() ?? {},
+    migrate: (args) => {
+      const path = socketPathOf(args);
+      refuseWhileSending();
+      if (qemu.runState === 'inmigrate') {
+        throw refusal('Guest is waiting for an incoming migration');
+      }
+      if (qemu.runState === 'postmigrate') {
+        throw refusal("Can't migrate the vm that was paused due to previous migration");
+      }
+      qemu.sending = new Sending(qemu);
+      qemu.sending.start(path);
+    },
+    'migrate-continue': ({ state }) => {
+      if (qemu.sending === null) throw refusal('Migration not in expected state: none');
+      qemu.sending.continueFrom(state);
+    },
+    'migrate-start-postcopy': () => {
+      if (!settings.has('postcopy-ram')) {
+        throw refusal('Enable postcopy with migrate_set_capability before the start of migration');
+      }
+      if (qemu.sending === null) {
+        throw refusal('Postcopy must be started after migration has been started');
+      }
+      qemu.sending.startPostcopy();
+    },
+    migrate_cancel: () => qemu.sending?.cancel(),
+    'migrate-incoming': (args) => {
+      if (qemu.receiving !== null) {
+        throw refusal('The incoming migration has already been started');
+      }
+      if (qemu.runState !== 'inmigrate') {
+        throw refusal("'-incoming' was not specified on the command line");
+      }
+      qemu.receiving = new Receiving(qemu, socketPathOf(args), args['exit-on-error'] !== false);
+      qemu.receiving.listen();
+    },
+  };
+}
+
+function otherCommands(qemu: SimQemu): Commands {
+  return {
+    'announce-self': () => {},
+    'blockdev-set-active': () => {},
+    'calc-dirty-rate': () => {},
+    'query-dirty-rate': () => {
+      const bytesPerSec = qemu.runs ? (PAGE_BYTES * 1e6) / qemu.operationUs : 0;
+      return { status: 'measured', 'dirty-rate': Math.round(bytesPerSec / 2 ** 20) };
+    },
+  };
+}

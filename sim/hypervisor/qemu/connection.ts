@@ -1,0 +1,114 @@
+/** The `QemuProcess` port over the model. It belongs to one life of one agent. */
+import type { GuestReference } from '../../../src/ports/hypervisor.ts';
+import type {
+  PauseCause,
+  QemuProcess,
+  QmpArguments,
+  QmpEvent,
+} from '../../../src/ports/qemu/process.ts';
+import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
+import type { HostGuests } from '../host-guests.ts';
+import type { SimQemu } from './qemu.ts';
+import { QmpConnection } from './qmp-connection.ts';
+
+/** The socket closes before the process has ended. */
+const EXIT_SEEN_US = [50, 30_000] as const;
+const PAUSE_CAUSE_NOTE = 'standing';
+
+export class SimQemuProcess implements QemuProcess {
+  readonly reference: GuestReference;
+  readonly qemu: SimQemu;
+  readonly #guests: HostGuests;
+  readonly #eventListeners = new Set<(event: QmpEvent) => void>();
+  readonly #exitListeners = new Set<(error: DwcpError) => void>();
+  /** Null until the first command. Without a connection only `exitError` notices an exit. */
+  #connection: QmpConnection | null = null;
+  #isDetached = false;
+  #hasExited = false;
+
+  constructor(guests: HostGuests, qemu: SimQemu) {
+    this.#guests = guests;
+    this.qemu = qemu;
+    this.reference = qemu.reference;
+  }
+
+  execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
+    if (this.#isDetached) {
+      const what = `this agent has let go of "${this.reference.name}"`;
+      return this.#guests.answer(done, () => failed(new DwcpError('ERR_DWCP_CLOSED', what)));
+    }
+    this.#connection ??= this.#connect();
+    this.#connection.execute(command, args, done);
+  }
+
+  onEvent(listener: (event: QmpEvent) => void): () => void {
+    this.#eventListeners.add(listener);
+    return () => this.#eventListeners.delete(listener);
+  }
+
+  onExit(listener: (error: DwcpError) => void): () => void {
+    this.#exitListeners.add(listener);
+    return () => this.#exitListeners.delete(listener);
+  }
+
+  exitError(): DwcpError | null {
+    const { isAlive, vm, pid, output } = this.qemu;
+    if (isAlive) return null;
+    const what = `QEMU of "${vm}" (pid ${pid}) is gone${output === '' ? '' : `: ${output}`}`;
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what);
+    if (!this.#hasExited && !this.#isDetached) {
+      this.#hasExited = true;
+      for (const listener of [...this.#exitListeners]) listener(error);
+    }
+    return error;
+  }
+
+  isFrozen(): boolean {
+    return this.qemu.isAlive && this.qemu.isFrozen;
+  }
+
+  freeze(done: Completion<void>): void {
+    this.#guests.freeze(this.qemu, done);
+  }
+
+  thaw(): void {
+    this.qemu.thaw();
+  }
+
+  kill(done: Completion<void>): void {
+    this.qemu.notes.clear();
+    this.#guests.kill(this.qemu, done);
+  }
+
+  detach(): void {
+    this.#isDetached = true;
+    this.#connection?.close();
+    this.#connection = null;
+  }
+
+  lastOutput(): string {
+    return this.qemu.output;
+  }
+
+  pauseCause(): PauseCause {
+    const text = this.qemu.notes.get(PAUSE_CAUSE_NOTE);
+    return text === 'own' || text === 'moving' ? text : 'stopped';
+  }
+
+  notePauseCause(cause: PauseCause): void {
+    this.#guests.faults?.beforeNote();
+    this.qemu.notes.set(PAUSE_CAUSE_NOTE, cause);
+  }
+
+  #connect(): QmpConnection {
+    return new QmpConnection(this.#guests, this.qemu, {
+      onEvent: (event) => {
+        for (const listener of [...this.#eventListeners]) listener(event);
+      },
+      onLost: (wasOpen) => {
+        this.#connection = null;
+        if (wasOpen) this.#guests.later(EXIT_SEEN_US, () => this.exitError());
+      },
+    });
+  }
+}

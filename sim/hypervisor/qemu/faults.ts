@@ -1,0 +1,104 @@
+/**
+ * Seeded faults of QEMU and its monitor. They strike where the driver sends a command or QEMU changes its migration's
+ * status, because a fault at a random time seldom meets a switchover.
+ */
+import type { SimHost } from '../../world/host.ts';
+import type { GuestLog } from '../guest-log.ts';
+import type { SimQemu } from './qemu.ts';
+
+/** Each fault is a buggify site, and a probe of the same name. */
+export const QEMU_FAULTS = {
+  silence: 'a QEMU was silent for longer than the time-out',
+  lateAnswer: 'a QMP answer came long after its event',
+  destinationDeath: 'a destination QEMU died',
+  operatorPause: 'an operator paused a migrating VM',
+  slowMemory: 'a QEMU read its memory slowly',
+  fullDisk: 'a note in the run directory could not be written',
+} as const;
+export type QemuFault = keyof typeof QEMU_FAULTS;
+
+/** Asked each time, so that a scenario can end the faults when it heals. */
+export type AllowsFault = (fault: QemuFault) => boolean;
+
+const SILENCE_US = [10_100_000, 13_000_000] as const;
+const LATE_ANSWER_US = [5_000, 1_500_000] as const;
+const SOON_US = [0, 4_000] as const;
+const OPERATOR_PAUSE_US = [500, 2_000_000] as const;
+const SLOW_PAGE_US = [500, 5_000] as const;
+
+export class QemuFaults {
+  readonly #host: SimHost;
+  readonly #log: GuestLog;
+  readonly #allows: AllowsFault;
+
+  constructor(host: SimHost, log: GuestLog, allows: AllowsFault) {
+    this.#host = host;
+    this.#log = log;
+    this.#allows = allows;
+  }
+
+  started(qemu: SimQemu): void {
+    if (this.#strikes('slowMemory', 1)) qemu.pageUs = this.#draw(SLOW_PAGE_US);
+    qemu.onStatus = () => this.#disturb(qemu);
+  }
+
+  beforeCommand(qemu: SimQemu, command: string): void {
+    const isQuery = command.startsWith('query-');
+    if (this.#strikes('silence', isQuery ? 100 : 10)) qemu.monitor.silence(this.#draw(SILENCE_US));
+    if (!isQuery) this.#disturb(qemu);
+  }
+
+  answerDelayUs(command: string): number {
+    const oneIn = command.startsWith('query-') ? 30 : 2;
+    return this.#strikes('lateAnswer', oneIn) ? this.#draw(LATE_ANSWER_US) : 0;
+  }
+
+  /** Throws as the file system does. */
+  beforeNote(): void {
+    if (this.#strikes('fullDisk', 3)) throw new Error('ENOSPC: no space left on device');
+  }
+
+  #disturb(qemu: SimQemu): void {
+    const isArriving = qemu.isIncoming && qemu.sending === null && qemu.receiving !== null;
+    if (isArriving && this.#strikes('destinationDeath', 4)) {
+      qemu.after(this.#draw(SOON_US), () => this.#kill(qemu));
+    }
+    if (qemu.runs && this.#strikes('operatorPause', 4)) {
+      qemu.after(this.#draw(SOON_US), () => this.#pause(qemu));
+    }
+  }
+
+  #kill(qemu: SimQemu): void {
+    const history = this.#log.vm(qemu.vm);
+    if (qemu.instance >= (history.last?.instance ?? 0)) {
+      history.lostBecause = `a fault killed its process on ${qemu.host}`;
+    }
+    qemu.kill();
+  }
+
+  /** The operator resumes the VM later, unless a migration has taken control of it. */
+  #pause(qemu: SimQemu): void {
+    if (!qemu.runs) return;
+    const history = this.#log.vm(qemu.vm);
+    qemu.run('stop');
+    history.isPausedByOperator = true;
+    qemu.after(this.#draw(OPERATOR_PAUSE_US), () => {
+      if (qemu.runState !== 'paused' || !history.isPausedByOperator) return;
+      history.isPausedByOperator = false;
+      qemu.run('cont');
+    });
+  }
+
+  /** Buggify fires on every fourth visit, which is too often for most sites here. */
+  #strikes(fault: QemuFault, oneIn: number): boolean {
+    const { world } = this.#host;
+    if (!this.#allows(fault) || this.#draw([1, oneIn]) > 1) return false;
+    const strikes = world.buggify(QEMU_FAULTS[fault]);
+    world.sometimes(QEMU_FAULTS[fault], strikes);
+    return strikes;
+  }
+
+  #draw([min, max]: readonly [number, number]): number {
+    return this.#host.random('qemu faults').between(min, max);
+  }
+}

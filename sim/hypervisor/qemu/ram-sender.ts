@@ -1,0 +1,98 @@
+/** The RAM of an outgoing migration: dirty pages, passes, counters and auto-converge. */
+import { PAGE_BYTES, SimPageSet } from '../memory.ts';
+import type { SimQemu } from './qemu.ts';
+import { type Channel, RECORD, record } from './stream.ts';
+
+export class RamSender {
+  /** The dirty pages that are still to send, in ascending order. */
+  left: number[] = [];
+  readonly #qemu: SimQemu;
+  readonly #channel: Channel;
+  /** With `x-ignore-shared`, RAM in a shared file stays out of the stream. */
+  readonly #isIgnored: boolean;
+  #passes = 0;
+  #normalPages = 0;
+  #zeroPages = 0;
+  #pagesBeforePass = 0;
+  #throttlePercent = 0;
+
+  constructor(qemu: SimQemu, channel: Channel) {
+    this.#qemu = qemu;
+    this.#channel = channel;
+    this.#isIgnored = qemu.ram !== null && qemu.settings.has('x-ignore-shared');
+    if (!this.#isIgnored) qemu.memory.trackAnew();
+  }
+
+  /** Begins a pass: adds the pages that the guest has written since the last one. */
+  sync(): void {
+    const qemu = this.#qemu;
+    if (!this.#isIgnored) {
+      qemu.catchUp();
+      const dirty = new SimPageSet(qemu.memory.pageCount);
+      qemu.memory.scan(dirty);
+      for (const page of this.left) dirty.add(page);
+      this.left = dirty.sorted();
+    }
+    this.#passes += 1;
+    if (qemu.settings.has('events')) qemu.emit('MIGRATION_PASS', { pass: this.#passes });
+  }
+
+  /** Raises the throttle when the guest dirtied too large a share of what the last pass sent. */
+  autoConverge(): void {
+    const { parameters } = this.#qemu.settings;
+    const sent = this.#normalPages + this.#zeroPages - this.#pagesBeforePass;
+    this.#pagesBeforePass += sent;
+    if (this.left.length * 100 <= sent * parameters['throttle-trigger-threshold']) return;
+    const raised =
+      this.#throttlePercent === 0
+        ? parameters['cpu-throttle-initial']
+        : this.#throttlePercent + parameters['cpu-throttle-increment'];
+    this.#throttlePercent = Math.min(raised, parameters['max-cpu-throttle']);
+    this.#qemu.throttle(this.#throttlePercent);
+  }
+
+  /** Stops early at a full socket, and at a page that has not arrived here by post-copy yet. */
+  send(pageCount: number): void {
+    for (let count = 0; count < pageCount && !this.#channel.isBlocked; count += 1) {
+      const [page] = this.left;
+      if (page === undefined || this.#qemu.missingPages.has(page)) return;
+      this.sendPage(page);
+    }
+  }
+
+  /** Does nothing for a page that is not dirty. */
+  sendPage(page: number): void {
+    const index = this.left.indexOf(page);
+    if (index < 0) return;
+    this.left.splice(index, 1);
+    this.#qemu.catchUp();
+    const { memory } = this.#qemu;
+    if (memory.isZero(page)) {
+      this.#zeroPages += 1;
+      return this.#channel.write(record(RECORD.zeroPage, page));
+    }
+    this.#normalPages += 1;
+    this.#channel.write(record(RECORD.page, page, memory.page(page)));
+  }
+
+  /** The fields that `query-migrate` adds. */
+  info(): object {
+    const { memory, operationUs, runs } = this.#qemu;
+    const ram = {
+      normal: this.#normalPages,
+      duplicate: this.#zeroPages,
+      remaining: this.left.length * PAGE_BYTES,
+      total: this.#isIgnored ? 0 : memory.pageCount * PAGE_BYTES,
+      'dirty-pages-rate': runs ? Math.round(1e6 / operationUs) : 0,
+      'dirty-sync-count': this.#passes,
+      'page-size': PAGE_BYTES,
+    };
+    const percent = this.#throttlePercent;
+    return percent === 0 ? { ram } : { ram, 'cpu-throttle-percentage': percent };
+  }
+
+  liftThrottle(): void {
+    this.#throttlePercent = 0;
+    this.#qemu.throttle(0);
+  }
+}

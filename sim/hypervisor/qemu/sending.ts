@@ -1,0 +1,238 @@
+/**
+ * One outgoing migration. QEMU copies RAM in passes, switches over by itself when the remainder fits its downtime limit,
+ * and then waits for SHUT on the return path. After a failure it resumes a VM that it paused itself, except in post-copy.
+ */
+
+import { refusal } from '../disk/block-node.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import type { SimQemu } from './qemu.ts';
+import { RamSender } from './ram-sender.ts';
+import { isOver, isPostcopy, type MigrationStatus, RUN_STATES, type RunState } from './states.ts';
+import { Channel, FEATURE, MESSAGE, RECORD, record } from './stream.ts';
+
+const STEP_US = 1_000;
+/** The pace of passes while QEMU has nothing to send and may not switch over. Real passes are faster, and cost events. */
+const IDLE_STEP_US = 10_000;
+
+export class Sending {
+  status: MigrationStatus = 'setup';
+  readonly #qemu: SimQemu;
+  /** Null until the socket is connected. */
+  #link: { readonly channel: Channel; readonly ram: RamSender } | null = null;
+  /** `switching`: the VM is paused and the last pass is due. `ending`: the last record is in the channel. */
+  #stage: 'copying' | 'switching' | 'lastPass' | 'ending' | 'written' = 'copying';
+  /** The run state at the switchover. */
+  #formerState: RunState | null = null;
+  #wantsPostcopy = false;
+  #switchesToPostcopy = false;
+  #isAcknowledged = false;
+  #isStepDue = false;
+  #error: string | null = null;
+
+  constructor(qemu: SimQemu) {
+    this.#qemu = qemu;
+  }
+
+  /** The devices have yet to leave, so the destination cannot finish without this process. */
+  get owesDevices(): boolean {
+    return !isOver(this.status) && !isPostcopy(this.status) && this.#stage !== 'written';
+  }
+
+  /** The command succeeds even where nobody listens. The failure is an event. */
+  start(path: string): void {
+    this.#become('setup');
+    this.#qemu.after(STEP_US / 10, () => {
+      if (this.status === 'setup') this.#connect(path);
+    });
+  }
+
+  continueFrom(state: unknown): void {
+    if (state !== this.status) throw refusal(`Migration not in expected state: ${this.status}`);
+    if (this.status === 'pre-switchover') this.#leaveDisks();
+  }
+
+  startPostcopy(): void {
+    this.#wantsPostcopy = true;
+  }
+
+  cancel(): void {
+    if (isPostcopy(this.status)) throw refusal('Postcopy migration in progress, cannot cancel.');
+    if (isOver(this.status) || this.status === 'cancelling') return;
+    this.#become('cancelling');
+    this.close();
+    this.#qemu.after(STEP_US, () => this.finishCancel());
+  }
+
+  finishCancel(): void {
+    if (this.status !== 'cancelling') return;
+    this.#restoreRunState();
+    this.#become('cancelled');
+  }
+
+  /** The result of `query-migrate`. */
+  info(): object {
+    const { status } = this;
+    if (status === 'failed') return { status, 'error-desc': this.#error };
+    return status === 'cancelled' ? { status } : { status, ...this.#link?.ram.info() };
+  }
+
+  close(): void {
+    this.#link?.channel.close();
+    this.#link?.ram.liftThrottle();
+  }
+
+  #connect(path: string): void {
+    const qemu = this.#qemu;
+    const end = qemu.sockets.connect(path, 'guest');
+    if (end === null)
+      return this.#fail(`Failed to connect to '${path}': No such file or directory`);
+    const channel = new Channel(end);
+    this.#link = { channel, ram: new RamSender(qemu, channel) };
+    end.subscribe(() => qemu.whenThawed(() => this.#socketChanged()));
+    const features =
+      (this.#hasReturnPath ? FEATURE.returnPath : 0) |
+      (qemu.settings.has('x-ignore-shared') ? FEATURE.ignoresShared : 0) |
+      (qemu.settings.has('postcopy-ram') ? FEATURE.postcopy : 0);
+    channel.write(record(RECORD.header, features));
+    this.#link.ram.sync();
+    this.#become('active');
+    this.#stepAfter(STEP_US / 10);
+  }
+
+  get #hasReturnPath(): boolean {
+    const { settings } = this.#qemu;
+    return settings.has('return-path') || settings.has('postcopy-ram');
+  }
+
+  /** QEMU does not touch its socket while it waits for `migrate-continue`. */
+  get #usesSocket(): boolean {
+    return ['active', 'device', 'postcopy-active'].includes(this.status);
+  }
+
+  #socketChanged(): void {
+    if (this.#link === null || !this.#usesSocket) return;
+    const { channel, ram } = this.#link;
+    for (let next = channel.readMessage(); next !== null; next = channel.readMessage()) {
+      if (next.type === MESSAGE.switchoverAck) this.#isAcknowledged = true;
+      if (next.type === MESSAGE.requestPages) ram.sendPage(next.value);
+      if (next.type !== MESSAGE.shut) continue;
+      if (next.value === 0 && this.#stage === 'written') return this.#complete();
+      return this.#fail(`Sibling indicated error ${next.value}`);
+    }
+    if (channel.isAtEnd) return this.#fail('Unable to write to socket: Broken pipe');
+    channel.flush();
+    this.#checkWritten(channel);
+    if (!channel.isBlocked) this.#stepAfter(STEP_US);
+  }
+
+  #stepAfter(delayUs: number): void {
+    if (this.#isStepDue || this.#stage === 'ending' || this.#stage === 'written') return;
+    this.#isStepDue = true;
+    this.#qemu.after(delayUs, () => {
+      this.#isStepDue = false;
+      if (this.#link !== null && this.#usesSocket) this.#step(this.#link.channel, this.#link.ram);
+    });
+  }
+
+  #step(channel: Channel, ram: RamSender): void {
+    if (channel.isBlocked) return;
+    const pageUs = this.#pageUs();
+    ram.send(Math.ceil(STEP_US / pageUs));
+    if (this.#stage === 'copying') this.#maybeSwitchOver(channel, ram);
+    else if (ram.left.length === 0) this.#end(channel);
+    const isIdle = this.#stage === 'copying' && ram.left.length === 0;
+    if (this.#usesSocket) this.#stepAfter(isIdle ? IDLE_STEP_US : Math.max(STEP_US, pageUs));
+  }
+
+  #pageUs(): number {
+    const { settings, pageUs } = this.#qemu;
+    if (this.status === 'device') return pageUs;
+    const name = isPostcopy(this.status) ? 'max-postcopy-bandwidth' : 'max-bandwidth';
+    const bytesPerSec = settings.parameters[name];
+    return bytesPerSec === 0
+      ? pageUs
+      : Math.max(pageUs, Math.ceil((PAGE_BYTES * 1e6) / bytesPerSec));
+  }
+
+  #maybeSwitchOver(channel: Channel, ram: RamSender): void {
+    const { settings, runs } = this.#qemu;
+    const isPassOver = ram.left.length === 0;
+    if (isPassOver) {
+      channel.write(record(RECORD.endOfPass));
+      ram.sync();
+      if (settings.has('auto-converge')) ram.autoConverge();
+    }
+    if (runs && settings.has('switchover-ack') && !this.#isAcknowledged) return;
+    const fits = ram.left.length * this.#pageUs() <= settings.parameters['downtime-limit'] * 1_000;
+    // With post-copy requested, QEMU still completes by pre-copy when the remainder fits.
+    const isPrecopy = fits && (isPassOver || this.#wantsPostcopy);
+    if (!isPrecopy && !this.#wantsPostcopy) return;
+    this.#switchesToPostcopy = !isPrecopy;
+    this.#stage = 'switching';
+    this.#formerState = this.#qemu.runState;
+    this.#qemu.enter('finish-migrate');
+    if (settings.has('pause-before-switchover')) this.#become('pre-switchover');
+    else this.#leaveDisks();
+  }
+
+  #leaveDisks(): void {
+    if (this.#link === null) return;
+    const { channel, ram } = this.#link;
+    this.#become('device');
+    this.#stage = 'lastPass';
+    ram.sync();
+    if (this.#switchesToPostcopy) {
+      // Page 0 stands for the CPU's registers, which travel with the devices.
+      ram.sendPage(0);
+      for (const page of ram.left) channel.write(record(RECORD.discard, page));
+      channel.write(record(RECORD.postcopyRun));
+      this.#become('postcopy-active');
+    }
+    this.#socketChanged();
+  }
+
+  #end(channel: Channel): void {
+    this.#stage = 'ending';
+    const state = RUN_STATES.indexOf(this.#formerState ?? 'paused');
+    channel.write(
+      this.#switchesToPostcopy ? record(RECORD.postcopyEnd) : record(RECORD.devices, state),
+    );
+    this.#checkWritten(channel);
+  }
+
+  #checkWritten(channel: Channel): void {
+    if (this.#stage !== 'ending' || channel.isBlocked) return;
+    this.#stage = 'written';
+    this.#qemu.onWritten();
+    if (!this.#hasReturnPath) this.#complete();
+  }
+
+  #complete(): void {
+    this.close();
+    this.#become('completed');
+    this.#qemu.enter('postmigrate');
+  }
+
+  #fail(why: string): void {
+    this.close();
+    if (isPostcopy(this.status)) return this.#become('postcopy-paused');
+    this.#error = why;
+    this.#become('failed');
+    this.#restoreRunState();
+  }
+
+  #restoreRunState(): void {
+    if (this.#formerState === null) return;
+    const qemu = this.#qemu;
+    qemu.simHost.world.sometimes(
+      'a QEMU resumed its guest by itself',
+      this.#formerState === 'running',
+    );
+    qemu.enter(this.#formerState);
+  }
+
+  #become(status: MigrationStatus): void {
+    this.status = status;
+    this.#qemu.migrationChanged(status);
+  }
+}
