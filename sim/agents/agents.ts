@@ -2,6 +2,7 @@ import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
 import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
+import type { VmPorts } from '../../src/ports/vms.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { Landings } from '../checkers/landings.ts';
@@ -25,6 +26,7 @@ import { SimTcp } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { randomOf, sha256 } from './group.ts';
+import { NO_VM_PORTS } from './no-vm-ports.ts';
 import { tellingLogs, tellingStorage } from './telling-storage.ts';
 
 export interface AgentOptions {
@@ -48,6 +50,10 @@ export interface AgentOptions {
   readonly strangers: readonly string[];
   /** The largest group in which all hosts keep links to all. Default: the shipped limit. */
   readonly meshHostsMax?: number;
+  /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
+  readonly vms: (host: SimHost) => VmPorts;
+  /** Default: no fencing. */
+  readonly fencing?: StartNodeOptions['fencing'];
   /** Asked before each change of a record. */
   readonly failsRecord: () => boolean;
   /** Receives each line that an agent logs. */
@@ -77,6 +83,7 @@ const DEFAULT_OPTIONS: AgentOptions = {
   group: () => ({}),
   onStarted: () => {},
   strangers: [],
+  vms: () => NO_VM_PORTS,
   failsRecord: () => false,
   onLog: () => {},
 };
@@ -201,6 +208,7 @@ export class SimAgents {
         dataDir: `/data/${host.name}`,
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
+        fencing: this.#options.fencing ?? {},
         meshHostsMax: this.#options.meshHostsMax,
         group: strangers.includes(host.name)
           ? { voters: [], join: true }
@@ -237,6 +245,7 @@ export class SimAgents {
           rttUs: (peer) => this.#roundTrip(host.name, peer),
         }),
         hypervisors,
+        vms: this.#options.vms(host),
         cpuUsedUs: () => 0,
         capacity: () => ({ roomBytes: GUEST_MEMORY_BYTES, machine: {} }),
       },

@@ -1,4 +1,6 @@
-/** VMs that the group can start by name. Under `pbft` an agent starts and stops VMs on its own host only. */
+/** VMs that the cluster can start by name. Under `pbft` an agent starts and stops VMs on its own host only. */
+import type { Completion, DwcpError } from '../util/errors.ts';
+import type { Guest } from './hypervisor.ts';
 
 export interface Vms {
   /**
@@ -67,6 +69,18 @@ export interface Fencing {
   readonly afterMs: number;
   /** A command that takes longer is killed, and has failed. */
   readonly timeoutMs: number;
+}
+
+/** What starts and failovers need of their host. */
+export interface VmPorts {
+  /** Why this host could not open `spec`, or null. Starts nothing. */
+  readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
+  /** Starts the VM's process. The log has registered the VM, and a failure leaves no process behind. */
+  readonly open: (vm: string, spec: VmSpec, done: Completion<Guest>) => void;
+  /** The highest epoch in this host's records of the VM's images; 0 without any. Throws a coded error if they are unreadable. */
+  readonly lastImageEpoch: (vm: string) => number;
+  /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
+  readonly fence: (host: string, done: Completion<void>) => () => void;
 }
 
 export const NO_FENCING: Fencing = { command: [], afterMs: 120_000, timeoutMs: 60_000 };

@@ -1,35 +1,30 @@
 /** Runs the operator's fencing command. */
 import { spawn } from 'node:child_process';
-import type { Fencing } from '../ports/vms.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
 const COMPLAINT_MAX = 500;
 
-/** Resolves with null once the command has exited with 0, and else with what went wrong. `signal` kills the command. */
+/** Succeeds once the command has exited with 0. The returned function kills the command, which has failed then. */
 export function runFencingCommand(
-  { command, timeoutMs }: Fencing,
+  command: readonly string[],
   host: string,
-  signal: AbortSignal,
-): Promise<string | null> {
-  const [program = '', ...words] = command.map((word) => word.replaceAll('@HOST@', host));
-  return new Promise((resolve) => {
+  done: Completion<void>,
+): () => void {
+  const [program = '', ...args] = command.map((arg) => arg.replaceAll('@HOST@', host));
+  let complaint = '';
+  let hasEnded = false;
+  const end = (problem: string | null): void => {
+    if (hasEnded) return;
+    hasEnded = true;
+    const what = [problem, complaint.trim()].filter(Boolean).join(': ');
+    const error = new DwcpError('ERR_DWCP_NOT_OWNER', what);
+    queueMicrotask(() => done(problem === null ? succeeded(undefined) : failed(error)));
+  };
+  let pid: number | undefined;
+  try {
     // The command gets a process group of its own: a child that outlived it could power a host off much later.
-    const child = spawn(program, words, { stdio: ['ignore', 'ignore', 'pipe'], detached: true });
-    let complaint = '';
-    const end = (problem: string | null): void => {
-      clearTimeout(timer);
-      signal.removeEventListener('abort', kill);
-      resolve(problem && [problem, complaint.trim()].filter(Boolean).join(': '));
-    };
-    const kill = (): void => {
-      end(`${program} did not end in time`);
-      try {
-        if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
-      } catch {
-        // The group has just ended.
-      }
-    };
-    const timer = setTimeout(kill, timeoutMs);
-    signal.addEventListener('abort', kill);
+    const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], detached: true });
+    ({ pid } = child);
     child.once('error', ({ message }) => end(message));
     child.once('close', (code, killedBy) =>
       end(code === 0 ? null : `${program} ended with ${killedBy ?? code}`),
@@ -37,5 +32,16 @@ export function runFencingCommand(
     child.stderr.setEncoding('utf8').on('data', (text: string) => {
       complaint = (complaint + text).slice(-COMPLAINT_MAX);
     });
-  });
+  } catch (error) {
+    end(`${program} did not start: ${error instanceof Error ? error.message : error}`);
+  }
+  return () => {
+    if (hasEnded) return;
+    end(`${program} did not end in time`);
+    try {
+      if (pid !== undefined) process.kill(-pid, 'SIGKILL');
+    } catch {
+      // The process group has just ended.
+    }
+  };
 }

@@ -75,5 +75,15 @@ export function failed<T = never>(error: DwcpError): Outcome<T> {
   return { ok: false, error };
 }
 
+/** The result of `work`, or the coded error that it throws. Any other exception is a bug, and passes through. */
+export function outcomeOf<T>(work: () => T): Outcome<T> {
+  try {
+    return succeeded(work());
+  } catch (error) {
+    if (error instanceof DwcpError) return failed(error);
+    throw error;
+  }
+}
+
 /** The callback that a port calls exactly once when work is done, never inside the asking call. */
 export type Completion<T> = (outcome: Outcome<T>) => void;

@@ -1,70 +1,112 @@
-/** The failover target under Raft, on simulated hosts. The fencing command is real, and a file stands in for the power switch. */
+/** Starts, stops and failovers under Raft, on whole simulated agents. The test decides how each fencing command ends. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
-import { VmHost } from '../../src/actors/placement/vms/vm-host.ts';
-import type { GuestHandle, StartNodeOptions } from '../../src/api.ts';
-import { promised } from '../../src/util/promised.ts';
-import { Group } from '../sim/agent-group.ts';
+import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
+import type { SimHost } from '../../sim/world/host.ts';
+import type { VmPorts } from '../../src/ports/vms.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../src/util/errors.ts';
+import { Group, refusal } from '../sim/agent-group.ts';
 
-const SCRIPT = 'echo ran >> "$0.log"; test -e "$0.off"';
+const HOSTS = ['a', 'b', 'c'];
+const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
+const FENCING = { command: ['off', '@HOST@'], afterMs: 1_000, timeoutMs: 5_000 };
 
-/** Keeps the simulated hosts running while `work` waits for them. */
-async function during<T>({ world }: Group, work: Promise<T>): Promise<T> {
-  let isOver = false;
-  const end = (): void => {
-    isOver = true;
-  };
-  work.then(end, end);
-  while (!isOver) {
-    world.run(world.nowUs + 1_000);
-    await turn();
-  }
-  return work;
+interface Command {
+  readonly by: string;
+  readonly against: string;
+  readonly done: Completion<void>;
+  isKilled: boolean;
 }
 
-test('the failover target claims and starts a VM only after its own fencing command succeeded', async (t) => {
-  const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-failover-'));
-  t.after(() => rmSync(dataDir, { recursive: true }));
-  const group = new Group(['a', 'b', 'c'], []);
-  group.until(() => ['a', 'b', 'c'].every((name) => group.runs(name)), 'all run');
-  group.adopts('a', 'db');
-  const node = group.node('b');
-  const fencing = { command: ['sh', '-c', SCRIPT, join(dataDir, '@HOST@')], afterMs: 0 };
-  const started: string[] = [];
-  const adopt = async ({ name }: GuestHandle): Promise<string> => {
-    started.push(name);
-    return name;
-  };
-  const options = { id: 'b', dataDir, fencing } as unknown as StartNodeOptions;
-  const host = new VmHost({ options, node, adopt });
-  const spec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
-  await during(
-    group,
-    promised<void>((done) => host.definitions.catchUp(done)),
-  );
-  await during(
-    group,
-    promised<void>((done) => host.definitions.put('db', { spec, images: null }, done)),
-  );
-  const failOver = (): Promise<unknown> => during(group, host.serve({ type: 'inherit', vm: 'db' }));
-  const outcome = (): unknown => [node.ownership.get('db')?.owner, started];
+/** The VM db runs on a. */
+class Site {
+  readonly boots: string[] = [];
+  readonly commands: Command[] = [];
+  readonly group: Group;
 
-  await assert.rejects(failOver(), /has not fenced "a"/, 'the owner lives');
-  group.host('a').crash();
-  group.until(
-    () => node.view.unwell.get('a') === 'dead' && !node.view.links.has('a'),
-    'a is dead',
-    90,
-  );
-  await assert.rejects(failOver(), /has not fenced "a"/, 'the command fails');
-  assert.deepEqual(outcome(), ['a', []]);
+  constructor() {
+    this.group = new Group(HOSTS, [], [], { fencing: FENCING, vms: (host) => this.#ports(host) });
+    const { group } = this;
+    group.until(() => HOSTS.every((name) => group.runs(name)), 'all run');
+    assert.equal(
+      this.ask((done) => group.node('b').commands.define('db', SPEC, done)),
+      'done',
+    );
+    assert.equal(this.start('a'), 'done');
+  }
 
-  writeFileSync(join(dataDir, 'a.off'), '');
-  await failOver();
-  assert.deepEqual(outcome(), ['b', ['db']]);
-  assert.equal(readFileSync(join(dataDir, 'a.log'), 'utf8'), 'ran\nran\n');
+  start(host: string): string {
+    return this.ask((done) => this.group.node('b').commands.start('db', { host }, done));
+  }
+
+  ask(command: (done: Completion<unknown>) => void): string {
+    const answers: Outcome<unknown>[] = [];
+    command((outcome) => answers.push(outcome));
+    this.group.until(() => answers.length > 0, 'an answer');
+    return refusal(answers[0] ?? assert.fail());
+  }
+
+  command(index: number): Command {
+    this.group.until(() => this.commands.length > index, 'a fencing command', 90);
+    return this.commands[index] ?? assert.fail();
+  }
+
+  get owner(): string | undefined {
+    return this.group.node('b').ownership.get('db')?.owner;
+  }
+
+  #ports(host: SimHost): VmPorts {
+    return {
+      check: () => null,
+      lastImageEpoch: () => 0,
+      open: (vm, _spec, done) => {
+        const guests = this.group.agents.guests(host);
+        this.boots.push(host.name);
+        guests.afterStart(() => {
+          const process = guests.start({ kind: 'memory', vm, pageCount: 16, epoch: 1 });
+          done(succeeded(memoryGuestIn(guests, process)));
+        });
+      },
+      fence: (against, done) => {
+        const command = { by: host.name, against, done, isKilled: false };
+        this.commands.push(command);
+        return () => {
+          command.isKilled = true;
+          done(failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'killed')));
+        };
+      },
+    };
+  }
+}
+
+test('a VM starts once, and starts elsewhere after it was stopped', () => {
+  const site = new Site();
+  assert.equal(site.start('c'), 'ERR_DWCP_GUEST_STATE');
+  const { commands } = site.group.node('b');
+  assert.equal(
+    site.ask((done) => commands.stop('db', { force: true }, done)),
+    'done',
+  );
+  assert.equal(site.start('c'), 'done');
+  assert.deepEqual([site.owner, site.boots], ['c', ['a', 'c']]);
+});
+
+test('the failover target claims and starts a VM only after its own fencing command succeeded', () => {
+  const site = new Site();
+  site.group.host('a').crash();
+  site.command(0).done(failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'no route')));
+  const hung = site.command(1);
+  const last = site.command(2);
+  assert.ok(hung.isKilled, 'a command is killed at its time-out');
+  assert.deepEqual([site.owner, site.boots, last.against], ['a', ['a'], 'a']);
+
+  last.done(succeeded(undefined));
+  site.group.until(() => site.group.node(last.by).view.guests.has('db'), 'the restart');
+  assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
 });

@@ -18,7 +18,7 @@ export function newDigestKey(random: Random): string {
   return randomHex(random, DIGEST_KEY_BYTES);
 }
 
-function randomHex(random: Random, byteCount: number): string {
+export function randomHex(random: Random, byteCount: number): string {
   return [...random.bytes(byteCount)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 

@@ -13,6 +13,7 @@ import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemClock } from '../../system/clock.ts';
+import { solveWithHighs } from '../../system/highs.ts';
 import { hostFigures } from '../../system/host-figures.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';
@@ -21,9 +22,13 @@ import { createNativeBulkTransport } from '../../transports/native-bulk.ts';
 import { rdmaAbsent } from '../../transports/rdma-ability.ts';
 import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { succeeded } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { complete, promised } from '../../util/promised.ts';
 import { pbftParts } from '../pbft/open.ts';
+import { realVmPorts } from '../placement/vms/real-ports.ts';
 import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
+
+/** An operator waits for the plan. */
+const SOLVE_SECONDS = 5;
 
 export function realParts(options: StartNodeOptions): NodeParts {
   const { dataDir, qemu, contentCache } = options;
@@ -41,6 +46,8 @@ export function realParts(options: StartNodeOptions): NodeParts {
       ['memory', memoryHypervisor({ dataDir })],
       ['qemu', qemuHypervisor(options)],
     ]),
+    makeVmPorts: realVmPorts,
+    solver: (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done),
     openStorage: FileStorage.open,
     makeControl: (identity) => createTlsControlTransport({ identity }),
     makeRaftLog: raftLogIn,

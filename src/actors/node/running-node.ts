@@ -36,14 +36,9 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { address as addressForm } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
-import { nodeId, operatorName } from '../../util/input/name.ts';
 import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
-import type { ChangesMessage } from '../consensus/changes.ts';
-import { acceptChange } from '../era/motions.ts';
-import type { ActorRef } from '../host/system.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
 import { PlacementFace } from '../placement/face.ts';
@@ -52,6 +47,7 @@ import { VmsFace } from '../placement/vms/face.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
+import { notNow } from './operator/commands.ts';
 import type { SpawnedNode } from './spawn.ts';
 import type { NodeParts } from './start.ts';
 import { peerStatus } from './view.ts';
@@ -90,8 +86,8 @@ export class RunningNode implements DwcpNode {
     this.state = state;
     this.id = options.id;
     this.address = node.ports;
-    this.placement = new PlacementFace(node.placement, parts.forecasts, this.#calls);
-    this.vms = new VmsFace({ options, node, adopt: (guest) => this.adopt(guest) }, this.#calls);
+    this.placement = new PlacementFace(node, parts.forecasts, this.#calls);
+    this.vms = new VmsFace(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();
     this.flags = flags.face(this.#calls);
     this.#options = options;
@@ -157,13 +153,11 @@ export class RunningNode implements DwcpNode {
   }
 
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
-    return this.#askChanges((done) => ({ type: 'change', change: acceptChange(change), done }));
+    return this.#calls.begin((done) => this.#node.commands.changeGroup(change, done));
   }
 
   joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
-    return this.#askChanges((done) => {
-      return { type: 'join', address: accept(addressForm, 'the address', address), done };
-    });
+    return this.#calls.begin((done) => this.#node.commands.joinGroup(address, done));
   }
 
   warnings(): readonly string[] {
@@ -182,20 +176,13 @@ export class RunningNode implements DwcpNode {
     guestName: string,
     { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
   ): MigrationSession {
-    const { migrationId, transferId } = newMigrationId(this.#random);
-    const { view } = this.#node;
+    const ids = newMigrationId(this.#random);
+    const { migrationId } = ids;
+    const { view, commands } = this.#node;
     const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
     const cancel = (): void => void this.cancel(migrationId).catch(() => {});
-    const moved = this.#ask<MigrationReceipt>((answer) => {
-      return {
-        type: 'migrate',
-        migrationId,
-        transferId,
-        mayWait: true,
-        done: answer,
-        guestName: acceptGuestName(guestName),
-        options: acceptMigrateOptions(options),
-      };
+    const moved = this.#calls.begin<MigrationReceipt>((answer) => {
+      commands.migrate(guestName, options, answer, ids);
     });
     const done = cancelled(moved, { signal, timeoutMs }, cancel);
     // A refusal has no session to complete the stream; a caller who only watches must not hang.
@@ -224,7 +211,7 @@ export class RunningNode implements DwcpNode {
   }
 
   cancel(migrationId: string, options?: CallOptions): Promise<void> {
-    return this.#ask<void>((done) => ({ type: 'cancel', migrationId, done }), options);
+    return this.#calls.begin((done) => this.#node.commands.cancel(migrationId, done), options);
   }
 
   claim(
@@ -232,15 +219,8 @@ export class RunningNode implements DwcpNode {
     operator: string,
     options: ClaimTerms & CallOptions = {},
   ): Promise<ClaimReceipt> {
-    const { from, discardCopy } = options;
-    const command = (done: Completion<ClaimReceipt>): NodeMessage => ({
-      type: 'claim',
-      done,
-      guestName: acceptGuestName(guestName),
-      operator: accept(operatorName, 'the name of an operator', operator),
-      terms: { from: from === undefined ? from : accept(nodeId, 'the host', from), discardCopy },
-    });
-    return this.#ask(command, options);
+    const { commands } = this.#node;
+    return this.#calls.begin((done) => commands.claim(guestName, operator, options, done), options);
   }
 
   setMaxBandwidth(peer: string, bytesPerSec: number): void {
@@ -326,20 +306,10 @@ export class RunningNode implements DwcpNode {
     this.#node.view.close();
   }
 
-  #askChanges<T>(message: (done: Completion<T>) => ChangesMessage): Promise<T> {
-    return this.#calls.begin<T>((done) => this.#tell(this.#node.changes, message(done), done));
-  }
-
   #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
-    return this.#calls.begin<T>(
-      (done) => this.#tell(this.#node.actor, message(done), done),
-      options,
-    );
-  }
-
-  #tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
-    if (actor.tell(message) === 'accepted') return;
-    done(failed(new DwcpError('ERR_DWCP_CLOSED', `node "${this.id}" does not take that now`)));
+    return this.#calls.begin<T>((done) => {
+      if (this.#node.actor.tell(message(done)) !== 'accepted') done(failed(notNow(this.id)));
+    }, options);
   }
 }
 

@@ -12,8 +12,10 @@ import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
+import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
+import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
@@ -36,15 +38,16 @@ import { PeerBook, readPeers } from '../membership/peers.ts';
 import { Reach } from '../membership/reach.ts';
 import { Residence } from '../membership/residence.ts';
 import type { PbftParts } from '../pbft/options.ts';
-import type { SpawnedPlacement } from '../placement/face.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
-import { spawnPlacement } from '../placement/spawn.ts';
+import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
+import { SpawnedVms } from '../placement/vms/spawn.ts';
 import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { Adoption } from './adoption.ts';
 import { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import { type NodeMessage, nodeActor } from './node.ts';
+import { NodeCommands } from './operator/commands.ts';
 import { type Hypervisors, type Recovery, recover } from './recovery.ts';
 import { upgrade } from './upgrade.ts';
 import { NodeView } from './view.ts';
@@ -53,6 +56,8 @@ import { NodeView } from './view.ts';
 export interface SpawnNodeOptions
   extends Omit<StartNodeOptions, 'identity' | 'qemu' | 'logger' | 'onFatal'> {
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+  /** For fencing and failovers, which an operator must see. Default: `log`. */
+  readonly warn?: SpawnNodeOptions['log'];
   readonly rdma?: RdmaPlan | null;
   /** Spoken beside links, migrations and the log; all of `PROTOCOLS` when absent. */
   readonly protocols?: readonly Protocol[];
@@ -67,6 +72,9 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
   readonly control: ControlTransport;
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
+  readonly vms: VmPorts;
+  /** Absent: the search alone makes plans. */
+  readonly solver?: Solver;
   /** Of this host in its group. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
   readonly pbft: PbftParts;
@@ -79,6 +87,7 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
 }
 
 export interface SpawnedNode {
+  readonly commands: NodeCommands;
   readonly view: NodeView;
   readonly actor: ActorRef<NodeMessage>;
   readonly adoption: Adoption;
@@ -189,22 +198,30 @@ function spawnActors(
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
     report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
-  const planner = spawnPlacement(host, {
-    self: options.id,
-    peers,
-    labels: options.labels ?? {},
-    options,
+  const { random, storage, capacity, solver } = parts;
+  const self = options.id;
+  const wiring = {
+    self,
     links,
     router: report,
     node: actor,
     ownership,
     applied: log,
     view,
-    random: parts.random,
-    capacity: parts.capacity,
-    storage: parts.storage,
+    random,
+  };
+  const labels = options.labels ?? {};
+  const planning = { ...wiring, peers, labels, options, capacity, storage, solver };
+  const placement = reach.serve(spawnPlacement(host, planning));
+  const { fencing, warn = options.log } = options;
+  const vms = new SpawnedVms(host, {
+    ...wiring,
+    adoption,
+    placement,
+    ports: parts.vms,
+    fencing,
+    warn,
   });
-  const placement = reach.serve(planner);
   const residence = new Residence({ self: options.id, log, ownership, peers });
   const isConnected = (peer: string): boolean => view.links.has(peer) || reach.isIdle(peer);
   const healthOf = (host: string): HostHealth => view.unwell.get(host) ?? 'alive';
@@ -213,7 +230,18 @@ function spawnActors(
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({ ...member, record: view.recordOf(member.host) }));
-  const spawned = { view, actor, adoption, ownership, placement, changes, members, peers };
+  const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
+  const spawned = {
+    commands,
+    view,
+    actor,
+    adoption,
+    ownership,
+    placement,
+    changes,
+    members,
+    peers,
+  };
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);
     peers.linksAre(transport, { host: options.listen.host, port: ports.value.controlPort });

@@ -9,8 +9,10 @@ import type { Clock } from '../../ports/clock.ts';
 import type { HostFigures } from '../../ports/group/host-record.ts';
 import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
+import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
+import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { linkSamples } from '../../system/link-samples.ts';
@@ -39,6 +41,9 @@ export interface NodeParts {
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
+  /** From the options as `limits.ts` normalised them. */
+  readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
+  readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
   readonly makeControl: (identity: Credentials) => ControlTransport;
   readonly makeRaftLog: (dataDir: string) => NodeRaftLog;
@@ -103,7 +108,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       // A guest that arrived different must show in a log that keeps only errors.
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
-      const { random, bulk, hypervisors, digest } = parts;
+      const warn: typeof log = (fields, message) => logger?.warn(fields, message);
+      const { random, bulk, hypervisors, digest, solver } = parts;
       const control = parts.makeControl(credentials);
       const ports = {
         random,
@@ -112,6 +118,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         storage,
         control,
         digest,
+        solver,
+        vms: parts.makeVmPorts(options),
         cpuUsedUs: processCpuUs,
         notary: new CertificateNotary(credentials),
         figures: parts.figures,
@@ -120,7 +128,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
-      spawnNode(host, { ...options, log, rdma, protocols }, ports, done);
+      spawnNode(host, { ...options, log, warn, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
     parts.onSpawned?.(node);

@@ -12,6 +12,7 @@ import type { MoveReport } from '../../protocols/placement/plan-run.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import { randomHex } from '../migration/new-id.ts';
 import type { PeerNews } from '../router.ts';
 import { HostTable } from './hosts.ts';
 import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
@@ -28,8 +29,6 @@ import {
 interface Proposing {
   readonly type: 'propose';
   readonly goal: PlanGoal;
-  /** Absent: the search alone makes the plan. */
-  readonly solver?: Solver;
   readonly done: Completion<Plan>;
 }
 
@@ -71,6 +70,8 @@ export interface PlacementOptions extends OrderedMovesParts {
   readonly ownFacts: (nowUs: number) => HostFacts;
   /** Absent where there is no QEMU to ask. */
   readonly probe?: QemuProbe | undefined;
+  /** Absent: the search alone makes plans. */
+  readonly solver?: Solver | undefined;
   /** Lost while no link to `peer` stands. */
   readonly send: (peer: string, body: Uint8Array) => void;
   /** This host's plans. Only this actor changes the table. */
@@ -269,7 +270,8 @@ class PlacementRoom {
   }
 
   #plan(question: Proposing, cluster: Cluster, context: Context): void {
-    const { goal, solver, done } = question;
+    const { goal, done } = question;
+    const { solver } = this.#options;
     const searched = searchPlan(goal, cluster);
     if (!searched.ok) return context.effect(() => done(searched));
     const task = solver && !this.#isSolving && exactTask(goal, cluster, searched.value);
@@ -283,7 +285,12 @@ class PlacementRoom {
   }
 
   #propose({ goal, done }: Proposing, planned: PlannedSteps, context: Context): void {
-    const plan = this.#plans.propose(this.#newPlanId(), goal, planned, context.nowUs());
+    const plan = this.#plans.propose(
+      randomHex(this.#options.random, 4),
+      goal,
+      planned,
+      context.nowUs(),
+    );
     context.effect(() => done(succeeded(plan)));
   }
 
@@ -309,10 +316,5 @@ class PlacementRoom {
 
   #send(peer: string, message: PlacementMessage): void {
     this.#options.send(peer, encodePlacement(message));
-  }
-
-  #newPlanId(): string {
-    const bytes = [...this.#options.random.bytes(4)];
-    return bytes.map((byte) => byte.toString(16).padStart(2, '0')).join('');
   }
 }

@@ -4,6 +4,7 @@ import type { Cluster, MoveFacts, RunningPlan } from '../../protocols/placement/
 import { type MoveReport, PlanRun } from '../../protocols/placement/plan-run.ts';
 import { type PlannedSteps, plan as planFor } from '../../protocols/placement/planning.ts';
 import { isOpen } from '../../protocols/placement/step-check.ts';
+import { unknownVm } from '../../protocols/vms/errors.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Attempt, OrderedMove } from './wire.ts';
 
@@ -149,13 +150,6 @@ function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
   }
   return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${subject}"`, {
     hint: '"dwcp status" lists the peers of this agent.',
-  });
-}
-
-export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
-  const but = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${but}`, {
-    hint: '"dwcp status --json" lists the owners of all VMs.',
   });
 }
 

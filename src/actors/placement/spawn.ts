@@ -1,21 +1,20 @@
 /** Placement among the other actors of a node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
-import { NO_LIMITS } from '../../ports/placement.ts';
+import { NO_LIMITS, type VmRules } from '../../ports/placement.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import type { ActorHost } from '../host/system.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { capacityGauge } from './capacity-gauge.ts';
-import type { SpawnedPlacement } from './face.ts';
 import { LinkRates } from './link-rates.ts';
 import { MoveHistory } from './move-history.ts';
 import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
-import { type PlacementOptions, placementActor } from './placement.ts';
+import { type PlacementNews, type PlacementOptions, placementActor } from './placement.ts';
 import { PlanTable } from './plans.ts';
 import { RULES } from './rules-json.ts';
 
 export interface PlacementParts
   extends Pick<OwnFactsParts, 'self' | 'labels'>,
-    Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage'>,
+    Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver'>,
     Pick<ShelfParts, 'applied'> {
   readonly options: Pick<
     StartNodeOptions,
@@ -26,6 +25,14 @@ export interface PlacementParts
   readonly capacity: () => HostCapacity;
   readonly links: PeerLinks;
   readonly router: Router;
+}
+
+export interface SpawnedPlacement {
+  readonly actor: ActorRef<PlacementNews>;
+  readonly plans: PlanTable;
+  readonly rules: Shelf<VmRules>;
+  readonly history: MoveHistory;
+  readonly rates: LinkRates;
 }
 
 const PREFIX = 'placement';
@@ -56,5 +63,5 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
     }),
   );
   router.register(PREFIX, actor, 'lose');
-  return { actor, plans, rules, history, rates, host, parts };
+  return { actor, plans, rules, history, rates };
 }

@@ -1,6 +1,5 @@
-/** The definition of a VM: its schema, its needs of a host, and the guest that it makes. */
+/** The definition of a VM: its schema, its needs of a host, and where it may boot. */
 import { z } from 'zod';
-import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -9,9 +8,8 @@ import {
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
-import { qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
-import type { GuestHandle, QemuBinary } from '../../../ports/hypervisor.ts';
-import type { VmSpec } from '../../../ports/vms.ts';
+import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
+import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
@@ -22,6 +20,13 @@ export interface Definition {
   readonly spec: VmSpec;
   /** The host that has the local disks, and the epoch of the VM up to which those images are current; null without any. */
   readonly images: { readonly host: string; readonly epoch: number } | null;
+}
+
+/** What a host knows about where the current disks of VMs are. */
+export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
+  /** The host whose image records `lastImageEpoch` reads. */
+  readonly self: string;
+  readonly machine: OwnershipMachine;
 }
 
 const JSON_MAX = 16_000;
@@ -74,14 +79,6 @@ export function acceptSpec(said: unknown): VmSpec {
   return spec;
 }
 
-/** A definition comes from another host, so its QEMU is confined like the twin of a move. */
-export function guestOf(vm: string, said: VmSpec, qemu: QemuBinary): GuestHandle {
-  const spec = acceptSpec(said);
-  if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
-  const args = [...spec.args, ...SANDBOX];
-  return qemuGuest({ name: vm, qemu, args, sharedDisks: spec.sharedDisks });
-}
-
 export function factsOf(vm: string, spec: VmSpec): VmFacts {
   if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
   const options = readCommandLine(spec.args);
@@ -98,6 +95,37 @@ export function factsOf(vm: string, spec: VmSpec): VmFacts {
     cpus: Number(setting(['smp'], 'cpus')) || 1,
     machine: machine === undefined ? {} : { machine },
   };
+}
+
+/** The definition that the log gets when an operator defines `spec` on this host. */
+export function definitionOf(vm: string, spec: VmSpec, facts: DiskFacts): Definition {
+  const hasImages = spec.kind === 'qemu' && spec.localDisks.length > 0;
+  const host = facts.self;
+  return { spec, images: hasImages ? { host, epoch: lastEpoch(vm, host, facts) } : null };
+}
+
+/** The host that has the local disks; null without any. */
+export function diskHost({ images }: Definition): string | null {
+  return images?.host ?? null;
+}
+
+/**
+ * Whether the VM may boot on `host`, and from which files. Asked by whoever chooses the host, and again by `host` just before
+ * it registers the VM. A failover target also asks after its claim. Throws a coded error.
+ */
+export function bootSpec(
+  vm: string,
+  definition: Definition,
+  host: string,
+  facts: DiskFacts,
+): VmSpec {
+  checkImages(vm, definition, host, lastEpoch(vm, host, facts));
+  return acceptSpec(definition.spec);
+}
+
+/** The log forgets a VM that stops, while a host's records of images that moved stay. 0 where neither knows the VM. */
+function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
+  return Math.max(machine.get(vm)?.epoch ?? 0, host === self ? lastImageEpoch(vm) : 0);
 }
 
 /** Throws `ERR_DWCP_LOCAL_DISK` unless `host` has the local disks and the VM has had no owner since. */

@@ -1,0 +1,183 @@
+/**
+ * An operator's commands, with completions: each checks its input and tells an actor. The public API wraps them in
+ * promises, and the simulator calls them directly. Bad input is answered through `done`, inside the call.
+ */
+import type {
+  ClaimReceipt,
+  ClaimTerms,
+  GroupChange,
+  GroupMember,
+  MigrateOptions,
+  MigrationReceipt,
+} from '../../../api.ts';
+import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../../ports/placement.ts';
+import type { Random } from '../../../ports/random.ts';
+import type { HostPort } from '../../../ports/transport.ts';
+import type { DefinedVm, StopOptions, VmPlace, VmSpec } from '../../../ports/vms.ts';
+import type { Cluster } from '../../../protocols/placement/cluster.ts';
+import { Define } from '../../../protocols/vms/define.ts';
+import type { VmCore } from '../../../protocols/vms/procedure.ts';
+import { Start } from '../../../protocols/vms/start.ts';
+import { Stop } from '../../../protocols/vms/stop.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
+import { address as addressForm } from '../../../util/input/address.ts';
+import { accept } from '../../../util/input/form.ts';
+import { guestName, nodeId, operatorName } from '../../../util/input/name.ts';
+import type { ChangesMessage } from '../../consensus/changes.ts';
+import { acceptChange } from '../../era/motions.ts';
+import type { ActorRef } from '../../host/system.ts';
+import { type MigrationIds, newMigrationId } from '../../migration/new-id.ts';
+import type { PlacementNews } from '../../placement/placement.ts';
+import { parseRules } from '../../placement/rules-json.ts';
+import { checked, goalSchema } from '../../placement/schemas.ts';
+import type { SpawnedPlacement } from '../../placement/spawn.ts';
+import { acceptSpec } from '../../placement/vms/definition.ts';
+import type { SpawnedVms } from '../../placement/vms/spawn.ts';
+import { acceptGuestName, acceptMigrateOptions } from '../limits.ts';
+import type { NodeMessage } from '../messages.ts';
+
+export interface CommandParts {
+  readonly self: string;
+  readonly random: Random;
+  readonly actor: ActorRef<NodeMessage>;
+  readonly changes: ActorRef<ChangesMessage>;
+  readonly placement: SpawnedPlacement;
+  readonly vms: SpawnedVms;
+}
+
+export class NodeCommands {
+  readonly #parts: CommandParts;
+
+  constructor(parts: CommandParts) {
+    this.#parts = parts;
+  }
+
+  /** Null removes the definition. */
+  define(vm: string, spec: VmSpec | null, done: Completion<void>): void {
+    const { known } = this.#parts.vms;
+    this.#run(() => new Define(vmName(vm), spec === null ? null : acceptSpec(spec), known), done);
+  }
+
+  definitions(): readonly DefinedVm[] {
+    return this.#parts.vms.list();
+  }
+
+  start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {
+    this.#run(() => new Start(vmName(vm), options.host ?? undefined, this.#parts.vms.known), done);
+  }
+
+  stop(vm: string, options: StopOptions, done: Completion<VmPlace>): void {
+    const { force = false, alreadyOff = false } = options;
+    this.#run(() => new Stop(vmName(vm), { force, alreadyOff }, this.#parts.vms.known), done);
+  }
+
+  claim(vm: string, operator: string, terms: ClaimTerms, done: Completion<ClaimReceipt>): void {
+    const { from, discardCopy } = terms;
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'claim',
+      done,
+      guestName: acceptGuestName(vm),
+      operator: accept(operatorName, 'the name of an operator', operator),
+      terms: { from: from === undefined ? from : accept(nodeId, 'the host', from), discardCopy },
+    }));
+  }
+
+  /** Null clears the rules. */
+  setRules(vm: string, rules: VmRules | null, done: Completion<void>): void {
+    const accepted = outcomeOf(() => {
+      return { name: vmName(vm), parsed: parseRules(JSON.stringify(rules ?? NO_RULES)) };
+    });
+    if (!accepted.ok) return done(accepted);
+    const { name, parsed } = accepted.value;
+    const isEmpty = JSON.stringify(parsed) === JSON.stringify(NO_RULES);
+    this.#parts.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
+  }
+
+  /** Asks every host what it has and runs. */
+  survey(done: Completion<Cluster>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({ type: 'survey', done }));
+  }
+
+  proposePlan(goal: PlanGoal, done: Completion<Plan>): void {
+    const hint = 'See what a plan may aim at with: dwcp evacuate --help';
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
+      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
+    });
+  }
+
+  runPlan(planId: string, operator: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
+      const name = accept(operatorName, 'the operator', operator);
+      return { type: 'run', planId, operator: name, done };
+    });
+  }
+
+  stopPlan(planId: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+      type: 'stop',
+      planId,
+      done,
+    }));
+  }
+
+  plans(): readonly Plan[] {
+    return this.#parts.placement.plans.list();
+  }
+
+  /** Returns the id of the migration. A caller that needs the id beforehand draws `ids` itself. */
+  migrate(
+    vm: string,
+    options: MigrateOptions,
+    done: Completion<MigrationReceipt>,
+    ids: MigrationIds = newMigrationId(this.#parts.random),
+  ): string {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'migrate',
+      ...ids,
+      mayWait: true,
+      done,
+      guestName: acceptGuestName(vm),
+      options: acceptMigrateOptions(options),
+    }));
+    return ids.migrationId;
+  }
+
+  cancel(migrationId: string, done: Completion<void>): void {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({ type: 'cancel', migrationId, done }));
+  }
+
+  /** A host leaves its cluster by removing itself. */
+  changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
+    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
+      return { type: 'change', change: acceptChange(change), done };
+    });
+  }
+
+  joinGroup(address: HostPort, done: Completion<readonly GroupMember[]>): void {
+    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
+      return { type: 'join', address: accept(addressForm, 'the address', address), done };
+    });
+  }
+
+  /** `core` throws a coded error for bad input. */
+  #run<T>(core: () => VmCore<T>, done: Completion<T>): void {
+    const accepted = outcomeOf(core);
+    if (accepted.ok) this.#parts.vms.run(accepted.value, done);
+    else done(accepted);
+  }
+
+  /** `message` throws a coded error for bad input. */
+  #tell<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
+    const accepted = outcomeOf(message);
+    if (!accepted.ok) return done(accepted);
+    if (actor.tell(accepted.value) !== 'accepted') done(failed(notNow(this.#parts.self)));
+  }
+}
+
+export function notNow(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CLOSED', `the agent of "${host}" does not take that now`);
+}
+
+function vmName(vm: string): string {
+  return accept(guestName, 'the name of a VM', vm);
+}

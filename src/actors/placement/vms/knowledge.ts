@@ -1,0 +1,52 @@
+/** What the cores of `protocols/vms/` may read of this host: its copy of the log, and its view of the others. */
+import type { Ownership } from '../../../ports/group/ownership.ts';
+import type { VmPorts } from '../../../ports/vms.ts';
+import { undefinedVm } from '../../../protocols/vms/errors.ts';
+import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
+import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { guestError } from '../../../util/promised.ts';
+import type { Shelf, ShelfParts } from '../../consensus/shelf.ts';
+import type { NodeView } from '../../node/view.ts';
+import { bootSpec, type Definition, type DiskFacts, diskHost, factsOf } from './definition.ts';
+
+export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
+  readonly ownership: Ownership;
+  readonly view: NodeView;
+  readonly ports: VmPorts;
+}
+
+export function diskFacts({ self, applied, ports }: KnowledgeParts): DiskFacts {
+  return { self, machine: applied.machine, lastImageEpoch: ports.lastImageEpoch };
+}
+
+export function hostKnowledge(
+  parts: KnowledgeParts,
+  definitions: Shelf<Definition>,
+): HostKnowledge {
+  const { self, applied, ownership, view } = parts;
+  const isDead = (host: string): boolean =>
+    host !== self && view.unwell.get(host) === 'dead' && !view.links.has(host);
+  const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
+    const definition = definitions.get(vm);
+    if (definition === null) return failed(undefinedVm(vm));
+    // A definition comes from another host, so no error in reading it may end an actor.
+    try {
+      return succeeded(from(definition));
+    } catch (error) {
+      return failed(guestError(error));
+    }
+  };
+  return {
+    self,
+    log: () => applied.machine,
+    group: () => ownership.group(),
+    deadHosts: () => [...view.unwell.keys()].filter(isDead),
+    isDefined: (vm) => definitions.document(vm) !== undefined,
+    needsOf: (vm) =>
+      read(vm, (definition) => ({
+        facts: factsOf(vm, definition.spec),
+        diskHost: diskHost(definition),
+      })),
+    bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
+  };
+}

@@ -1,0 +1,38 @@
+/** The ports of defined VMs on this host's kernel: real processes, image records and the operator's fencing command. */
+import type { StartNodeOptions } from '../../../api.ts';
+import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
+import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
+import { DEFAULT_QEMU, qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
+import type { GuestHandle, QemuBinary } from '../../../ports/hypervisor.ts';
+import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
+import { runFencingCommand } from '../../../system/fencing-command.ts';
+import { outcomeOf } from '../../../util/errors.ts';
+import { complete, guestError } from '../../../util/promised.ts';
+
+export function realVmPorts(options: StartNodeOptions): VmPorts {
+  const { dataDir, qemu, directUnderKvm, fencing } = options;
+  const handle = (vm: string, spec: VmSpec): GuestHandle => guestOf(vm, spec, qemu ?? DEFAULT_QEMU);
+  return {
+    check: (vm, spec) => {
+      const checked = outcomeOf(() => handle(vm, spec).check?.());
+      return checked.ok ? null : checked.error;
+    },
+    open: (vm, spec, done) =>
+      complete(() => handle(vm, spec).open({ dataDir, qemu, directUnderKvm }), done),
+    lastImageEpoch: (vm) => {
+      try {
+        return Math.max(0, ...new ImageRecords(dataDir).of(vm).map(({ epoch }) => epoch));
+      } catch (error) {
+        throw guestError(error);
+      }
+    },
+    fence: (host, done) => runFencingCommand(fencing?.command ?? [], host, done),
+  };
+}
+
+/** A definition comes from another host, so its QEMU is confined like the destination QEMU of a migration. */
+function guestOf(vm: string, spec: VmSpec, qemu: QemuBinary): GuestHandle {
+  if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
+  const args = [...spec.args, ...SANDBOX];
+  return qemuGuest({ name: vm, qemu, args, sharedDisks: spec.sharedDisks });
+}

@@ -1,0 +1,22 @@
+/** A peer's request about a VM is checked here, once. */
+import { z } from 'zod';
+import type { VmRequest } from '../../../protocols/vms/procedure.ts';
+import { type Outcome, outcomeOf } from '../../../util/errors.ts';
+import { nodeId } from '../../../util/input/name.ts';
+import { checked, name, vmName } from '../schemas.ts';
+
+const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
+  z.object({ type: z.enum(['giveUp', 'alreadyOff', 'start', 'inherit']), vm: vmName }),
+  z.object({
+    type: z.literal('vouch'),
+    vm: vmName,
+    heir: name.refine((id) => nodeId.read(id) === id),
+  }),
+  z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean() }),
+]);
+
+export function readRequest(said: unknown): Outcome<VmRequest> {
+  return outcomeOf(() =>
+    checked(requestSchema, said, 'a request about a VM', 'Update all agents.'),
+  );
+}

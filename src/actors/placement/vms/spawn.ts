@@ -1,0 +1,182 @@
+/** The actors of defined VMs on one host, and what carries out the actions of their cores. */
+import type { StartNodeOptions } from '../../../api.ts';
+import type { Guest } from '../../../ports/hypervisor.ts';
+import { NO_RULES } from '../../../ports/placement.ts';
+import { type DefinedVm, NO_FENCING, type VmSpec } from '../../../ports/vms.ts';
+import type { Cluster } from '../../../protocols/placement/cluster.ts';
+import { Failover } from '../../../protocols/vms/failover.ts';
+import type {
+  FenceProof,
+  HostKnowledge,
+  VmCore,
+  VmInput,
+  VmRequest,
+} from '../../../protocols/vms/procedure.ts';
+import { procedureFor, refusalOfPeer } from '../../../protocols/vms/serve.ts';
+import { type Completion, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
+import { notTaken } from '../../consensus/change-errors.ts';
+import { Shelf } from '../../consensus/shelf.ts';
+import type { ActorHost, ActorRef } from '../../host/system.ts';
+import { randomHex } from '../../migration/new-id.ts';
+import type { Adoption } from '../../node/adoption.ts';
+import type { PlacementParts, SpawnedPlacement } from '../spawn.ts';
+import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
+import { DEFINITIONS, type Definition, definitionOf, factsOf } from './definition.ts';
+import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
+import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
+import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
+import { readRequest } from './requests.ts';
+
+export interface VmsParts
+  extends KnowledgeParts,
+    Pick<PlacementParts, 'node' | 'random' | 'links' | 'router'>,
+    Pick<FencingParts, 'warn'> {
+  readonly fencing: StartNodeOptions['fencing'];
+  readonly adoption: Adoption;
+  readonly placement: SpawnedPlacement;
+}
+
+const PREFIX = 'vms';
+const DONE: VmInput = { type: 'done' };
+
+export class SpawnedVms {
+  readonly known: HostKnowledge;
+  readonly #parts: VmsParts;
+  readonly #definitions: Shelf<Definition>;
+  readonly #procedures: ActorRef<ProcedureNews>;
+  readonly #calls: ActorRef<CallNews>;
+  readonly #fencing: ActorRef<FencingNews>;
+
+  constructor(host: ActorHost, parts: VmsParts) {
+    const { ownership, links, router, placement, ports, warn } = parts;
+    this.#parts = parts;
+    this.#definitions = new Shelf(parts, DEFINITIONS);
+    this.known = hostKnowledge(parts, this.#definitions);
+    this.#procedures = host.spawn(
+      procedureActor({
+        perform: (vm, action, done) => this.#perform(vm, action, done),
+        onLogChange: (listener) => ownership.onChange(listener),
+        audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
+      }),
+    );
+    this.#calls = host.spawn(
+      callActor({
+        send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
+        serve: (request, done) => this.#servePeer(request, done),
+      }),
+    );
+    router.register(PREFIX, this.#calls, 'lose');
+    const {
+      command = NO_FENCING.command,
+      afterMs = NO_FENCING.afterMs,
+      timeoutMs = NO_FENCING.timeoutMs,
+    } = parts.fencing ?? {};
+    this.#fencing = host.spawn(
+      fencingActor({
+        known: this.known,
+        settings: { command, afterMs, timeoutMs },
+        fence: ports.fence,
+        priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
+        failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
+        warn,
+      }),
+    );
+  }
+
+  run<T>(core: VmCore<T>, done: Completion<T>): void {
+    tell(this.#procedures, { type: 'run', core, done }, done);
+  }
+
+  /** The definitions in this host's copy of the log. */
+  list(): readonly DefinedVm[] {
+    return [...this.#definitions.all()].map(([vm, { spec }]) => {
+      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
+      return { vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes };
+    });
+  }
+
+  #servePeer(said: unknown, done: Completion<unknown>): void {
+    const request = readRequest(said);
+    if (!request.ok) return done(request);
+    const refusal = refusalOfPeer(request.value, this.known);
+    if (refusal !== null) return done(failed(refusal));
+    this.run(procedureFor(request.value, this.known), done);
+  }
+
+  #perform(vm: string, action: PortAction, answer: Completion<VmInput>): void {
+    const { node, adoption, ownership, placement, ports } = this.#parts;
+    const done = answering(answer, () => DONE);
+    switch (action.type) {
+      case 'catchUp':
+        return this.#definitions.catchUp(done);
+      case 'survey': {
+        const surveyed = answering<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
+        return tell(placement.actor, { type: 'survey', done: surveyed }, answer);
+      }
+      case 'ask':
+        return this.#ask(action.host, action.request, done);
+      case 'askAll':
+        return this.#askAll(action.hosts, action.request, done);
+      case 'putDefinition':
+        return this.#put(vm, action.spec, done);
+      case 'propose':
+        return ownership.propose(action.command, action.timeoutMs, (outcome) => {
+          done(outcome.ok && !outcome.value.ok ? failed(notTaken(outcome.value.code)) : outcome);
+        });
+      case 'fenceOwner': {
+        const asker = answering<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
+        return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
+      }
+      case 'check': {
+        const problem = ports.check(vm, action.spec);
+        return answer(problem === null ? succeeded(DONE) : failed(problem));
+      }
+      case 'boot':
+        return this.#boot(vm, action.spec, done);
+      case 'unregister':
+        return adoption.giveUp(vm, action.isSaidOff, done);
+      case 'stopGuest':
+        return tell(node, { type: 'stopGuest', guestName: vm, force: action.force, done }, done);
+    }
+  }
+
+  #put(vm: string, spec: VmSpec | null, done: Completion<void>): void {
+    const definition = outcomeOf(() => spec && definitionOf(vm, spec, diskFacts(this.#parts)));
+    if (definition.ok) this.#definitions.put(vm, definition.value, done);
+    else done(definition);
+  }
+
+  #boot(vm: string, spec: VmSpec, done: Completion<unknown>): void {
+    const { adoption, ports } = this.#parts;
+    const problem = ports.check(vm, spec);
+    if (problem !== null) return done(failed(problem));
+    const open = (opened: Completion<Guest>): void => ports.open(vm, spec, opened);
+    adoption.adopt({ name: vm, open }, done);
+  }
+
+  #ask(peer: string, request: VmRequest, done: Completion<unknown>): void {
+    const { self, view, random } = this.#parts;
+    if (peer === self) return this.run(procedureFor(request, this.known), done);
+    if (!view.links.has(peer)) return done(failed(unanswered(peer)));
+    tell(this.#calls, { type: 'call', id: randomHex(random, 8), peer, request, done }, done);
+  }
+
+  #askAll(hosts: readonly string[], request: VmRequest, done: Completion<void>): void {
+    let left = hosts.length;
+    if (left === 0) return done(succeeded(undefined));
+    for (const host of hosts) {
+      this.#ask(host, request, () => {
+        left -= 1;
+        if (left === 0) done(succeeded(undefined));
+      });
+    }
+  }
+}
+
+function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {
+  return (outcome) => answer(outcome.ok ? succeeded(toInput(outcome.value)) : outcome);
+}
+
+function tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
+  if (actor.tell(message) !== 'accepted') done(failed(tooManyCalls()));
+}

@@ -1,0 +1,58 @@
+/** Whether a VM may start at all, and on which host. */
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { shellWord } from '../../util/input/name.ts';
+import { type Cluster, hostOf, hostOfVm, type VmFacts } from '../placement/cluster.ts';
+import { conflict } from '../placement/conflict.ts';
+import { verdictsOnStart } from '../placement/verdicts.ts';
+import type { HostKnowledge } from './procedure.ts';
+
+export interface HostWish {
+  readonly wanted?: string | undefined;
+  readonly avoided?: string | undefined;
+}
+
+/** Null when no host has a process of the VM, and `owner` answers. */
+export function secondCopy(vm: string, owner: string | null, cluster: Cluster): DwcpError | null {
+  const running = hostOfVm(cluster, vm);
+  if (running !== undefined) {
+    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`);
+  }
+  if (owner === null || hostOf(cluster, owner) !== undefined) return null;
+  const what = `"${vm}" may still run on "${owner}", which does not answer`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellWord(vm)} --host-is-fenced --from ${owner}`,
+  });
+}
+
+/**
+ * The best host that the rules allow and on which the VM may boot. Failover capacity guides the choice but forbids no
+ * start, because starts after a failure are what it is kept for.
+ */
+export function chooseHost(
+  vm: VmFacts,
+  cluster: Cluster,
+  { wanted, avoided }: HostWish,
+  { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
+): Outcome<string> {
+  const hosts = verdictsOnStart(vm, cluster).filter(
+    ({ host }) => host === (wanted ?? host) && host !== avoided,
+  );
+  if (hosts.length === 0 && wanted !== undefined) return failed(absent(wanted));
+  const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
+  let unbootable: DwcpError | null = null;
+  for (const { host } of allowed) {
+    const spec = bootSpec(vm.name, host);
+    if (spec.ok) return succeeded(host);
+    unbootable ??= spec.error;
+  }
+  if (unbootable !== null) return failed(unbootable);
+  const refusals = hosts.flatMap((verdict) => verdict.refusals);
+  const what = `no host is left for "${vm.name}" by ${conflict(refusals).join(' and ')}`;
+  const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);
+  return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
+}
+
+function absent(host: string): DwcpError {
+  const hint = 'See who is there with: dwcp status';
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `no host "${host}" answers`, { hint });
+}

@@ -1,0 +1,23 @@
+/** Errors that several procedures share. */
+import { DwcpError } from '../../util/errors.ts';
+
+export function undefinedVm(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
+    hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
+  });
+}
+
+export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
+  const but = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${but}`, {
+    hint: '"dwcp status --json" lists the owners of all VMs.',
+  });
+}
+
+/** A start or stop waits this long for this host's copy of the log, so that the caller's next command sees the change. */
+export const APPLIED_WITHIN_MS = 20_000;
+
+export function notApplied(vm: string, host: string): DwcpError {
+  const what = `"${host}" did as asked with "${vm}", but the log of this host does not show that yet`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint: 'See the cluster with: dwcp status' });
+}

@@ -1,0 +1,61 @@
+/** The order of failovers. In each round the leader tries every VM of the dead hosts once, urgent VMs first. */
+import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
+import type { Outcome } from '../../util/errors.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import type { HostKnowledge } from './procedure.ts';
+
+export type QueueInput =
+  /** The hosts that have been dead for long enough. Ignored during a round. */
+  | { readonly type: 'due'; readonly hosts: readonly string[] }
+  | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
+
+export type QueueEffect =
+  /** Answered by `tried`. */
+  | { readonly type: 'failOver'; readonly vm: string }
+  | { readonly type: 'warn'; readonly vm: string; readonly obstacle: string };
+
+type Phase = 'idle' | 'trying';
+
+const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
+
+export class FailoverQueue {
+  readonly #known: HostKnowledge;
+  readonly #priorityOf: (vm: string) => VmRules['priority'];
+  readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
+  #round: string[] = [];
+  /** By VM, the last reason why the VM still waits: each is logged once. */
+  readonly #obstacles = new Map<string, string>();
+
+  constructor(known: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
+    this.#known = known;
+    this.#priorityOf = priorityOf;
+  }
+
+  step(input: QueueInput): readonly QueueEffect[] {
+    if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
+    this.#phases.enter('idle');
+    return [...this.#warning(input.vm, input.outcome), ...this.#next()];
+  }
+
+  #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
+    const entries = hosts.length === 0 ? [] : this.#known.log().list();
+    const vms = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
+    if (vms.length === 0) this.#obstacles.clear();
+    const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
+    this.#round = vms.map(({ vm }) => vm).sort((a, b) => weightOf(b) - weightOf(a));
+    return this.#next();
+  }
+
+  #next(): readonly QueueEffect[] {
+    const vm = this.#round.shift();
+    if (vm === undefined || this.#known.group().leader !== this.#known.self) return [];
+    this.#phases.enter('trying');
+    return [{ type: 'failOver', vm }];
+  }
+
+  #warning(vm: string, outcome: Outcome<void>): readonly QueueEffect[] {
+    if (outcome.ok || outcome.error.message === this.#obstacles.get(vm)) return [];
+    this.#obstacles.set(vm, outcome.error.message);
+    return [{ type: 'warn', vm, obstacle: outcome.error.message }];
+  }
+}

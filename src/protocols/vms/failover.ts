@@ -1,0 +1,75 @@
+/**
+ * The leader's part in a failover: it picks a failover target for each defined VM of a dead host, and the target does the
+ * rest. A VM stays with the dead host until the target claims it, so a new leader needs to be told nothing.
+ */
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { Cluster } from '../placement/cluster.ts';
+import { chooseHost, secondCopy } from './choice.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  trustsPeers,
+  type VmEffects,
+  type VmInput,
+} from './procedure.ts';
+
+type Phase = 'surveying' | 'vouching' | 'takingOver';
+
+const TRANSITIONS: ProcedureTransitions<Phase> = {
+  new: ['surveying', 'ended'],
+  surveying: ['vouching', 'takingOver', 'ended'],
+  vouching: ['takingOver', 'ended'],
+  takingOver: ['ended'],
+  ended: [],
+};
+
+export class Failover extends Procedure<Phase, void> {
+  /** Chosen at the end of `surveying`. */
+  #target = '';
+
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, TRANSITIONS);
+  }
+
+  protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
+    switch (phase) {
+      case 'new': {
+        const needs = this.known.needsOf(this.vm);
+        if (!needs.ok) return this.fail(needs.error);
+        if (needs.value.diskHost === null) return this.enter('surveying', { type: 'survey' });
+        return this.fail(new DwcpError('ERR_DWCP_LOCAL_DISK', 'the VM has local disks'));
+      }
+      case 'surveying':
+        assert(input.type === 'surveyed', 'a survey is answered with the cluster');
+        return this.#choose(input.cluster);
+      case 'vouching':
+        return this.#handOver();
+      case 'takingOver':
+        return this.succeed();
+    }
+  }
+
+  #choose(cluster: Cluster): VmEffects<void> {
+    const { vm, known } = this;
+    const needs = known.needsOf(vm);
+    if (!needs.ok) return this.fail(needs.error);
+    const refusal = secondCopy(vm, null, cluster);
+    if (refusal !== null) return this.fail(refusal);
+    // The destination of a broken migration may still have a process under the name of the VM.
+    const avoided = known.log().get(vm)?.migration?.to;
+    const chosen = chooseHost(needs.value.facts, cluster, { avoided }, known);
+    if (!chosen.ok) return this.fail(chosen.error);
+    this.#target = chosen.value;
+    if (trustsPeers(known)) return this.#handOver();
+    const hosts = known.group().voters.filter((voter) => voter !== this.#target);
+    const request = { type: 'vouch', vm, heir: this.#target } as const;
+    return this.enter('vouching', { type: 'askAll', hosts, request });
+  }
+
+  #handOver(): VmEffects<void> {
+    const request = { type: 'inherit', vm: this.vm } as const;
+    return this.enter('takingOver', { type: 'ask', host: this.#target, request });
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * Fencing: this host's own proof that the owner of a VM is off. No other host's word counts, neither that the owner is dead
+ * nor that a command succeeded.
+ */
+import type { Fencing } from '../../ports/vms.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { VmOwnership } from '../ownership/types.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import type { FenceProof, HostKnowledge } from './procedure.ts';
+
+/** `Asker` stands for whoever waits for a proof. */
+export type FenceInput<Asker> = { readonly nowUs: number } & (
+  | { readonly type: 'look' }
+  | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
+  | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
+);
+
+export type FenceEffect<Asker> =
+  /** Answered by `commandEnded`. */
+  | { readonly type: 'runCommand'; readonly run: number; readonly host: string }
+  | { readonly type: 'answer'; readonly asker: Asker; readonly outcome: Outcome<FenceProof> };
+
+type Phase = 'dead' | 'fencing' | 'fenced' | 'returned';
+
+const TRANSITIONS: Transitions<Phase> = {
+  dead: ['fencing', 'returned'],
+  fencing: ['fenced', 'dead', 'returned'],
+  fenced: ['dead', 'returned'],
+  returned: [],
+};
+
+interface Question<Asker> {
+  readonly vm: string;
+  readonly asker: Asker;
+}
+
+interface Death<Asker> {
+  readonly host: string;
+  readonly phases: Phases<Phase>;
+  /** A host whose agent started meanwhile has to die again. */
+  readonly bootCount: number | undefined;
+  dueUs: number;
+  /** The number of the last command for this host. */
+  run: number | null;
+  /** The command runs once for all VMs of the host. Its success proves nothing about VMs that the host got later. */
+  vms: readonly VmOwnership[];
+  /** Empty unless the command is running. */
+  readonly waiting: Question<Asker>[];
+}
+
+type Effects<Asker> = readonly FenceEffect<Asker>[];
+
+export class Fence<Asker> {
+  readonly #known: HostKnowledge;
+  readonly #settings: Fencing;
+  readonly #deaths = new Map<string, Death<Asker>>();
+  #nowUs = 0;
+  #runs = 0;
+
+  constructor(known: HostKnowledge, settings: Fencing) {
+    this.#known = known;
+    this.#settings = settings;
+  }
+
+  /** The hosts that had been dead for long enough at the last step. A death counts from the first step that sees it. */
+  get due(): readonly string[] {
+    const deaths = [...this.#deaths.values()];
+    return deaths.filter(({ dueUs }) => dueUs <= this.#nowUs).map(({ host }) => host);
+  }
+
+  step(input: FenceInput<Asker>): Effects<Asker> {
+    this.#nowUs = input.nowUs;
+    const looked = this.#look();
+    if (input.type === 'look') return looked;
+    if (input.type === 'prove') return [...looked, ...this.#prove(input)];
+    return [...looked, ...this.#commandEnded(input.run, input.outcome)];
+  }
+
+  #look(): Effects<Asker> {
+    const { log, group, deadHosts } = this.#known;
+    // Without a leader this host may be the host that is cut off, so that time does not count.
+    const isBlind = this.#settings.command.length === 0 || group().leader === null;
+    const dead = isBlind ? [] : deadHosts();
+    const effects = [...this.#deaths.values()]
+      .filter(
+        ({ host, bootCount }) => !dead.includes(host) || log().lifeOf(host)?.life !== bootCount,
+      )
+      .flatMap((death) => this.#returned(death));
+    for (const host of dead) if (!this.#deaths.has(host)) this.#died(host);
+    return effects;
+  }
+
+  #died(host: string): void {
+    this.#deaths.set(host, {
+      host,
+      phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
+      bootCount: this.#known.log().lifeOf(host)?.life,
+      dueUs: this.#afterPause(),
+      run: null,
+      vms: [],
+      waiting: [],
+    });
+  }
+
+  #returned(death: Death<Asker>): Effects<Asker> {
+    death.phases.enter('returned');
+    this.#deaths.delete(death.host);
+    return death.waiting.map((each) => this.#refuse(each, death.host, 'that host came back'));
+  }
+
+  #prove(question: Question<Asker>): Effects<Asker> {
+    const log = this.#known.log();
+    const owner = log.get(question.vm)?.owner ?? '';
+    if (this.#settings.command.length === 0) {
+      return [this.#refuse(question, owner, 'fencing.command is not set')];
+    }
+    const death = this.#deaths.get(owner);
+    if (death === undefined || this.#nowUs < death.dueUs) {
+      return [this.#refuse(question, owner, 'fencing.afterMs has not passed')];
+    }
+    if (death.phases.is('fenced')) return this.#answer(death, [question]);
+    death.waiting.push(question);
+    if (death.phases.is('fencing')) return [];
+    death.phases.enter('fencing');
+    this.#runs += 1;
+    death.run = this.#runs;
+    death.vms = log.inUse(owner).filter((entry) => entry.owner === owner);
+    return [{ type: 'runCommand', run: death.run, host: owner }];
+  }
+
+  #commandEnded(run: number, outcome: Outcome<void>): Effects<Asker> {
+    const death = [...this.#deaths.values()].find((each) => each.run === run);
+    // The host came back while the command ran.
+    if (death === undefined) return [];
+    const waiting = death.waiting.splice(0);
+    if (!outcome.ok) {
+      this.#retryLater(death);
+      return waiting.map((each) => this.#refuse(each, death.host, outcome.error.message));
+    }
+    death.phases.enter('fenced');
+    return this.#answer(death, waiting);
+  }
+
+  #answer(death: Death<Asker>, questions: readonly Question<Asker>[]): Effects<Asker> {
+    const { host: owner, bootCount, vms } = death;
+    return questions.map((question) => {
+      const { vm, asker } = question;
+      const epoch = vms.find((entry) => entry.vm === vm)?.epoch;
+      if (epoch !== undefined) {
+        return { type: 'answer', asker, outcome: succeeded({ owner, epoch, bootCount }) };
+      }
+      if (death.phases.is('fenced')) this.#retryLater(death);
+      return this.#refuse(question, owner, `"${vm}" came there after the command`);
+    });
+  }
+
+  #retryLater(death: Death<Asker>): void {
+    death.phases.enter('dead');
+    death.dueUs = this.#afterPause();
+  }
+
+  #afterPause(): number {
+    return this.#nowUs + this.#settings.afterMs * 1000;
+  }
+
+  #refuse({ asker }: Question<Asker>, owner: string, why: string): FenceEffect<Asker> {
+    const what = `"${this.#known.self}" has not fenced "${owner}": ${why}`;
+    return { type: 'answer', asker, outcome: failed(new DwcpError('ERR_DWCP_NOT_OWNER', what)) };
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * What the cores of this folder share. A procedure is one operation on one VM, such as a start. It waits for one effect
+ * at a time, and ends with `finish`. None of them lets a VM run: the log does, when the starting host registers the VM.
+ */
+import type { GroupView } from '../../ports/group/ownership.ts';
+import type { VmSpec } from '../../ports/vms.ts';
+import { assert } from '../../util/assert.ts';
+import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import type { OwnershipCommand } from '../ownership/types.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import type { Cluster, VmFacts } from '../placement/cluster.ts';
+
+/** What this host knows at the moment of a step. Its copy of the log may be old, unless `catchUp` has just answered. */
+export interface HostKnowledge {
+  readonly self: string;
+  readonly log: () => OwnershipMachine;
+  readonly group: () => GroupView;
+  /** The hosts that membership calls dead, and to which no link is up. */
+  readonly deadHosts: () => readonly string[];
+  /** Also true of a definition that this release cannot read. */
+  readonly isDefined: (vm: string) => boolean;
+  /** Fails for a VM without a definition. */
+  readonly needsOf: (vm: string) => Outcome<VmNeeds>;
+  /** Whether the VM may boot on `host`, and from which files. */
+  readonly bootSpec: (vm: string, host: string) => Outcome<VmSpec>;
+}
+
+export interface VmNeeds {
+  readonly facts: VmFacts;
+  /** The host that has the VM's local disks; null without any. */
+  readonly diskHost: string | null;
+}
+
+/** One host's request to another, as it travels. */
+export type VmRequest =
+  /** The receiver claimed a VM that is to start elsewhere. */
+  | { readonly type: 'giveUp'; readonly vm: string }
+  /** As `giveUp`, on an operator's word that the VM does not run on the receiver. */
+  | { readonly type: 'alreadyOff'; readonly vm: string }
+  | { readonly type: 'start'; readonly vm: string }
+  /** The receiver is the failover target of a dead host's VM. */
+  | { readonly type: 'inherit'; readonly vm: string }
+  /** To voters under PBFT, where the claim of the failover target (`heir`) needs their word. */
+  | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
+  | { readonly type: 'stop'; readonly vm: string; readonly force: boolean };
+
+/** This host's fencing command succeeded while `owner` had the VM under `epoch`. */
+export interface FenceProof {
+  readonly owner: string;
+  readonly epoch: number;
+  /** How often the owner's agent had started by then. */
+  readonly bootCount: number | undefined;
+}
+
+/** Each is about the procedure's VM, and is answered by `done` or `failed` unless its comment names another input. */
+export type VmAction =
+  /** Applies all that the cluster has decided so far, which takes a quorum. */
+  | { readonly type: 'catchUp' }
+  /** Answered by `surveyed`. */
+  | { readonly type: 'survey' }
+  | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
+  /** Done once every host has answered or failed. */
+  | { readonly type: 'askAll'; readonly hosts: readonly string[]; readonly request: VmRequest }
+  /** Answered by `logChanged` at each change of the VM's entry, and last by `timeout`. */
+  | { readonly type: 'watchLog'; readonly timeoutMs: number }
+  | { readonly type: 'putDefinition'; readonly spec: VmSpec | null }
+  /** Fails if the log refuses the command. */
+  | {
+      readonly type: 'propose';
+      readonly command: OwnershipCommand;
+      readonly timeoutMs: number | null;
+    }
+  /** Answered by `fenced`. */
+  | { readonly type: 'fenceOwner' }
+  /** Fails if this host could not open the spec. Starts nothing. */
+  | { readonly type: 'check'; readonly spec: VmSpec }
+  /** Registers the VM in the log, and then starts its process. */
+  | { readonly type: 'boot'; readonly spec: VmSpec }
+  | { readonly type: 'unregister'; readonly isSaidOff: boolean }
+  | { readonly type: 'stopGuest'; readonly force: boolean };
+
+export type VmEffect<Result> =
+  | VmAction
+  | { readonly type: 'audit'; readonly message: string }
+  | { readonly type: 'finish'; readonly outcome: Outcome<Result> };
+
+export type VmInput =
+  | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
+  | { readonly type: 'surveyed'; readonly cluster: Cluster }
+  | { readonly type: 'fenced'; readonly proof: FenceProof }
+  | { readonly type: 'failed'; readonly error: DwcpError };
+
+export type VmEffects<Result> = readonly VmEffect<Result>[];
+
+export interface VmCore<Result> {
+  readonly vm: string;
+  step(input: VmInput): VmEffects<Result>;
+}
+
+/** Begins in `new`. An action that fails ends the procedure with its error. */
+export abstract class Procedure<Phase extends string, Result> implements VmCore<Result> {
+  readonly vm: string;
+  protected readonly known: HostKnowledge;
+  readonly #phases: Phases<Phase | 'new' | 'ended'>;
+
+  constructor(vm: string, known: HostKnowledge, transitions: ProcedureTransitions<Phase>) {
+    this.vm = vm;
+    this.known = known;
+    this.#phases = new Phases(new.target.name, transitions, 'new');
+  }
+
+  step(input: VmInput): VmEffects<Result> {
+    const phase = this.#phases.current;
+    assert(phase !== 'ended', 'a procedure that has ended gets no input');
+    return input.type === 'failed' ? this.fail(input.error) : this.advance(phase, input);
+  }
+
+  protected abstract advance(phase: Phase | 'new', input: VmInput): VmEffects<Result>;
+
+  protected enter(phase: Phase, action: VmAction): VmEffects<Result> {
+    this.#phases.enter(phase);
+    return [action];
+  }
+
+  protected succeed(result: Result): VmEffects<Result> {
+    this.#phases.enter('ended');
+    return [{ type: 'finish', outcome: succeeded(result) }];
+  }
+
+  protected fail(error: DwcpError): VmEffects<Result> {
+    this.#phases.enter('ended');
+    return [{ type: 'finish', outcome: failed(error) }];
+  }
+}
+
+export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'new' | 'ended'>;
+
+/** Under PBFT a host does not act on the word of a single peer. */
+export function trustsPeers({ group }: HostKnowledge): boolean {
+  return group().consensus?.engine === 'raft';
+}

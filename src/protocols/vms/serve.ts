@@ -1,0 +1,95 @@
+/** This host's part in starting or stopping a VM, whichever agent took the command. */
+import { DwcpError } from '../../util/errors.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  trustsPeers,
+  type VmCore,
+  type VmEffects,
+  type VmRequest,
+} from './procedure.ts';
+import { Takeover, Vouch } from './takeover.ts';
+
+/** Without trust, the word of one host must not start or end a VM on another host. Null when the request may be served. */
+export function refusalOfPeer({ type }: VmRequest, known: HostKnowledge): DwcpError | null {
+  const isProvenHere = type === 'inherit' || type === 'vouch';
+  if (isProvenHere || trustsPeers(known)) return null;
+  const what = `"${known.self}" takes no orders from other hosts while the cluster runs pbft`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: `Ask the agent of ${known.self}.` });
+}
+
+export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<void> {
+  switch (request.type) {
+    case 'start':
+      return new Boot(request.vm, known);
+    case 'inherit':
+      return new Takeover(request.vm, known);
+    case 'vouch':
+      return new Vouch(request.vm, request.heir, known);
+    case 'stop':
+    case 'giveUp':
+    case 'alreadyOff':
+      return new Shutdown(request, known);
+  }
+}
+
+type BootPhase = 'catchingUp' | 'booting';
+
+const BOOT: ProcedureTransitions<BootPhase> = {
+  new: ['catchingUp'],
+  catchingUp: ['booting', 'ended'],
+  booting: ['ended'],
+  ended: [],
+};
+
+/** Catches up first, so that no VM boots from a definition or from disks that were replaced before the request. */
+class Boot extends Procedure<BootPhase, void> {
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, BOOT);
+  }
+
+  protected advance(phase: BootPhase | 'new'): VmEffects<void> {
+    switch (phase) {
+      case 'new':
+        return this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp': {
+        const spec = this.known.bootSpec(this.vm, this.known.self);
+        if (!spec.ok) return this.fail(spec.error);
+        return this.enter('booting', { type: 'boot', spec: spec.value });
+      }
+      case 'booting':
+        return this.succeed();
+    }
+  }
+}
+
+type ShutdownPhase = 'stopping' | 'unregistering';
+type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
+
+const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
+  new: ['stopping', 'unregistering'],
+  stopping: ['ended'],
+  unregistering: ['ended'],
+  ended: [],
+};
+
+/** Stops the VM's process, or frees the name of a VM that has none. */
+class Shutdown extends Procedure<ShutdownPhase, void> {
+  readonly #request: ShutdownRequest;
+
+  constructor(request: ShutdownRequest, known: HostKnowledge) {
+    super(request.vm, known, SHUTDOWN);
+    this.#request = request;
+  }
+
+  protected advance(phase: ShutdownPhase | 'new'): VmEffects<void> {
+    if (phase !== 'new') return this.succeed();
+    const request = this.#request;
+    if (request.type === 'stop') {
+      return this.enter('stopping', { type: 'stopGuest', force: request.force });
+    }
+    const isSaidOff = request.type === 'alreadyOff';
+    return this.enter('unregistering', { type: 'unregister', isSaidOff });
+  }
+}

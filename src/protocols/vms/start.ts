@@ -1,0 +1,86 @@
+/** `dwcp vm start` at the agent that took the command: it chooses a host, and asks that host to boot the VM. */
+import type { VmPlace } from '../../ports/vms.ts';
+import { assert } from '../../util/assert.ts';
+import type { Cluster } from '../placement/cluster.ts';
+import { chooseHost, secondCopy } from './choice.ts';
+import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  trustsPeers,
+  type VmEffects,
+  type VmInput,
+} from './procedure.ts';
+
+type Phase = 'catchingUp' | 'surveying' | 'freeingName' | 'booting' | 'awaitingLog';
+
+const TRANSITIONS: ProcedureTransitions<Phase> = {
+  new: ['catchingUp'],
+  catchingUp: ['surveying', 'ended'],
+  surveying: ['freeingName', 'booting', 'ended'],
+  freeingName: ['booting', 'ended'],
+  booting: ['awaitingLog', 'ended'],
+  awaitingLog: ['ended'],
+  ended: [],
+};
+
+export class Start extends Procedure<Phase, VmPlace> {
+  readonly #wanted: string | undefined;
+  /** Chosen at the end of `surveying`. */
+  #host = '';
+
+  constructor(vm: string, wanted: string | undefined, known: HostKnowledge) {
+    super(vm, known, TRANSITIONS);
+    this.#wanted = wanted;
+  }
+
+  protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
+    const { vm, known } = this;
+    const host = this.#host;
+    switch (phase) {
+      case 'new':
+        return this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp': {
+        const needs = known.needsOf(vm);
+        return needs.ok ? this.enter('surveying', { type: 'survey' }) : this.fail(needs.error);
+      }
+      case 'surveying':
+        assert(input.type === 'surveyed', 'a survey is answered with the cluster');
+        return this.#choose(input.cluster);
+      case 'freeingName':
+        return this.#boot();
+      case 'booting':
+        if (this.#isApplied()) return this.succeed({ vm, host });
+        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLIED_WITHIN_MS });
+      case 'awaitingLog':
+        if (this.#isApplied()) return this.succeed({ vm, host });
+        return input.type === 'timeout' ? this.fail(notApplied(vm, host)) : [];
+    }
+  }
+
+  #choose(cluster: Cluster): VmEffects<VmPlace> {
+    const { vm, known } = this;
+    const needs = known.needsOf(vm);
+    if (!needs.ok) return this.fail(needs.error);
+    const owner = known.log().get(vm)?.owner ?? null;
+    const refusal = secondCopy(vm, owner, cluster);
+    if (refusal !== null) return this.fail(refusal);
+    const { facts, diskHost } = needs.value;
+    const wanted = this.#wanted ?? (trustsPeers(known) ? (diskHost ?? undefined) : known.self);
+    const chosen = chooseHost(facts, cluster, { wanted }, known);
+    if (!chosen.ok) return this.fail(chosen.error);
+    this.#host = chosen.value;
+    if (owner === null || owner === this.#host) return this.#boot();
+    return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
+  }
+
+  #boot(): VmEffects<VmPlace> {
+    const request = { type: 'start', vm: this.vm } as const;
+    return this.enter('booting', { type: 'ask', host: this.#host, request });
+  }
+
+  #isApplied(): boolean {
+    return this.known.log().get(this.vm)?.owner === this.#host;
+  }
+}

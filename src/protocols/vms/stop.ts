@@ -1,0 +1,86 @@
+/** `dwcp vm stop` at the agent that took the command: it asks the VM's owner, and waits until the log has no owner. */
+import type { StopOptions, VmPlace } from '../../ports/vms.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { shellWord } from '../../util/input/name.ts';
+import { secondCopy } from './choice.ts';
+import { APPLIED_WITHIN_MS, notApplied, unknownVm } from './errors.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  type VmEffects,
+  type VmInput,
+  type VmRequest,
+} from './procedure.ts';
+
+type Phase = 'surveying' | 'stopping' | 'awaitingLog';
+
+const TRANSITIONS: ProcedureTransitions<Phase> = {
+  new: ['surveying', 'stopping', 'ended'],
+  surveying: ['stopping', 'ended'],
+  stopping: ['awaitingLog', 'ended'],
+  awaitingLog: ['ended'],
+  ended: [],
+};
+
+export class Stop extends Procedure<Phase, VmPlace> {
+  readonly #options: StopOptions;
+  /** The owner when the command arrived. */
+  #host = '';
+
+  constructor(vm: string, options: StopOptions, known: HostKnowledge) {
+    super(vm, known, TRANSITIONS);
+    this.#options = options;
+  }
+
+  protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
+    const { vm } = this;
+    const host = this.#host;
+    switch (phase) {
+      case 'new':
+        return this.#begin();
+      case 'surveying': {
+        assert(input.type === 'surveyed', 'a survey is answered with the cluster');
+        // Freeing the name would also end a frozen copy on another host, which may be the last.
+        const refusal = secondCopy(vm, host, input.cluster);
+        return refusal === null ? this.#ask() : this.fail(refusal);
+      }
+      case 'stopping':
+        if (this.#isApplied()) return this.succeed({ vm, host });
+        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLIED_WITHIN_MS });
+      case 'awaitingLog': {
+        if (this.#isApplied()) return this.succeed({ vm, host });
+        if (input.type !== 'timeout') return [];
+        const { force, alreadyOff } = this.#options;
+        return this.fail(force || alreadyOff ? notApplied(vm, host) : stillOn(vm));
+      }
+    }
+  }
+
+  #begin(): VmEffects<VmPlace> {
+    const entry = this.known.log().get(this.vm);
+    if (entry === null) return this.fail(unknownVm(this.vm, []));
+    this.#host = entry.owner;
+    return this.#options.alreadyOff ? this.enter('surveying', { type: 'survey' }) : this.#ask();
+  }
+
+  #ask(): VmEffects<VmPlace> {
+    const { vm } = this;
+    const { force = false, alreadyOff } = this.#options;
+    const request: VmRequest = alreadyOff
+      ? { type: 'alreadyOff', vm }
+      : { type: 'stop', vm, force };
+    return this.enter('stopping', { type: 'ask', host: this.#host, request });
+  }
+
+  #isApplied(): boolean {
+    return this.known.log().get(this.vm) === null;
+  }
+}
+
+function stillOn(vm: string): DwcpError {
+  const what = `"${vm}" was asked to power off, and has not done so within ${APPLIED_WITHIN_MS / 1000} s`;
+  const hint = `Give the guest more time, or end its process: dwcp vm stop ${shellWord(vm)} --force`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
+}

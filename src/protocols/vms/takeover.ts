@@ -1,0 +1,129 @@
+/**
+ * The failover target's part in a failover, and under PBFT the voters' part. Both catch up first, which takes a quorum, so
+ * a host that is cut off fences nobody.
+ */
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import {
+  type FenceProof,
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  type VmEffects,
+  type VmInput,
+} from './procedure.ts';
+
+type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'claiming' | 'booting';
+
+/** The only way to `claiming` and `booting` leads through `fencing`. */
+const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
+  new: ['catchingUp'],
+  catchingUp: ['checking', 'ended'],
+  checking: ['fencing', 'ended'],
+  fencing: ['claiming', 'ended'],
+  claiming: ['booting', 'ended'],
+  booting: ['ended'],
+  ended: [],
+};
+
+export class Takeover extends Procedure<TakeoverPhase, void> {
+  #proof: FenceProof | null = null;
+
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, TAKEOVER);
+  }
+
+  protected advance(phase: TakeoverPhase | 'new', input: VmInput): VmEffects<void> {
+    switch (phase) {
+      case 'new':
+        return this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp': {
+        const spec = this.known.bootSpec(this.vm, this.known.self);
+        if (!spec.ok) return this.fail(spec.error);
+        return this.enter('checking', { type: 'check', spec: spec.value });
+      }
+      case 'checking':
+        return this.enter('fencing', { type: 'fenceOwner' });
+      case 'fencing':
+        assert(input.type === 'fenced', 'fencing is answered with a proof');
+        return this.#claim(input.proof);
+      case 'claiming':
+        return this.#boot();
+      case 'booting':
+        return [
+          { type: 'audit', message: 'a VM of a fenced host was restarted here' },
+          ...this.succeed(),
+        ];
+    }
+  }
+
+  #claim(proof: FenceProof): VmEffects<void> {
+    this.#proof = proof;
+    const { vm, known } = this;
+    const { epoch } = proof;
+    const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
+    // The claim has no time-out: applied after one, it would leave a VM that nobody starts.
+    return this.enter('claiming', { type: 'propose', command, timeoutMs: null });
+  }
+
+  #boot(): VmEffects<void> {
+    const { vm, known } = this;
+    assert(this.#proof !== null, 'the owner was fenced before the claim');
+    if (hasReturned(this.#proof, known)) return this.fail(cameBack(vm, this.#proof.owner));
+    const spec = known.bootSpec(vm, known.self);
+    if (!spec.ok) return this.fail(spec.error);
+    return this.enter('booting', { type: 'boot', spec: spec.value });
+  }
+}
+
+type VouchPhase = 'catchingUp' | 'fencing' | 'vouching';
+
+const VOUCH: ProcedureTransitions<VouchPhase> = {
+  new: ['catchingUp'],
+  catchingUp: ['fencing', 'ended'],
+  fencing: ['vouching', 'ended'],
+  vouching: ['ended'],
+  ended: [],
+};
+
+const VOUCH_TIMEOUT_MS = 10_000;
+
+/** A voter fences the owner itself before it tells the log that `target` may claim the VM. */
+export class Vouch extends Procedure<VouchPhase, void> {
+  readonly #target: string;
+
+  constructor(vm: string, target: string, known: HostKnowledge) {
+    super(vm, known, VOUCH);
+    this.#target = target;
+  }
+
+  protected advance(phase: VouchPhase | 'new', input: VmInput): VmEffects<void> {
+    const { vm, known } = this;
+    switch (phase) {
+      case 'new':
+        return this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp': {
+        const needs = known.needsOf(vm);
+        return needs.ok ? this.enter('fencing', { type: 'fenceOwner' }) : this.fail(needs.error);
+      }
+      case 'fencing': {
+        assert(input.type === 'fenced', 'fencing is answered with a proof');
+        const about = { vm, epoch: input.proof.epoch, host: known.self };
+        const command = { type: 'vouch', ...about, inFavourOf: this.#target } as const;
+        return this.enter('vouching', { type: 'propose', command, timeoutMs: VOUCH_TIMEOUT_MS });
+      }
+      case 'vouching':
+        return this.succeed();
+    }
+  }
+}
+
+function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
+  return log().lifeOf(owner)?.life !== bootCount;
+}
+
+function cameBack(vm: string, owner: string): DwcpError {
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" came back while "${vm}" was claimed`, {
+    hint: 'See that the VM does not run there, then start the VM with dwcp vm start.',
+  });
+}

@@ -1,0 +1,97 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Fence, type FenceEffect } from '../../../src/protocols/vms/fence.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { Scene } from './scene.ts';
+
+/** Host b is dead since time 0, and may be fenced after 10 ms. */
+class FenceScene extends Scene {
+  nowUs = 0;
+  readonly #fence: Fence<string>;
+
+  constructor(command = ['off', '@HOST@']) {
+    super();
+    this.#fence = new Fence(this.known, { command, afterMs: 10, timeoutMs: 1 });
+    this.look();
+  }
+
+  look(): string {
+    return shown(this.#fence.step({ type: 'look', nowUs: this.nowUs }));
+  }
+
+  prove(vm: string): string {
+    return shown(this.#fence.step({ type: 'prove', vm, asker: vm, nowUs: this.nowUs }));
+  }
+
+  end(run: number, problem?: string): string {
+    const outcome = problem
+      ? failed(new DwcpError('ERR_DWCP_NOT_OWNER', problem))
+      : succeeded(undefined);
+    return shown(this.#fence.step({ type: 'commandEnded', run, outcome, nowUs: this.nowUs }));
+  }
+}
+
+function shown(effects: readonly FenceEffect<string>[]): string {
+  const texts = effects.map((effect) => {
+    if (effect.type !== 'answer') return `${effect.type} ${effect.run}`;
+    const { asker, outcome } = effect;
+    return outcome.ok ? `${asker} off under ${outcome.value.epoch}` : outcome.error.message;
+  });
+  return texts.join(', ');
+}
+
+test('the command runs once the host was dead for long enough, and once for all its VMs', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 9_999;
+  assert.match(scene.prove('v'), /has not passed/);
+  scene.nowUs = 10_000;
+  assert.deepEqual([scene.prove('v'), scene.prove('w')], ['runCommand 1', '']);
+  assert.equal(scene.end(1), 'v off under 1, w off under 1');
+  assert.equal(scene.prove('w'), 'w off under 1');
+  scene.log.apply({ type: 'register', vm: 'late', host: 'b' });
+  assert.match(scene.prove('late'), /after the command/);
+});
+
+test('a failed command proves nothing, and is repeated after a pause', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 10_000;
+  scene.prove('v');
+  assert.match(scene.end(1, 'no route'), /no route/);
+  assert.match(scene.prove('v'), /has not passed/);
+  scene.nowUs = 20_000;
+  assert.deepEqual([scene.prove('v'), scene.end(2)], ['runCommand 2', 'v off under 1']);
+});
+
+test('a host that answers or starts while the command runs is not fenced', () => {
+  for (const starts of [false, true]) {
+    const scene = new FenceScene();
+    scene.nowUs = 10_000;
+    scene.prove('v');
+    if (starts) scene.restartAgent('b');
+    else scene.dead = [];
+    assert.match(scene.end(1), /came back$/);
+  }
+});
+
+test('a host that came back and died again is fenced again', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 10_000;
+  scene.prove('v');
+  scene.end(1);
+  scene.restartAgent('b');
+  assert.match(scene.prove('v'), /has not passed/);
+  scene.nowUs = 20_000;
+  assert.equal(scene.prove('v'), 'runCommand 2');
+});
+
+test('time without a leader does not count', () => {
+  const scene = new FenceScene();
+  Object.assign(scene, { nowUs: 100_000, leader: null });
+  scene.look();
+  scene.leader = 'c';
+  assert.match(scene.prove('v'), /has not passed/);
+});
+
+test('nothing is fenced without a command', () => {
+  assert.match(new FenceScene([]).prove('v'), /is not set/);
+});

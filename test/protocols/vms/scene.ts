@@ -1,0 +1,70 @@
+/** What host a knows, for tests of the cores: b owns the defined VMs v and w. */
+import assert from 'node:assert/strict';
+import type { GroupView } from '../../../src/ports/group/ownership.ts';
+import type { VmSpec } from '../../../src/ports/vms.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
+import type { HostKnowledge, VmEffects, VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+
+export const SPEC: VmSpec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 };
+export const BEGIN: VmInput = { type: 'begin' };
+export const DONE: VmInput = { type: 'done' };
+
+export class Scene {
+  readonly log: OwnershipMachine = new OwnershipMachine();
+  dead: string[] = ['b'];
+  leader: string | null = 'a';
+  engine: 'raft' | 'pbft' = 'raft';
+  diskHost: string | null = null;
+  /** The hosts whose disks are out of date. */
+  stale: string[] = [];
+  readonly known: HostKnowledge = {
+    self: 'a',
+    log: () => this.log,
+    group: () => {
+      const { leader, engine } = this;
+      return {
+        leader,
+        voters: ['a', 'b', 'c', 'd'],
+        consensus: { engine },
+      } as unknown as GroupView;
+    },
+    deadHosts: () => this.dead,
+    isDefined: () => true,
+    needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
+    bootSpec: (_, host) =>
+      this.stale.includes(host)
+        ? failed(new DwcpError('ERR_DWCP_LOCAL_DISK', 'out of date'))
+        : succeeded(SPEC),
+  };
+
+  constructor() {
+    for (const vm of ['v', 'w']) this.log.apply({ type: 'register', vm, host: 'b' });
+  }
+
+  restartAgent(host: string): void {
+    const life = (this.log.lifeOf(host)?.life ?? 0) + 1;
+    assert.ok(this.log.apply({ type: 'begin', host, life, nonce: '' }).ok);
+  }
+}
+
+/** The hosts that answered, each with the VMs that it runs. */
+export function surveyed(running: Readonly<Record<string, readonly string[]>>): VmInput {
+  const hosts = Object.entries(running).map(([name, vms]) => {
+    const facts = vms.map((vm) => ({ ...EMPTY_VM, name: vm }));
+    return { ...EMPTY_HOST, name, memoryBytes: 2 ** 30, vms: facts };
+  });
+  return { type: 'surveyed', cluster: { hosts, silent: [], rules: new Map() } };
+}
+
+/** One short text for all effects of a step. */
+export function shown(effects: VmEffects<unknown>): string {
+  const texts = effects.map((effect) => {
+    if (effect.type === 'finish') return effect.outcome.ok ? 'ok' : effect.outcome.error.code;
+    if (effect.type === 'ask') return `${effect.request.type} ${effect.host}`;
+    if (effect.type === 'askAll') return `${effect.request.type} ${effect.hosts}`;
+    return effect.type === 'propose' ? effect.command.type : effect.type;
+  });
+  return texts.join(', ');
+}
