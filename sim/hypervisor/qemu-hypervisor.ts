@@ -3,7 +3,6 @@
  * with commands and events that take their time.
  */
 
-import { goesDirect } from '../../src/hypervisors/qemu/direct/arriving.ts';
 import type {
   Guest,
   GuestReference,
@@ -52,7 +51,7 @@ export class QemuHypervisorModel implements Hypervisor {
   }
 
   #incoming(options: IncomingOptions, keptRam: SimRamFile | null): IncomingGuest {
-    if (goesDirect(options)) {
+    if (options.description.launch['memory'] === 'direct') {
       const ram = keptRam ?? new SimRamFile(options.description.memoryBytes / PAGE_BYTES);
       return new DirectIncoming(this.#guests, options, ram);
     }

@@ -13,7 +13,10 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/storage', ['src/util', 'src/ports', 'src/protocols', '#wire']],
   ['src/native', ['src/util', 'src/ports']],
   ['src/transports', ['src/util', 'src/ports', 'src/native', 'src/identity', '#wire']],
-  ['src/hypervisors', ['src/util', 'src/ports', 'src/protocols', 'src/native', '#wire']],
+  [
+    'src/hypervisors',
+    ['src/util', 'src/ports', 'src/protocols', 'src/native', 'src/system', '#wire'],
+  ],
   ['src/identity', ['src/util', 'src/ports']],
   ['src/system', ['src/util', 'src/ports']],
   [

@@ -3,7 +3,13 @@
  * that an earlier agent left, and reaches the memory that a migration fills.
  */
 import type { Completion } from '../../util/errors.ts';
-import type { Guest, GuestDescription, GuestReference, IncomingOptions } from '../hypervisor.ts';
+import type {
+  Guest,
+  GuestDescription,
+  GuestReference,
+  IncomingGuest,
+  IncomingOptions,
+} from '../hypervisor.ts';
 import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 import type { ByteReceiveEvent } from '../transport.ts';
@@ -81,6 +87,14 @@ export interface ArrivingGuest extends Guest {
   /** Records that the VM lives here now. Throws when that cannot be written. */
   settle(): void;
   arriveHeld(done: Completion<Guest>): void;
+}
+
+/** The destination's end of a QEMU migration, without its disks. */
+export interface IncomingQemu extends IncomingGuest {
+  /** The current QEMU. A replacement is another process. */
+  readonly process: QemuProcess;
+  arriveHeld(done: Completion<Guest>): void;
+  detach(): void;
 }
 
 export interface RamRegion extends Region {

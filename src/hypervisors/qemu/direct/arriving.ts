@@ -1,37 +1,29 @@
-/** The destination's end of a direct move: pages land in the RAM of a QEMU that waits for its devices. */
+/** The destination's end of a direct migration: pages land in the RAM of a QEMU that waits for its devices. */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';
+import type { DestinationRam } from '../../../ports/qemu/launch.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../page-rounds.ts';
 import { digestOfZeros, digestsIn, type LandedDigests, NEVER } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import type { TwinRam } from './shared-ram.ts';
-
-/** True when the source chose the direct road and post-copy is off. Post-copy needs QEMU's own stream. */
-export function goesDirect({
-  description,
-  mayPostcopy = false,
-}: Pick<IncomingOptions, 'description' | 'mayPostcopy'>): boolean {
-  return description.launch['memory'] === 'direct' && !mayPostcopy;
-}
 
 export class ArrivingMemory {
   /** The RAM was untouched, so the source may skip the pages that its guest never touched. */
   readonly wasEmpty: boolean;
-  readonly #ram: TwinRam;
+  readonly #ram: DestinationRam;
   readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
   /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
   #before: BigUint64Array | null = null;
-  /** The holes before anything landed, and after the twin has loaded. A read of a hole would allocate its page. */
+  /** The holes before anything landed, and after QEMU has loaded. A read of a hole would allocate its page. */
   readonly #firstHoles: PageSet;
   #lastHoles: PageSet | null = null;
   #isClosed = false;
 
   /** Closes the region in the end, also after a throw. */
-  constructor(ram: TwinRam, options: IncomingOptions) {
+  constructor(ram: DestinationRam, options: IncomingOptions) {
     const { link, transferId, epoch, digestKey, onFailure } = options;
     const { region } = ram;
     this.#ram = ram;

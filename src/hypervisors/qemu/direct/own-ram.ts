@@ -19,29 +19,29 @@ const INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
 export interface OwnRamUse {
-  /** A twin's named RAM files are replaced too, because their paths belong to the guest's first host. */
-  readonly isTwin?: boolean;
+  /** A destination's named RAM files are replaced too, because their paths belong to the guest's first host. */
+  readonly isDestination?: boolean;
   /** KVM's guests get such RAM as well. */
   readonly directUnderKvm?: boolean;
-  /** An earlier twin with the same arguments, whose RAM is taken over if that twin still lives. */
-  readonly former?: ProcessIdentity | undefined;
+  /** An earlier QEMU with the same arguments, whose RAM is taken over if it still lives. */
+  readonly former?: ProcessIdentity | null;
 }
 
 export class OwnRam {
   /** The arguments for this process only. Other hosts receive the original arguments. */
   readonly args: readonly string[];
-  /** The RAM is that of the former twin, with the pages that had arrived. */
+  /** The RAM is that of the former QEMU, with the pages that had arrived. */
   readonly isTakenOver: boolean;
   readonly #regions: readonly NativeRegion[];
 
   constructor(args: readonly string[], use: OwnRamUse = {}) {
-    const { isTwin = false, directUnderKvm = DIRECT_UNDER_KVM, former } = use;
+    const { isDestination = false, directUnderKvm = DIRECT_UNDER_KVM, former = null } = use;
     const options = readCommandLine(args);
-    const wanted = ofBackends(options, isTwin) ?? ofNothingSaid(options, directUnderKvm);
+    const wanted = ofBackends(options, isDestination) ?? ofNothingSaid(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
     const name = 'dwcp-guest-ram';
     const files = wanted?.files ?? [];
-    const taken = former === undefined ? null : takeOver(former, files);
+    const taken = former === null ? null : takeOver(former, files);
     this.isTakenOver = taken !== null;
     this.#regions = taken ?? files.map((file) => createRegion({ name, ...file }));
   }
@@ -89,14 +89,14 @@ interface WantedRam {
 }
 
 /** Replaces shared memfd and file backends with inherited files. Null unless every backend is such guest RAM. */
-function ofBackends(options: readonly CommandOption[], isTwin: boolean): WantedRam | null {
+function ofBackends(options: readonly CommandOption[], isDestination: boolean): WantedRam | null {
   const files: RamPart[] = [];
   const { machine, modules } = memdevs(options);
   const ram = new Set([...machine, ...modules]);
   const placed = options.map((option) => {
     if (!isBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
-    const isOurs = ram.has(settings.get('id') ?? '') && mayReplace(settings, isTwin);
+    const isOurs = ram.has(settings.get('id') ?? '') && mayReplace(settings, isDestination);
     const file = isOurs ? partOf(settings) : null;
     if (file === null) return option;
     files.push(file);
@@ -106,10 +106,10 @@ function ofBackends(options: readonly CommandOption[], isTwin: boolean): WantedR
   return files.length > 0 && files.length === count ? { options: placed, files } : null;
 }
 
-function mayReplace(settings: Settings, isTwin: boolean): boolean {
+function mayReplace(settings: Settings, isDestination: boolean): boolean {
   const type = settings.get('qom-type');
   const isInherited = settings.get('mem-path')?.startsWith(DESCRIPTORS) === true;
-  const isFile = type === 'memory-backend-file' && (isTwin || isInherited);
+  const isFile = type === 'memory-backend-file' && (isDestination || isInherited);
   return settings.isOn('share') && (type === 'memory-backend-memfd' || isFile);
 }
 

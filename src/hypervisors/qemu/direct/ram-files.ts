@@ -9,20 +9,20 @@ import {
   trackOutside,
 } from '../../../native.ts';
 import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
+import type { DestinationRam } from '../../../ports/qemu/launch.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-words.ts';
-import type { TwinRam } from './shared-ram.ts';
 
 export interface RamFile extends MappedFile {
-  /** The id of QEMU's backend object. The twin uses the same id. */
+  /** The id of QEMU's backend object. The destination uses the same id. */
   readonly id: string;
 }
 
 export type FoundRam =
-  /** The files are sorted by id, so that source and twin agree on the order. */
+  /** The files are sorted by id, so that source and destination agree on the order. */
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
 interface Backend {
@@ -127,8 +127,8 @@ export function holesOf(files: readonly RamFile[]): PageSet {
   });
 }
 
-/** `files` is asked each time, because a file's path ends with the twin that had the file. */
-export function twinRam(files: () => readonly RamFile[]): TwinRam {
+/** `files` is asked each time, because a file's path ends with the QEMU that had the file. */
+export function destinationRam(files: () => readonly RamFile[]): DestinationRam {
   return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
 }
 

@@ -6,11 +6,12 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import type { QemuIncoming } from '../incoming.ts';
 import { readDrives } from '../inventory.ts';
+import type { RealQemuProcess } from '../process.ts';
 import { mayHaveHomeBitmap, recordSinceArrival } from './dirty-bitmaps.ts';
 import type { DiskReceiver } from './disk-receiver.ts';
 import { keepForRetry } from './images/claims.ts';
@@ -19,7 +20,7 @@ import { laneOf } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
 export interface IncomingWithDisksParts {
-  readonly memory: QemuIncoming;
+  readonly memory: IncomingQemu;
   readonly receivers: readonly DiskReceiver[];
   readonly arrival: Arrival;
   readonly options: IncomingOptions;
@@ -113,15 +114,14 @@ export class IncomingWithDisks implements IncomingGuest {
   /** The home bitmaps must start before the guest runs. A disk without a home bitmap is surveyed on its way back. */
   async #recordFromHere(): Promise<void> {
     const { memory, receivers, arrival } = this.#parts;
-    const media = (await readDrives(memory.qmp, '/')).flatMap(({ medium }) => medium ?? []);
+    const qmp = await (memory.process as RealQemuProcess).qmp();
+    const media = (await readDrives(qmp, '/')).flatMap(({ medium }) => medium ?? []);
     for (const { target } of receivers) {
       const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
       if (medium === undefined || !mayHaveHomeBitmap(medium)) continue;
-      await recordSinceArrival(
-        memory.qmp,
-        { ...medium, name: target.disk.name },
-        arrival.epoch,
-      ).catch(() => {});
+      await recordSinceArrival(qmp, { ...medium, name: target.disk.name }, arrival.epoch).catch(
+        () => {},
+      );
     }
   }
 

@@ -7,9 +7,9 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { promised } from '../../../util/promised.ts';
-import type { QemuIncoming } from '../incoming.ts';
 import { DiskReceiver } from './disk-receiver.ts';
 import { concernsDestination, readDiskTerms } from './disk-terms.ts';
 import { claim, unclaim } from './images/claims.ts';
@@ -25,7 +25,7 @@ import { type PlacedImage, withImages } from './twin-images.ts';
 export async function prepareWithDisks(
   host: ImageHost,
   options: IncomingOptions,
-  prepareTwin: (options: IncomingOptions) => Promise<QemuIncoming>,
+  prepareTwin: (options: IncomingOptions) => Promise<IncomingQemu>,
 ): Promise<IncomingGuest> {
   const { description, migrationId, epoch } = options;
   const terms = readDiskTerms(description);

@@ -13,6 +13,8 @@ import { plainTaps } from './tap-links.ts';
 
 export interface DestinationTerms {
   readonly args: readonly string[];
+  /** The source asks for the direct path. */
+  readonly isDirectOffered: boolean;
   /** Where files without a full path lie. */
   readonly folder: string;
   readonly sharedDisks: readonly string[];
@@ -35,6 +37,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
   const { folder, sharedDisks } = launch;
   return {
     args: checkPeerArguments(args),
+    isDirectOffered: launch['memory'] === 'direct',
     folder: typeof folder === 'string' ? folder : '',
     sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isText) : [],
     monitors: asMonitors(launch['monitors']),

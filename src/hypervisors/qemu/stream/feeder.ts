@@ -13,8 +13,8 @@ import {
   openQemuTarget,
   type QemuTargetEvent,
 } from '../../../native.ts';
-import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
+import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
 import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
@@ -30,18 +30,7 @@ const LOOK_EVERY_MS = 250;
 /** The wait for the last pages counts as downtime. */
 const LAST_PAGES_POLL_MS = 1;
 
-export interface FeederOptions {
-  readonly incoming: IncomingOptions;
-  /** Staging was offered to the source. Otherwise the stream must come whole. */
-  readonly mayStage: boolean;
-  /** Where QEMU waits. */
-  readonly qemuPath: string;
-  readonly onEvent: (event: ByteReceiveEvent) => void;
-  /** Called when QEMU drops its stream. A fresh QEMU may then take over through `replace`. */
-  readonly onLost: () => void;
-}
-
-export class QemuFeeder {
+export class QemuFeeder implements Feeder {
   readonly #options: FeederOptions;
   readonly #staging: NativeRegion;
   readonly #releaseRoom: () => void;
@@ -110,16 +99,11 @@ export class QemuFeeder {
     return !this.#isClosed && this.#form !== 'whole' && !this.#hasRamEnded;
   }
 
-  /** Feeds a fresh QEMU from the beginning. Throws when no QEMU listens at `qemuPath`. */
   replace(qemuPath: string): void {
     giveQemu(this.#target, qemuPath);
     this.#awaitsFresh = true;
   }
 
-  /**
-   * A snapshot of the digests of the RAM as QEMU was fed, which outlives `close`. Null before QEMU has all of its RAM,
-   * and when the stream was not understood.
-   */
   fedDigests(): LandedDigests | null {
     this.#fed ??= this.#target.fed(this.#options.incoming.description.memoryBytes / PAGE_BYTES);
     const fed = this.#fed;

@@ -1,0 +1,51 @@
+/** The feeder of the direct path. QEMU's stream holds only the devices there, and is piped straight into QEMU. */
+import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
+import type { ByteReceiver } from '../../../ports/transport.ts';
+import { WINDOW_BYTES } from '../carrier.ts';
+
+export class DevicePipe implements Feeder {
+  readonly #incoming: IncomingOptions;
+  readonly #onEvent: FeederOptions['onEvent'];
+  #receiver: ByteReceiver;
+
+  constructor({ incoming, qemuPath, onEvent }: FeederOptions) {
+    this.#incoming = incoming;
+    this.#onEvent = onEvent;
+    this.#receiver = this.#receive(qemuPath);
+  }
+
+  /** Bytes count from when they came over the link, whether or not a QEMU has read them. */
+  get isRepeatable(): boolean {
+    return this.#receiver.counters().wireBytes === 0;
+  }
+
+  say(bytes: Uint8Array): void {
+    this.#incoming.onReturn(bytes);
+  }
+
+  replace(qemuPath: string): void {
+    this.#receiver.close();
+    this.#receiver = this.#receive(qemuPath);
+  }
+
+  fedDigests(): null {
+    return null;
+  }
+
+  close(): void {
+    this.#receiver.close();
+  }
+
+  #receive(connectPath: string): ByteReceiver {
+    const { link, transferId, epoch } = this.#incoming;
+    const receiver: ByteReceiver = link.receiveBytes(
+      { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
+      (event) => {
+        // Events from the receiver of a replaced QEMU are stale.
+        if (this.#receiver === receiver) this.#onEvent(event);
+      },
+    );
+    return receiver;
+  }
+}

@@ -1,0 +1,86 @@
+/** The `Hypervisor` port for QEMU, on a real or a simulated host. */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  Guest,
+  GuestReference,
+  Hypervisor,
+  IncomingGuest,
+  IncomingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
+import { attempt } from '../../page-rounds.ts';
+import { QemuIncoming } from './incoming.ts';
+import { startDestination } from './start.ts';
+
+export type PrepareMemory = (options: IncomingOptions, done: Completion<IncomingQemu>) => void;
+
+export interface QemuHypervisorParts {
+  readonly launcher: QemuLauncher;
+  readonly clock: Clock;
+  /** Prepares the images of the disks that come along, and then the QEMU that opens them. */
+  readonly addDisks: (
+    options: IncomingOptions,
+    prepareMemory: PrepareMemory,
+    done: Completion<IncomingGuest>,
+  ) => void;
+  /** Absent where there are no dry runs. */
+  readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
+}
+
+export class QemuHypervisor implements Hypervisor {
+  readonly kind = 'qemu';
+  readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
+  readonly #parts: QemuHypervisorParts;
+
+  constructor(parts: QemuHypervisorParts) {
+    this.#parts = parts;
+    if (parts.checkIncoming !== undefined) this.checkIncoming = parts.checkIncoming;
+  }
+
+  adopt(reference: GuestReference, done: Completion<Guest>): void {
+    this.#parts.launcher.attach(reference, done);
+  }
+
+  prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    this.#parts.addDisks(options, (placed, ready) => this.#prepareMemory(placed, ready), done);
+  }
+
+  #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {
+    const { launcher, clock } = this.#parts;
+    const { description, former, mayPostcopy = false, digestKey } = options;
+    // The RAM is taken over before the former QEMU is killed, because the RAM would end with that process.
+    const reserved = attempt(() => launcher.reserve(description, former?.reference ?? null));
+    if (!reserved.ok) return launcher.defer(() => done(reserved));
+    const slot = reserved.value;
+    const { isDirectOffered } = slot;
+    const wishes = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
+    startDestination({ slot, wishes, former }, (started) => {
+      if (!started.ok) return slot.destroy(() => done(started));
+      const qemu = started.value;
+      const opened = attempt(
+        () => new QemuIncoming({ clock, launcher, slot, wishes, qemu, options }),
+      );
+      if (opened.ok) return done(opened);
+      qemu.guest.detach();
+      slot.destroy(() => done(opened));
+    });
+  }
+
+  removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
+    const { launcher } = this.#parts;
+    const orphans = launcher.runDirectories().filter((each) => isOrphan(each, keep));
+    const removed: string[] = [];
+    const removeNext = (): void => {
+      const orphan = orphans.shift();
+      if (orphan === undefined) return done(succeeded(removed));
+      orphan.destroy((killed) => {
+        if (!killed.ok) return done(killed);
+        if (killed.value !== null) removed.push(killed.value);
+        removeNext();
+      });
+    };
+    launcher.defer(removeNext);
+  }
+}

@@ -1,0 +1,226 @@
+/** The destination's end of a QEMU migration: the shell of `Arrival`. */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  Guest,
+  GuestReference,
+  IncomingEndpoint,
+  IncomingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { ByteReceiveEvent } from '../../../ports/transport.ts';
+import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
+import type {
+  ArrivalEffect,
+  ArrivalInput,
+  ArrivalTag,
+  Ending,
+  Failure,
+} from '../../../protocols/qemu/destination/arrival-types.ts';
+import type { PathWishes } from '../../../protocols/qemu/destination/data-path.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
+import { attempt } from '../../page-rounds.ts';
+import { MachineRunner } from '../machine-runner.ts';
+import { startDestination, type WaitingQemu } from './start.ts';
+import { IncomingTransfers } from './transfers.ts';
+
+export interface IncomingParts {
+  readonly clock: Clock;
+  readonly launcher: Pick<QemuLauncher, 'defer'>;
+  /** Closed when the migration ends. */
+  readonly slot: DestinationSlot;
+  readonly wishes: PathWishes;
+  readonly qemu: WaitingQemu;
+  readonly options: IncomingOptions;
+}
+
+export class QemuIncoming implements IncomingQemu {
+  readonly endpoint: IncomingEndpoint;
+  readonly keepsPages: boolean;
+  readonly #parts: IncomingParts;
+  readonly #transfers: IncomingTransfers;
+  readonly #runner: MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
+  #qemu: WaitingQemu;
+  #onLoaded: Completion<void> = () => {};
+  #onResumed: Completion<Guest> = () => {};
+  readonly #onEnded: Record<Ending, (() => void)[]> = {
+    arrivePaused: [],
+    suspend: [],
+    discard: [],
+    detach: [],
+  };
+  /** What a dead QEMU printed last. Kept while it is replaced, because the new QEMU overwrites the log. */
+  #deadOutput: string | null = null;
+
+  /** Throws when the link is closed or the RAM cannot be mapped. */
+  constructor(parts: IncomingParts) {
+    const { clock, slot, qemu, options } = parts;
+    const isDirect = qemu.path.kind === 'direct';
+    this.#parts = parts;
+    this.#qemu = qemu;
+    this.keepsPages = isDirect && slot.keepsRam;
+    const arrival = new Arrival({ isDirect, keepsPages: this.keepsPages });
+    this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
+      machine: {
+        step: (input) =>
+          arrival.step(
+            input.type === 'exited' ? { type: 'exited', isRepeatable: this.#isRepeatable } : input,
+          ),
+      },
+      process: this.process,
+      clock,
+      perform: (effect) => this.#perform(effect),
+    });
+    this.#transfers = new IncomingTransfers({
+      slot,
+      path: qemu.path,
+      incoming: options,
+      qemuPath: qemu.streamPath,
+      onEvent: (event) => this.#carried(event),
+      onLost: () => this.#runner.send({ type: 'droppedStream', isRepeatable: this.#isRepeatable }),
+    });
+    this.endpoint = this.#transfers.endpoint;
+    this.#runner.listen();
+  }
+
+  get process(): QemuProcess {
+    return this.#qemu.guest.process;
+  }
+
+  get reference(): GuestReference {
+    return this.#qemu.guest.reference;
+  }
+
+  loaded(done: Completion<void>): void {
+    this.#onLoaded = done;
+    this.#runner.send({ type: 'load' });
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    const digests = attempt(() => this.#transfers.digests(firstPage, pageCount));
+    this.#answer(done, digests);
+  }
+
+  held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
+    const hashes = attempt(() => this.#transfers.held(firstPage, pageCount, key));
+    this.#answer(done, hashes);
+  }
+
+  resume(done: Completion<Guest>): void {
+    this.#onResumed = done;
+    this.#runner.send({ type: 'resume' });
+  }
+
+  arriveHeld(done: Completion<Guest>): void {
+    this.#end('arrivePaused', () => this.#qemu.guest.arriveHeld(done));
+  }
+
+  suspend(done: Completion<Guest>): void {
+    this.#end('suspend', () => this.#answer(done, succeeded(this.#qemu.guest)));
+  }
+
+  detach(): void {
+    this.#end('detach', () => this.#qemu.guest.detach());
+  }
+
+  discard(done: Completion<void>): void {
+    this.#end('discard', () => this.#qemu.guest.kill(done));
+  }
+
+  #end(how: Ending, finish: () => void): void {
+    this.#onEnded[how].push(finish);
+    this.#runner.send({ type: 'end', how });
+  }
+
+  /** A closed link has no counters, and nothing can be repeated over it. */
+  get #isRepeatable(): boolean {
+    const asked = attempt(() => this.#transfers.feeder.isRepeatable);
+    return asked.ok && asked.value;
+  }
+
+  #carried(event: ByteReceiveEvent): void {
+    if (event.type === 'connected') return;
+    if (event.type === 'return') this.#runner.send({ type: 'returned', bytes: event.bytes });
+    else this.#runner.send({ type: 'streamEnded', event, isRepeatable: this.#isRepeatable });
+  }
+
+  #perform(effect: ArrivalEffect): void {
+    const { options, slot } = this.#parts;
+    const { guest } = this.#qemu;
+    switch (effect.type) {
+      case 'sendReturn':
+        return this.#transfers.feeder.say(effect.bytes);
+      case 'revoke':
+        return this.#try('revoked', () => this.#transfers.revoke());
+      case 'settle':
+        return this.#try('settled', () => guest.settle());
+      case 'relaunch':
+        return this.#relaunch();
+      case 'reconnect':
+        return this.#try('reconnected', () => {
+          this.#transfers.feeder.replace(this.#qemu.streamPath);
+          this.#runner.listen(guest.process);
+        });
+      case 'checkAlive':
+        return void guest.process.exitError();
+      case 'keepDigests':
+        return this.#transfers.keepDigests();
+      case 'closeTransfers':
+        this.#runner.stopListening();
+        return this.#transfers.close();
+      case 'closeRam':
+        return slot.close();
+      case 'reportReplaced':
+        options.onReplaced?.(guest.reference, this.#errorOf(effect.failure).message);
+        this.#deadOutput = null;
+        return;
+      case 'reportFailure':
+        return options.onFailure(this.#errorOf(effect.failure));
+      case 'answerLoad':
+        return this.#answer(this.#onLoaded, this.#outcomeOf(effect.failure, undefined));
+      case 'answerResume':
+        return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, guest));
+      case 'finish':
+        for (const finish of this.#onEnded[effect.how].splice(0)) finish();
+    }
+  }
+
+  #relaunch(): void {
+    const { slot, wishes } = this.#parts;
+    this.#deadOutput ??= this.process.lastOutput();
+    // The old QEMU's exit may be reported late, and must not count as a second death.
+    this.#runner.stopListening();
+    this.#qemu.guest.detach();
+    startDestination({ slot, wishes, agreedPath: this.#qemu.path }, (outcome) => {
+      if (outcome.ok) this.#qemu = outcome.value;
+      this.#runner.send({ type: 'relaunched', outcome, isRepeatable: this.#isRepeatable });
+    });
+  }
+
+  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
+    this.#runner.send({ type, outcome: attempt(work) });
+  }
+
+  #answer<T>(done: Completion<T>, outcome: Outcome<T>): void {
+    this.#parts.launcher.defer(() => done(outcome));
+  }
+
+  #outcomeOf<T>(failure: Failure | null, value: T): Outcome<T> {
+    return failure === null ? succeeded(value) : failed(this.#errorOf(failure));
+  }
+
+  #errorOf(failure: Failure): DwcpError {
+    if (typeof failure !== 'string') return failure;
+    const output = this.#deadOutput ?? this.process.lastOutput();
+    const what = `the incoming QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
+    return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: 'Its devices or its version may differ from the source; the guest goes on there.',
+    });
+  }
+}

@@ -1,0 +1,62 @@
+/** The shell of `Startup`. */
+import type { Guest } from '../../../ports/hypervisor.ts';
+import type { DestinationSlot, LaunchedQemu } from '../../../ports/qemu/launch.ts';
+import type { DestinationPath, PathWishes } from '../../../protocols/qemu/destination/data-path.ts';
+import {
+  Startup,
+  type StartupEffect,
+  type StartupInput,
+} from '../../../protocols/qemu/destination/startup.ts';
+import { assert } from '../../../util/assert.ts';
+import { type Completion, failed, succeeded } from '../../../util/errors.ts';
+
+export interface StartRequest {
+  readonly slot: DestinationSlot;
+  readonly wishes: PathWishes;
+  /** The QEMU of a former attempt, which is killed first. */
+  readonly former?: Guest | undefined;
+  /** Given for a replacement. */
+  readonly agreedPath?: DestinationPath;
+}
+
+export interface WaitingQemu extends LaunchedQemu {
+  readonly path: DestinationPath;
+}
+
+/** Completes with a QEMU that waits for its stream. A failure leaves no process in the slot. */
+export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
+  const { slot, wishes, former, agreedPath = null } = request;
+  const machine = new Startup({ wishes, hasFormer: former !== undefined, agreedPath });
+  let launched: LaunchedQemu | null = null;
+  const qemu = (): LaunchedQemu => {
+    assert(launched !== null, 'the destination QEMU was launched');
+    return launched;
+  };
+  const step = (input: StartupInput): void => machine.step(input).forEach(perform);
+  const answer: Completion<unknown> = (outcome) => step({ type: 'answer', outcome });
+
+  function perform(effect: StartupEffect): void {
+    switch (effect.type) {
+      case 'killFormer':
+        return former?.kill(answer);
+      case 'killAll':
+        launched?.guest.detach();
+        return slot.killAll(answer);
+      case 'launch':
+        return slot.launch((outcome) => {
+          if (outcome.ok) launched = outcome.value;
+          step({ type: 'launched', outcome });
+        });
+      case 'execute':
+        return qemu().guest.process.execute(effect.command, effect.args, answer);
+      case 'connectNetworks':
+        return qemu().connectNetworks(answer);
+      case 'waiting':
+        return done(succeeded({ ...qemu(), path: effect.path }));
+      case 'failed':
+        return done(failed(effect.error));
+    }
+  }
+
+  step({ type: 'start' });
+}

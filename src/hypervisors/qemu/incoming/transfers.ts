@@ -1,0 +1,108 @@
+/** Everything that receives one migration's memory and devices, and the digests of what has arrived. */
+import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
+import type {
+  DestinationSlot,
+  Feeder,
+  FeederOptions,
+  KeptDisksOffer,
+} from '../../../ports/qemu/launch.ts';
+import type { DestinationPath } from '../../../protocols/qemu/destination/data-path.ts';
+import { type QemuEndpoint, writeEndpoint } from '../../../protocols/qemu/endpoint.ts';
+import { stagingBytes } from '../../../protocols/qemu/staging.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { LandedDigests } from '../digests/landed-digests.ts';
+import { ArrivingMemory } from '../direct/arriving.ts';
+import { DevicePipe } from './device-pipe.ts';
+
+export interface TransferParts extends Omit<FeederOptions, 'mayStage'> {
+  readonly slot: DestinationSlot;
+  readonly path: DestinationPath;
+}
+
+export class IncomingTransfers {
+  readonly endpoint: IncomingEndpoint;
+  readonly feeder: Feeder;
+  readonly #slot: DestinationSlot;
+  readonly #options: IncomingOptions;
+  /** Null unless the path is direct. */
+  readonly #memory: ArrivingMemory | null;
+  readonly #keptDisks: KeptDisksOffer;
+  #isKept = false;
+  /** The snapshot of `keepDigests`, until its last page is read. */
+  #kept: LandedDigests | null = null;
+
+  /** Leaves nothing open after a throw. */
+  constructor(parts: TransferParts) {
+    const { slot, path, incoming } = parts;
+    this.#slot = slot;
+    this.#options = incoming;
+    this.#memory = path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
+    let keptDisks: KeptDisksOffer | null = null;
+    try {
+      keptDisks = slot.offerKeptDisks(incoming);
+      const options = { ...parts, mayStage: path.kind === 'staged' };
+      this.feeder = this.#memory === null ? slot.openFeeder(options) : new DevicePipe(options);
+    } catch (error) {
+      keptDisks?.close();
+      this.#memory?.close();
+      throw error;
+    }
+    this.#keptDisks = keptDisks;
+    this.endpoint = writeEndpoint({ memory: this.#offer(path), keptDisks: keptDisks.secrets });
+  }
+
+  #offer({ kind, reason }: DestinationPath): QemuEndpoint['memory'] {
+    if (this.#memory !== null) {
+      const isEmpty = this.#memory.wasEmpty;
+      return { path: 'direct', isEmpty, holdsPages: this.#slot.hasFormerRam && !isEmpty };
+    }
+    const { memoryBytes } = this.#options.description;
+    const staging = kind === 'staged' ? stagingBytes(memoryBytes) : null;
+    return { path: 'stream', stagingBytes: staging, reason };
+  }
+
+  /** Ends the source's writes to the RAM. Throws when that is not certain. */
+  revoke(): void {
+    this.#memory?.revoke();
+  }
+
+  held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
+    if (this.#memory !== null) return this.#memory.held(firstPage, pageCount, key);
+    throw new DwcpError('ERR_DWCP_PROTOCOL', 'a QEMU that loads a stream holds no pages');
+  }
+
+  digests(firstPage: number, pageCount: number): Uint8Array {
+    if (this.#isKept) return this.#keptDigests(firstPage, pageCount);
+    if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount);
+    const fed = this.feeder.fedDigests();
+    if (fed !== null) return fed(firstPage, pageCount);
+    // The stream was not understood, so only QEMU's memory can tell what arrived.
+    return this.#slot.readDigests(firstPage, pageCount, this.#options.digestKey);
+  }
+
+  /** From now on `digests` answers from a snapshot, which outlives `close`. */
+  keepDigests(): void {
+    this.#isKept = true;
+    if (this.#options.verify !== 'after') return;
+    this.#kept = this.#memory?.landedDigests() ?? this.feeder.fedDigests();
+  }
+
+  #keptDigests(firstPage: number, pageCount: number): Uint8Array {
+    const kept = this.#kept;
+    if (kept === null) {
+      const what = "dwcp could not read the pages in QEMU's migration stream";
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+        hint: 'The guest runs here; only the comparison is missing. --verify strict compares before.',
+      });
+    }
+    const { memoryBytes, pageBytes } = this.#options.description;
+    if (firstPage + pageCount >= memoryBytes / pageBytes) this.#kept = null;
+    return kept(firstPage, pageCount);
+  }
+
+  close(): void {
+    this.feeder.close();
+    this.#memory?.close();
+    this.#keptDisks.close();
+  }
+}

@@ -1,0 +1,45 @@
+/** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import { promised } from '../../../util/promised.ts';
+import { lacksRoom } from '../../room.ts';
+import { withTrialImages } from '../checks/trial-images.ts';
+import { checkTargets } from '../disks/prepare-incoming.ts';
+import { startDestination, type WaitingQemu } from '../incoming/start.ts';
+import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { checkTaps } from '../launch/tap-links.ts';
+import { ramParts } from '../ram-words.ts';
+import { makeRunDirectory, removeRunDirectory } from '../run-directory.ts';
+import type { QemuHost } from './destination.ts';
+import { killAll } from './managed.ts';
+import { RealSlot } from './slot.ts';
+
+/** Rejects where `prepareIncoming` would fail, and leaves nothing behind. */
+export async function checkDestination(
+  host: QemuHost,
+  description: GuestDescription,
+  mayPostcopy: boolean,
+): Promise<void> {
+  const { args } = readDestinationTerms(description.launch);
+  const refusal = lacksRoom(description.name, ramParts(args, null));
+  if (refusal !== null) throw refusal;
+  await checkTargets(host.dataDir, description);
+  const runDirectory = makeRunDirectory(host.dataDir);
+  let opened: RealSlot | null = null;
+  try {
+    const trial = readDestinationTerms(await withTrialImages(host, description, runDirectory));
+    await checkTaps(trial.taps);
+    // The taps stay unconnected, because a new port can disturb a bridge.
+    const terms = { ...trial, taps: [] };
+    const slot = new RealSlot({ host, description, terms, runDirectory, former: null });
+    opened = slot;
+    const wishes = { isDirectOffered: slot.isDirectOffered, mayPostcopy, hasDigestKey: true };
+    const { guest } = await promised<WaitingQemu>((done) =>
+      startDestination({ slot, wishes }, done),
+    );
+    guest.detach();
+  } finally {
+    opened?.close();
+    await killAll(runDirectory);
+    removeRunDirectory(runDirectory);
+  }
+}

@@ -1,0 +1,85 @@
+/** The `QemuLauncher` port on a real host. */
+import { join } from 'node:path';
+import type { Guest, GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
+import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import { attempt } from '../../page-rounds.ts';
+import { readStartTicks } from '../../process-fence.ts';
+import { lacksRoom } from '../../room.ts';
+import { QemuGuest } from '../guest.ts';
+import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { ramParts } from '../ram-words.ts';
+import { markUnrestored } from '../restore/restorer.ts';
+import {
+  findRecord,
+  isReleased,
+  makeRunDirectory,
+  readRecord,
+  removeRunDirectory,
+  runDirectories,
+  writeRecord,
+} from '../run-directory.ts';
+import type { QemuHost } from './destination.ts';
+import { isInUse, killAll } from './managed.ts';
+import { RealSlot } from './slot.ts';
+
+export class RealLauncher implements QemuLauncher {
+  readonly #host: QemuHost;
+
+  constructor(host: QemuHost) {
+    this.#host = host;
+  }
+
+  attach(reference: GuestReference, done: Completion<Guest>): void {
+    const { dataDir, qemu, directUnderKvm } = this.#host;
+    complete(async () => {
+      const found = findRecord(dataDir, reference.socketPath);
+      if (found === null || readStartTicks(reference.pid) !== reference.startTicks) {
+        const message = `QEMU of "${reference.name}" (pid ${reference.pid}) is gone`;
+        throw new DwcpError('ERR_DWCP_GUEST_FAILED', message);
+      }
+      if (found.record.restoresSettings !== true) {
+        // A full disk must not keep a VM from being managed. The next agent tries again.
+        attempt(() => {
+          markUnrestored(found.runDirectory);
+          writeRecord(found.runDirectory, { ...found.record, restoresSettings: true });
+        });
+      }
+      return new QemuGuest({ reference, ...found, qmp: null, qemu, directUnderKvm });
+    }, done);
+  }
+
+  reserve(description: GuestDescription, former: GuestReference | null): DestinationSlot {
+    const host = this.#host;
+    const terms = readDestinationTerms(description.launch);
+    // The former QEMU had the memory, and leaves it to this one.
+    const refusal =
+      former === null ? lacksRoom(description.name, ramParts(terms.args, null)) : null;
+    if (refusal !== null) throw refusal;
+    const runDirectory = makeRunDirectory(host.dataDir);
+    try {
+      return new RealSlot({ host, description, terms, runDirectory, former });
+    } catch (error) {
+      removeRunDirectory(runDirectory);
+      throw error;
+    }
+  }
+
+  runDirectories(): readonly RunDirectory[] {
+    return runDirectories(this.#host.dataDir).map((path) => ({
+      socketPath: readRecord(path)?.qmpPath ?? null,
+      isReleasedAndAlive: isReleased(path) && isInUse(path),
+      destroy: (done) =>
+        complete(async () => {
+          const killed = await killAll(path);
+          removeRunDirectory(path);
+          return killed > 0 ? join(path, 'qmp') : null;
+        }, done),
+    }));
+  }
+
+  defer(work: () => void): void {
+    queueMicrotask(work);
+  }
+}

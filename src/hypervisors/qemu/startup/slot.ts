@@ -1,0 +1,131 @@
+/** The `DestinationSlot` port on a real host: a run directory, RAM in anonymous files, and the native feeder. */
+import { join } from 'node:path';
+import type {
+  GuestDescription,
+  GuestReference,
+  IncomingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
+import type {
+  DestinationRam,
+  DestinationSlot,
+  Feeder,
+  FeederOptions,
+  KeptDisksOffer,
+  LaunchedQemu,
+} from '../../../ports/qemu/launch.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import { holdRoom, roomBytes, smallPagesBytes } from '../../room.ts';
+import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
+import { OwnRam } from '../direct/own-ram.ts';
+import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
+import { isTouchedBy } from '../direct/touched-pages.ts';
+import { KeptDisks } from '../disks/kept-disks.ts';
+import type { DestinationTerms } from '../launch/destination-terms.ts';
+import { connectTaps } from '../launch/tap-links.ts';
+import { ramParts } from '../ram-words.ts';
+import { removeRunDirectory } from '../run-directory.ts';
+import { QemuFeeder } from '../stream/feeder.ts';
+import { DestinationQemu, type QemuHost } from './destination.ts';
+import { killAll } from './managed.ts';
+
+export interface SlotParts {
+  readonly host: QemuHost;
+  readonly description: GuestDescription;
+  readonly terms: DestinationTerms;
+  readonly runDirectory: string;
+  readonly former: GuestReference | null;
+}
+
+export class RealSlot implements DestinationSlot {
+  readonly isDirectOffered: boolean;
+  readonly keepsRam: boolean;
+  readonly hasFormerRam: boolean;
+  readonly #parts: SlotParts;
+  readonly #ram: OwnRam;
+  readonly #destination: DestinationQemu;
+  /** The current QEMU. The paths of its RAM files end with the process. */
+  #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
+  #digests: RamDigests | null = null;
+
+  constructor(parts: SlotParts) {
+    const { host, terms, former } = parts;
+    const { directUnderKvm } = host;
+    const ram = new OwnRam(terms.args, { isDestination: true, directUnderKvm, former });
+    this.#parts = parts;
+    this.#ram = ram;
+    this.#destination = new DestinationQemu({ ...host, ...parts, ram });
+    this.isDirectOffered = terms.isDirectOffered;
+    this.keepsRam = ram.isKept;
+    this.hasFormerRam = ram.isTakenOver;
+  }
+
+  launch(done: Completion<LaunchedQemu>): void {
+    const { description, terms, runDirectory } = this.#parts;
+    complete(async () => {
+      // The memory is reserved until there is a process that it is promised to.
+      const release = holdRoom(smallPagesBytes(ramParts(terms.args, null)));
+      const guest = await this.#destination.start().finally(release);
+      const { pid } = guest.reference;
+      const qmp = await guest.process.qmp();
+      const ram = await findRam(qmp, pid);
+      await guest.restorer.begin(qmp, terms.settings);
+      this.#current = { pid, files: 'files' in ram ? ram.files : [] };
+      return {
+        guest,
+        streamPath: join(runDirectory, 'in'),
+        hasSharedRam: 'files' in ram,
+        // QEMU's own copy is already counted.
+        hasRoomToStage: roomBytes() > description.memoryBytes,
+        connectNetworks: (connected) =>
+          complete(() => connectTaps(qmp, pid, terms.taps), connected),
+      };
+    }, done);
+  }
+
+  killAll(done: Completion<void>): void {
+    complete(async () => void (await killAll(this.#parts.runDirectory)), done);
+  }
+
+  mapRam(): DestinationRam {
+    return {
+      ...destinationRam(() => this.#qemu().files),
+      isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
+    };
+  }
+
+  openFeeder(options: FeederOptions): Feeder {
+    return new QemuFeeder(options);
+  }
+
+  offerKeptDisks(options: IncomingOptions): KeptDisksOffer {
+    return KeptDisks.offer(options);
+  }
+
+  readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
+    this.#digests ??= openRamDigests(this.#qemu().pid, this.#parts.description.memoryBytes);
+    return this.#digests.read(firstPage, pageCount, key);
+  }
+
+  close(): void {
+    this.#ram.close();
+    this.#digests?.close();
+    this.#digests = null;
+  }
+
+  destroy(done: Completion<void>): void {
+    const { runDirectory } = this.#parts;
+    this.close();
+    complete(async () => {
+      await killAll(runDirectory);
+      removeRunDirectory(runDirectory);
+    }, done);
+  }
+
+  #qemu(): { readonly pid: number; readonly files: readonly RamFile[] } {
+    assert(this.#current !== null, 'the destination QEMU was launched');
+    return this.#current;
+  }
+}

@@ -1,0 +1,93 @@
+/** What the parts of `Arrival` share: the phase, the open requests and the effects of the current step. */
+import { Phases } from '../../phases.ts';
+import { ReturnPath } from '../return-path.ts';
+import {
+  type AnyArrivalEffect,
+  ARRIVAL_TRANSITIONS,
+  type ArrivalOptions,
+  type ArrivalPhase,
+  type Ending,
+  type Failure,
+} from './arrival-types.ts';
+
+export const GONE = 'is gone';
+
+export class ArrivalState {
+  readonly options: ArrivalOptions;
+  readonly phase: Phases<ArrivalPhase> = new Phases('arrival', ARRIVAL_TRANSITIONS, 'receiving');
+  readonly returnPath: ReturnPath = new ReturnPath();
+  /** QEMU reports a finished load twice: on the return path, and by a QMP event. */
+  saidLoaded = false;
+  isCompleted = false;
+  /** `revoking` until the source can no longer write to the RAM. */
+  load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
+  isResumeAsked = false;
+  /** In `resumingEarly`: which of QEMU's two confirmations have come. */
+  isContAnswered = false;
+  hasRun = false;
+  /** In `resumingEarly`: the resume fails with this once `cont` is answered. */
+  earlyFailure: Failure | null = null;
+  replacements = 0;
+  /** The endings that wait for a replacement to start. */
+  readonly endings: Set<Ending> = new Set();
+  #effects: AnyArrivalEffect[] = [];
+
+  constructor(options: ArrivalOptions) {
+    this.options = options;
+  }
+
+  get isWhole(): boolean {
+    return this.saidLoaded && this.isCompleted;
+  }
+
+  get isOver(): boolean {
+    return this.phase.is('closing', 'closed');
+  }
+
+  get isLoadOpen(): boolean {
+    return this.load === 'revoking' || this.load === 'waiting';
+  }
+
+  emit(...effects: readonly AnyArrivalEffect[]): void {
+    this.#effects.push(...effects);
+  }
+
+  takeEffects(): readonly AnyArrivalEffect[] {
+    const effects = this.#effects;
+    this.#effects = [];
+    return effects;
+  }
+
+  answerLoad(failure: Failure | null): void {
+    this.load = 'answered';
+    this.emit({ type: 'answerLoad', failure });
+  }
+
+  answerResume(failure: Failure | null): void {
+    if (!this.isResumeAsked) return;
+    this.isResumeAsked = false;
+    this.emit({ type: 'cancelTimer', tag: 'cont' }, { type: 'answerResume', failure });
+  }
+
+  /** Tells the session, through its open `load` if there is one. */
+  report(failure: Failure): void {
+    if (this.isLoadOpen) this.answerLoad(failure);
+    else this.emit({ type: 'reportFailure', failure });
+  }
+
+  /** Precondition: no QEMU here runs the VM, or can begin to. */
+  giveUp(failure: Failure): void {
+    this.phase.enter('failed');
+    this.answerResume(failure);
+  }
+
+  /** Releases what the migration holds. The QEMU process is not touched. */
+  close(): void {
+    if (this.isOver) return;
+    // A QEMU that is starting has yet to inherit the RAM.
+    const isStarting = this.phase.is('replacing');
+    this.phase.enter(isStarting ? 'closing' : 'closed');
+    this.emit({ type: 'closeTransfers' });
+    if (!isStarting) this.emit({ type: 'closeRam' });
+  }
+}

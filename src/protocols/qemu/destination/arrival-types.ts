@@ -1,0 +1,89 @@
+/** The inputs, effects and phases of `Arrival`. */
+import type { ByteReceiveEvent } from '../../../ports/transport.ts';
+import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import type { Transitions } from '../../phases.ts';
+import type { ProcessEffect, ProcessInput } from '../machine.ts';
+
+export type ArrivalPhase =
+  | 'receiving'
+  /** The destination QEMU died, and another is being started. */
+  | 'replacing'
+  /** QEMU has the whole VM and waits for the commit. */
+  | 'loaded'
+  | 'resuming'
+  /** Post-copy: QEMU was told to run the VM as soon as it has the device state. */
+  | 'resumingEarly'
+  /** The VM runs while its memory arrives. */
+  | 'postcopy'
+  /** No QEMU here will run the VM. */
+  | 'failed'
+  /** The migration is over, but a replacement is still starting. */
+  | 'closing'
+  | 'closed';
+
+export const ARRIVAL_TRANSITIONS: Transitions<ArrivalPhase> = {
+  receiving: ['replacing', 'loaded', 'resumingEarly', 'failed', 'closed'],
+  replacing: ['receiving', 'failed', 'closing'],
+  loaded: ['resuming', 'failed', 'closed'],
+  resuming: ['failed', 'closed'],
+  resumingEarly: ['postcopy', 'failed', 'closed'],
+  postcopy: ['closed'],
+  failed: ['closed'],
+  closing: ['closed'],
+  closed: [],
+};
+
+export type ArrivalTag = 'cont' | 'failureReason' | 'announce';
+
+/** The ways to end a migration without resuming the VM. */
+export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
+
+/** A text says what QEMU did, such as "is gone". The shell makes an error of it, and adds the end of QEMU's log. */
+export type Failure = DwcpError | string;
+
+/** `isRepeatable` is the feeder's at that moment: a fresh QEMU could still get the whole stream. */
+export type ArrivalInput =
+  | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
+  | { readonly type: 'load' | 'resume' }
+  | { readonly type: 'end'; readonly how: Ending }
+  | { readonly type: 'returned'; readonly bytes: Uint8Array }
+  | {
+      readonly type: 'streamEnded';
+      readonly event: Extract<ByteReceiveEvent, { readonly type: 'closed' | 'failed' }>;
+      readonly isRepeatable: boolean;
+    }
+  /** `droppedStream`: the feeder lost its connection to QEMU, which may still live. */
+  | { readonly type: 'exited' | 'droppedStream'; readonly isRepeatable: boolean }
+  | {
+      readonly type: 'relaunched';
+      readonly outcome: Outcome<unknown>;
+      readonly isRepeatable: boolean;
+    }
+  | { readonly type: 'reconnected' | 'revoked' | 'settled'; readonly outcome: Outcome<unknown> };
+
+export type ArrivalEffect =
+  | { readonly type: 'sendReturn'; readonly bytes: Uint8Array }
+  /** Ends the source's writes to the RAM. Answered by `revoked`. */
+  | { readonly type: 'revoke' }
+  /** Kills the current QEMU and starts another. Answered by `relaunched`. */
+  | { readonly type: 'relaunch' }
+  /** Directs the stream to the new QEMU, and listens to it. Answered by `reconnected`. */
+  | { readonly type: 'reconnect' }
+  /** Records that the VM lives here. Answered by `settled`. */
+  | { readonly type: 'settle' }
+  /** Causes `exited` if the process is gone. */
+  | { readonly type: 'checkAlive' }
+  /** Saves the digests of the landed pages, because a running guest changes its memory. */
+  | { readonly type: 'keepDigests' }
+  | { readonly type: 'closeTransfers' | 'closeRam' }
+  | { readonly type: 'reportReplaced' | 'reportFailure'; readonly failure: Failure }
+  | { readonly type: 'answerLoad' | 'answerResume'; readonly failure: Failure | null }
+  | { readonly type: 'finish'; readonly how: Ending };
+
+export type AnyArrivalEffect = ArrivalEffect | ProcessEffect<ArrivalTag>;
+
+export interface ArrivalOptions {
+  readonly isDirect: boolean;
+  /** The pages are in RAM that outlives QEMU. */
+  readonly keepsPages: boolean;
+}

@@ -1,0 +1,166 @@
+/**
+ * A destination QEMU from the moment it waits for its stream until the VM runs there or is discarded. QEMU's final
+ * "loaded" on the return path is withheld from the source, because only the commit may end the source's migration.
+ */
+import type { QmpEvent } from '../../../ports/qemu/process.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { execute, type Machine } from '../machine.ts';
+import type { ReturnPathStep } from '../return-path.ts';
+import { ArrivalState, GONE } from './arrival-state.ts';
+import type {
+  AnyArrivalEffect,
+  ArrivalInput,
+  ArrivalOptions,
+  ArrivalPhase,
+  Ending,
+  Failure,
+} from './arrival-types.ts';
+import { mayReplace, reconnected, relaunched, replace } from './replacement.ts';
+import { askAgain, contAnswered, decideEarly, resume, sawResume, settled } from './resume.ts';
+
+export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
+  readonly #state: ArrivalState;
+
+  constructor(options: ArrivalOptions) {
+    this.#state = new ArrivalState(options);
+  }
+
+  get phase(): ArrivalPhase {
+    return this.#state.phase.current;
+  }
+
+  step(input: ArrivalInput): readonly AnyArrivalEffect[] {
+    take(this.#state, input);
+    return this.#state.takeEffects();
+  }
+}
+
+function take(state: ArrivalState, input: ArrivalInput): void {
+  switch (input.type) {
+    case 'load':
+      state.load = 'revoking';
+      return state.emit({ type: 'revoke' });
+    case 'revoked':
+      return revoked(state, input.outcome);
+    case 'resume':
+      return resume(state);
+    case 'settled':
+      return settled(state, input.outcome);
+    case 'end':
+      return end(state, input.how);
+    case 'relaunched':
+      return relaunched(state, input.outcome, input.isRepeatable);
+    case 'reconnected':
+      return reconnected(state, input.outcome);
+  }
+  if (state.isOver) return;
+  switch (input.type) {
+    case 'returned':
+      return returned(state, input.bytes);
+    case 'streamEnded':
+      return streamEnded(state, input);
+    case 'event':
+      return happened(state, input.event);
+    case 'exited':
+    case 'droppedStream':
+      return died(state, input.type === 'exited', input.isRepeatable);
+    case 'timer':
+      return askAgain(state);
+    case 'answer':
+      if (input.tag === 'cont') contAnswered(state, input.outcome);
+      if (input.tag === 'failureReason') fail(state, loadFailure(input.outcome));
+  }
+}
+
+function revoked(state: ArrivalState, outcome: Outcome<unknown>): void {
+  if (state.load !== 'revoking') return;
+  if (!outcome.ok) return fail(state, outcome.error);
+  if (state.phase.is('failed')) return state.answerLoad(GONE);
+  state.load = 'waiting';
+  noteProgress(state);
+}
+
+function returned(state: ArrivalState, bytes: Uint8Array): void {
+  let step: ReturnPathStep;
+  try {
+    step = state.returnPath.push(bytes);
+  } catch (error) {
+    if (!(error instanceof DwcpError)) throw error;
+    return fail(state, error);
+  }
+  if (step.forward.byteLength > 0) state.emit({ type: 'sendReturn', bytes: step.forward });
+  if (step.failure !== null) return fail(state, `ended with ${step.failure}`);
+  state.saidLoaded = step.loaded;
+  noteProgress(state);
+}
+
+function streamEnded(
+  state: ArrivalState,
+  { event, isRepeatable }: ArrivalInput & { readonly type: 'streamEnded' },
+): void {
+  const error = event.type === 'failed' ? event.error : null;
+  if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return fail(state, error);
+  // A dying QEMU's stream ends before its exit is noticed.
+  if (state.options.isDirect && mayReplace(state, isRepeatable)) return replace(state);
+  if (error !== null) return fail(state, `failed (${error.message})`);
+  if (!state.saidLoaded) fail(state, 'closed the stream before the guest was loaded');
+}
+
+function happened(state: ArrivalState, { name, data }: QmpEvent): void {
+  if (name === 'RESUME') return sawResume(state);
+  if (name !== 'MIGRATION') return;
+  switch (data['status']) {
+    case 'completed':
+      state.isCompleted = true;
+      return noteProgress(state);
+    case 'postcopy-paused':
+      return fail(state, 'lost the stream');
+    case 'failed':
+      // On the direct path QEMU outlives its stream, and tells the reason only when asked.
+      if (state.options.isDirect) return state.emit(execute('failureReason', 'query-migrate'));
+      return fail(state, loadFailure(null));
+  }
+}
+
+function loadFailure(answer: Outcome<unknown> | null): Failure {
+  const reason: unknown = answer?.ok ? Object(answer.value)['error-desc'] : undefined;
+  return `could not load the guest${typeof reason === 'string' ? ` (${reason})` : ''}`;
+}
+
+function noteProgress(state: ArrivalState): void {
+  if (!state.isWhole) return;
+  if (state.phase.is('receiving')) state.phase.enter('loaded');
+  if (state.load !== 'waiting') return;
+  state.answerLoad(null);
+  if (state.phase.is('postcopy')) state.close();
+}
+
+function died(state: ArrivalState, hasExited: boolean, isRepeatable: boolean): void {
+  if (state.phase.is('replacing', 'failed')) return;
+  if (mayReplace(state, isRepeatable)) return replace(state);
+  if (hasExited && !state.phase.is('postcopy')) state.giveUp(GONE);
+  fail(state, GONE);
+}
+
+/** A broken stream says nothing about a VM that was loaded, so it fails only an early resume. */
+function fail(state: ArrivalState, failure: Failure): void {
+  if (state.phase.is('resumingEarly') && !state.hasRun) {
+    state.earlyFailure ??= failure;
+    decideEarly(state);
+  }
+  state.report(failure);
+}
+
+function end(state: ArrivalState, how: Ending): void {
+  if (how === 'arrivePaused') state.emit({ type: 'keepDigests' });
+  if (how === 'discard' && state.isLoadOpen) {
+    state.answerLoad(new DwcpError('ERR_DWCP_CANCELLED', 'the incoming guest was discarded'));
+  }
+  if (state.isResumeAsked) {
+    state.answerResume(new DwcpError('ERR_DWCP_CLOSED', 'the agent let go of the incoming guest'));
+  }
+  state.close();
+  // A replacement that is still starting would be left as an orphan.
+  if (state.phase.is('closing')) state.endings.add(how);
+  else state.emit({ type: 'finish', how });
+}

@@ -1,0 +1,69 @@
+/**
+ * Replacing a destination QEMU that died. Its pages are kept outside the process, in shared RAM or in staging, so the
+ * source only sees more pages to load.
+ */
+import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import { type ArrivalState, GONE } from './arrival-state.ts';
+import type { Failure } from './arrival-types.ts';
+import { resume } from './resume.ts';
+
+/** A QEMU that is fed again costs a load of all memory. A QEMU on kept RAM costs only its start. */
+const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
+
+/** Device state is sent only once, so none may have gone to the dead QEMU. */
+export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean {
+  const { isDirect, keepsPages } = state.options;
+  if (!state.phase.is('receiving', 'replacing') || !isRepeatable) return false;
+  // `load` means that the source has written its devices, even if they are still on their way.
+  return !isDirect || (keepsPages && state.load === 'unasked');
+}
+
+export function replace(state: ArrivalState): void {
+  if (state.phase.is('replacing')) return;
+  state.phase.enter('replacing');
+  relaunch(state, GONE);
+}
+
+function relaunch(state: ArrivalState, lastFailure: Failure): void {
+  const most = REPLACEMENTS_MAX[state.options.keepsPages ? 'onKeptRam' : 'fed'];
+  if (state.replacements === most) return abandon(state, lastFailure);
+  state.replacements += 1;
+  state.emit({ type: 'relaunch' });
+}
+
+export function relaunched(
+  state: ArrivalState,
+  outcome: Outcome<unknown>,
+  isRepeatable: boolean,
+): void {
+  if (state.phase.is('closing')) return finishClosing(state);
+  if (!outcome.ok) return tryAgain(state, outcome.error);
+  // Devices that left the source during the start went to the dead QEMU.
+  if (state.options.isDirect && !mayReplace(state, isRepeatable)) return abandon(state, GONE);
+  state.returnPath.replaced();
+  state.emit({ type: 'reconnect' });
+}
+
+export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
+  if (!outcome.ok) return tryAgain(state, outcome.error);
+  state.phase.enter('receiving');
+  state.emit({ type: 'reportReplaced', failure: GONE });
+  if (state.isResumeAsked) resume(state);
+}
+
+function tryAgain(state: ArrivalState, error: DwcpError): void {
+  // No further QEMU brings a closed link back.
+  if (error.code === 'ERR_DWCP_CLOSED') abandon(state, error);
+  else relaunch(state, error);
+}
+
+function abandon(state: ArrivalState, failure: Failure): void {
+  state.giveUp(failure);
+  state.report(failure);
+}
+
+function finishClosing(state: ArrivalState): void {
+  state.phase.enter('closed');
+  state.emit({ type: 'closeRam' });
+  for (const how of state.endings) state.emit({ type: 'finish', how });
+}

@@ -1,0 +1,70 @@
+/**
+ * Running the VM after the commit. Once `cont` is sent, only QEMU's refusal or death may fail the resume: an operator
+ * who hears of a failure resumes the source's copy.
+ */
+import type { Outcome } from '../../../util/errors.ts';
+import { ANNOUNCE } from '../capabilities.ts';
+import { execute, isRefusal } from '../machine.ts';
+import { type ArrivalState, GONE } from './arrival-state.ts';
+
+const ASK_AGAIN_MS = 1_000;
+
+export function resume(state: ArrivalState): void {
+  state.isResumeAsked = true;
+  if (state.phase.is('failed')) return state.answerResume(GONE);
+  // In post-copy the commit does not wait for QEMU. The replacement is resumed once it has started.
+  if (state.phase.is('replacing')) return;
+  // QEMU remembers an early `cont`, and runs once the device state has arrived.
+  state.phase.enter(state.phase.is('loaded') ? 'resuming' : 'resumingEarly');
+  state.emit(execute('cont', 'cont'));
+}
+
+export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): void {
+  if (!state.phase.is('resuming', 'resumingEarly')) return;
+  if (!outcome.ok) {
+    if (isRefusal(outcome.error)) return state.giveUp(outcome.error);
+    // A time-out is no refusal: a QEMU with slow disks may be silent for minutes.
+    const again = { type: 'setTimer', tag: 'cont', afterMs: ASK_AGAIN_MS } as const;
+    return state.emit(again, { type: 'checkAlive' });
+  }
+  if (state.phase.is('resuming')) return runs(state);
+  state.isContAnswered = true;
+  // The VM cannot go back to its source any more, so the source's QEMU may finish.
+  const withheld = state.returnPath.letGo();
+  if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });
+  decideEarly(state);
+}
+
+export function askAgain(state: ArrivalState): void {
+  if (state.phase.is('resuming', 'resumingEarly')) state.emit(execute('cont', 'cont'));
+}
+
+/** QEMU's RESUME event. It precedes the answer to `cont`, by a long time on a busy host. */
+export function sawResume(state: ArrivalState): void {
+  if (state.phase.is('resuming')) return runs(state);
+  if (!state.phase.is('resumingEarly') || state.earlyFailure !== null) return;
+  state.hasRun = true;
+  decideEarly(state);
+}
+
+export function decideEarly(state: ArrivalState): void {
+  if (!state.isContAnswered) return;
+  if (state.earlyFailure !== null) return state.giveUp(state.earlyFailure);
+  if (!state.hasRun) return;
+  state.phase.enter('postcopy');
+  if (state.isWhole && state.load === 'answered') state.close();
+  state.emit({ type: 'settle' });
+}
+
+function runs(state: ArrivalState): void {
+  state.emit({ type: 'keepDigests' });
+  state.close();
+  state.emit({ type: 'settle' });
+}
+
+/** The VM runs whether or not that could be recorded. */
+export function settled(state: ArrivalState, outcome: Outcome<unknown>): void {
+  if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
+  state.emit(execute('announce', 'announce-self', ANNOUNCE));
+  state.answerResume(null);
+}

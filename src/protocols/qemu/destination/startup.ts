@@ -1,0 +1,160 @@
+/** Starts a destination QEMU and makes it wait for its migration. One request is open at a time. */
+import type { LaunchedQemu } from '../../../ports/qemu/launch.ts';
+import type { QmpArguments } from '../../../ports/qemu/process.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { destinationCapabilities, neutralParameters } from '../capabilities.ts';
+import type { Machine } from '../machine.ts';
+import {
+  chooseDestinationPath,
+  type DestinationPath,
+  type PathAbilities,
+  type PathWishes,
+} from './data-path.ts';
+
+export type StartupPhase =
+  | 'new'
+  /** The earlier QEMU is killed first: two must never share the RAM, the disks or the sockets. */
+  | 'clearing'
+  | 'launching'
+  | 'readingCapabilities'
+  | 'settingCapabilities'
+  | 'readingParameters'
+  | 'settingParameters'
+  /** QEMU 9.1 and later can outlive a broken stream, and so keep the RAM that has arrived. */
+  | 'listeningToOutlive'
+  | 'listening'
+  | 'connectingNetworks'
+  | 'waiting'
+  | 'cleaningUp'
+  | 'failed';
+
+const TRANSITIONS: Transitions<StartupPhase> = {
+  new: ['clearing', 'launching'],
+  clearing: ['launching', 'cleaningUp'],
+  launching: ['readingCapabilities', 'cleaningUp'],
+  readingCapabilities: ['settingCapabilities', 'cleaningUp'],
+  settingCapabilities: ['readingParameters', 'cleaningUp'],
+  readingParameters: ['settingParameters', 'listeningToOutlive', 'listening', 'cleaningUp'],
+  settingParameters: ['listeningToOutlive', 'listening', 'cleaningUp'],
+  listeningToOutlive: ['listening', 'connectingNetworks'],
+  listening: ['connectingNetworks', 'cleaningUp'],
+  connectingNetworks: ['waiting', 'cleaningUp'],
+  waiting: [],
+  cleaningUp: ['failed'],
+  failed: [],
+};
+
+export interface StartupOptions {
+  readonly wishes: PathWishes;
+  /** A QEMU of a former attempt lives. Its RAM has been taken over, if that was possible. */
+  readonly hasFormer: boolean;
+  /** For a replacement: the path that the source was told. Otherwise null. */
+  readonly agreedPath: DestinationPath | null;
+}
+
+type Launched = PathAbilities & Pick<LaunchedQemu, 'streamPath'>;
+
+export type StartupInput =
+  | { readonly type: 'start' }
+  | { readonly type: 'launched'; readonly outcome: Outcome<Launched> }
+  /** Answers every other request. */
+  | { readonly type: 'answer'; readonly outcome: Outcome<unknown> };
+
+export type StartupEffect =
+  | { readonly type: 'killFormer' | 'killAll' | 'launch' | 'connectNetworks' }
+  | { readonly type: 'execute'; readonly command: string; readonly args: QmpArguments }
+  | { readonly type: 'waiting'; readonly path: DestinationPath }
+  | { readonly type: 'failed'; readonly error: DwcpError };
+
+export class Startup implements Machine<StartupInput, StartupEffect> {
+  readonly #options: StartupOptions;
+  readonly #phase = new Phases<StartupPhase>('startup', TRANSITIONS, 'new');
+  #qemu: { readonly path: DestinationPath; readonly uri: string } | null = null;
+  #failure: DwcpError | null = null;
+
+  constructor(options: StartupOptions) {
+    this.#options = options;
+  }
+
+  step(input: StartupInput): readonly StartupEffect[] {
+    if (input.type === 'start') return this.#start();
+    if (this.#failure !== null) return this.#go('failed', { type: 'failed', error: this.#failure });
+    if (!input.outcome.ok) return this.#refused(input.outcome.error);
+    if (input.type === 'launched') return this.#launched(input.outcome.value as Launched);
+    return this.#answered(input.outcome.value);
+  }
+
+  #start(): readonly StartupEffect[] {
+    const { hasFormer, agreedPath } = this.#options;
+    if (hasFormer) return this.#go('clearing', { type: 'killFormer' });
+    if (agreedPath !== null) return this.#go('clearing', { type: 'killAll' });
+    return this.#go('launching', { type: 'launch' });
+  }
+
+  #launched(launched: Launched): readonly StartupEffect[] {
+    const { wishes, agreedPath } = this.#options;
+    const path = agreedPath ?? chooseDestinationPath(wishes, launched);
+    if (path.kind === 'direct' && !launched.hasSharedRam) {
+      const what = 'the new destination QEMU does not have its RAM in shared files';
+      return this.#refused(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+    }
+    this.#qemu = { path, uri: `unix:${launched.streamPath}` };
+    return this.#execute('readingCapabilities', 'query-migrate-capabilities');
+  }
+
+  #answered(value: unknown): readonly StartupEffect[] {
+    switch (this.#phase.current) {
+      case 'clearing':
+        return this.#go('launching', { type: 'launch' });
+      case 'readingCapabilities': {
+        const isDirect = this.#launchedQemu().path.kind === 'direct';
+        const args = destinationCapabilities(value, { ...this.#options.wishes, isDirect });
+        return this.#execute('settingCapabilities', 'migrate-set-capabilities', args);
+      }
+      case 'settingCapabilities':
+        return this.#execute('readingParameters', 'query-migrate-parameters');
+      case 'readingParameters': {
+        const args = neutralParameters(value);
+        if (Object.keys(args).length === 0) return this.#listen();
+        return this.#execute('settingParameters', 'migrate-set-parameters', args);
+      }
+      case 'settingParameters':
+        return this.#listen();
+      case 'listeningToOutlive':
+      case 'listening':
+        return this.#go('connectingNetworks', { type: 'connectNetworks' });
+      default:
+        return this.#go('waiting', { type: 'waiting', path: this.#launchedQemu().path });
+    }
+  }
+
+  #listen(): readonly StartupEffect[] {
+    const { path, uri } = this.#launchedQemu();
+    if (path.kind !== 'direct' || this.#phase.is('listeningToOutlive')) {
+      return this.#execute('listening', 'migrate-incoming', { uri });
+    }
+    return this.#execute('listeningToOutlive', 'migrate-incoming', { uri, 'exit-on-error': false });
+  }
+
+  #refused(error: DwcpError): readonly StartupEffect[] {
+    if (this.#phase.is('listeningToOutlive')) return this.#listen();
+    this.#failure = error;
+    return this.#go('cleaningUp', { type: 'killAll' });
+  }
+
+  #launchedQemu(): { readonly path: DestinationPath; readonly uri: string } {
+    assert(this.#qemu !== null, 'the destination QEMU was launched');
+    return this.#qemu;
+  }
+
+  #execute(next: StartupPhase, command: string, args: QmpArguments = {}): readonly StartupEffect[] {
+    return this.#go(next, { type: 'execute', command, args });
+  }
+
+  #go(next: StartupPhase, effect: StartupEffect): readonly StartupEffect[] {
+    this.#phase.enter(next);
+    return [effect];
+  }
+}

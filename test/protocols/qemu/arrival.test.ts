@@ -1,0 +1,143 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Arrival } from '../../../src/protocols/qemu/destination/arrival.ts';
+import type {
+  AnyArrivalEffect,
+  ArrivalInput,
+} from '../../../src/protocols/qemu/destination/arrival-types.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+
+const OK = succeeded(undefined);
+/** QEMU's "loaded" on the return path. */
+const SHUT: ArrivalInput = { type: 'returned', bytes: Uint8Array.of(0, 1, 0, 4, 0, 0, 0, 0) };
+const COMPLETED = event('MIGRATION', { status: 'completed' });
+const RESUMED = event('RESUME');
+const LINK_LOST: ArrivalInput = {
+  type: 'streamEnded',
+  event: { type: 'failed', error: new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link is lost') },
+  isRepeatable: true,
+};
+const DIED: ArrivalInput = { type: 'exited', isRepeatable: true };
+const RELAUNCHED: ArrivalInput = { type: 'relaunched', outcome: OK, isRepeatable: true };
+const RECONNECTED: ArrivalInput = { type: 'reconnected', outcome: OK };
+
+function event(name: string, data = {}): ArrivalInput {
+  return { type: 'event', event: { name, data } };
+}
+
+function cont(code?: DwcpError['code']): ArrivalInput {
+  const outcome = code === undefined ? OK : failed(new DwcpError(code, 'no'));
+  return { type: 'answer', tag: 'cont', outcome };
+}
+
+function nameOf(effect: AnyArrivalEffect): string {
+  if (effect.type === 'execute') return effect.command;
+  if (effect.type === 'finish') return effect.how;
+  const isAnswer = effect.type === 'answerLoad' || effect.type === 'answerResume';
+  return isAnswer && effect.failure !== null ? `${effect.type} failed` : effect.type;
+}
+
+/** Returns a function that gives inputs to a new machine, and names their effects. */
+function arrival(path: 'direct' | 'stream', ...first: ArrivalInput[]) {
+  const machine = new Arrival({ isDirect: path === 'direct', keepsPages: path === 'direct' });
+  const give = (...inputs: ArrivalInput[]): string[] =>
+    inputs
+      .flatMap((input) => machine.step(input))
+      .map(nameOf)
+      .filter((name) => name !== 'cancelTimer');
+  give(...first);
+  return give;
+}
+
+const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
+const RUNS = ['keepDigests', 'closeTransfers', 'closeRam', 'settle'];
+
+test('a load needs both of QEMU\'s signals and the revocation, and "loaded" is withheld', () => {
+  const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
+  for (const last of all) {
+    const give = arrival('direct', { type: 'load' });
+    assert.deepEqual(give(...all.filter((input) => input !== last)), []);
+    assert.deepEqual(give(last), ['answerLoad']);
+  }
+});
+
+test('RAM that the source may still write to fails the load', () => {
+  const give = arrival('direct', SHUT, COMPLETED, { type: 'load' });
+  const outcome = failed(new DwcpError('ERR_DWCP_NATIVE', 'the key is kept'));
+  assert.deepEqual(give({ type: 'revoked', outcome }), ['answerLoad failed']);
+});
+
+test('the RESUME event completes a resume without waiting for the answer', () => {
+  const give = resuming();
+  assert.deepEqual(give(RESUMED), RUNS);
+  assert.deepEqual(give({ type: 'settled', outcome: OK }, cont()), [
+    'announce-self',
+    'answerResume',
+  ]);
+});
+
+test('a link that is lost while QEMU starts the guest does not fail the resume', () => {
+  assert.deepEqual(resuming()(LINK_LOST, cont()), ['reportFailure', ...RUNS]);
+});
+
+test('a full disk does not fail the resume of a guest that runs, and is reported', () => {
+  const give = resuming();
+  give(cont());
+  const outcome = failed(new DwcpError('ERR_DWCP_STORAGE', 'ENOSPC'));
+  const effects = give({ type: 'settled', outcome });
+  assert.deepEqual(effects, ['reportFailure', 'announce-self', 'answerResume']);
+});
+
+test('a silent QEMU is asked again, and only a refusal or its exit fails the resume', () => {
+  const give = resuming();
+  assert.deepEqual(give(cont('ERR_DWCP_TIMEOUT')), ['setTimer', 'checkAlive']);
+  assert.deepEqual(give({ type: 'timer', tag: 'cont' }), ['cont']);
+  assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed']);
+  assert.deepEqual(resuming()(DIED), ['answerResume failed', 'reportFailure']);
+});
+
+test('a dead QEMU is replaced 16 times on kept RAM, and fed again 3 times', () => {
+  for (const [path, most] of [
+    ['direct', 16],
+    ['stream', 3],
+  ] as const) {
+    const give = arrival(path);
+    for (let count = 0; count < most; count += 1) {
+      const effects = give(DIED, RELAUNCHED, RECONNECTED);
+      assert.deepEqual(effects, ['relaunch', 'reconnect', 'reportReplaced']);
+    }
+    assert.deepEqual(give(DIED), ['reportFailure']);
+  }
+});
+
+test('devices that went to a dead QEMU fail the migration at once', () => {
+  assert.deepEqual(arrival('direct')({ ...DIED, isRepeatable: false }), ['reportFailure']);
+  const arrivedMeanwhile = { ...RELAUNCHED, isRepeatable: false };
+  assert.deepEqual(arrival('direct', DIED)(arrivedMeanwhile), ['reportFailure']);
+  const give = arrival('direct', DIED, { type: 'load' }, { type: 'revoked', outcome: OK });
+  assert.deepEqual(give(RELAUNCHED), ['answerLoad failed']);
+});
+
+test('a discard waits for a replacement that is starting, and so does the RAM', () => {
+  const give = arrival('direct', DIED);
+  assert.deepEqual(give({ type: 'end', how: 'discard' }), ['closeTransfers']);
+  assert.deepEqual(give(RELAUNCHED), ['closeRam', 'discard']);
+});
+
+test('in post-copy the VM runs first, and "loaded" then passes to the source', () => {
+  const give = arrival('stream', { type: 'resume' }, { type: 'load' });
+  assert.deepEqual(give({ type: 'revoked', outcome: OK }, cont()), []);
+  assert.deepEqual(give(RESUMED), ['settle']);
+  assert.deepEqual(give(COMPLETED, SHUT), [
+    'sendReturn',
+    'answerLoad',
+    'closeTransfers',
+    'closeRam',
+  ]);
+});
+
+test('a post-copy commit that meets a replacement resumes the new QEMU', () => {
+  const give = arrival('stream', DIED);
+  assert.deepEqual(give({ type: 'resume' }, RELAUNCHED), ['reconnect']);
+  assert.deepEqual(give(RECONNECTED), ['reportReplaced', 'cont']);
+});

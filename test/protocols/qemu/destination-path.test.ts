@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { chooseDestinationPath } from '../../../src/protocols/qemu/destination/data-path.ts';
+import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
+import { readEndpoint, writeEndpoint } from '../../../src/protocols/qemu/endpoint.ts';
+
+test('the destination takes the fastest path that both sides can use', () => {
+  const choose = (changes: object): string => {
+    const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true, ...changes };
+    const abilities = { hasSharedRam: true, hasRoomToStage: true, ...changes };
+    return chooseDestinationPath(wishes, abilities).kind;
+  };
+  assert.equal(choose({ hasRoomToStage: false, hasDigestKey: false }), 'direct');
+  assert.equal(choose({ mayPostcopy: true }), 'whole');
+  assert.equal(choose({ hasSharedRam: false }), 'staged');
+  assert.equal(choose({ isDirectOffered: false }), 'staged');
+  assert.equal(choose({ isDirectOffered: false, hasRoomToStage: false }), 'whole');
+  assert.equal(choose({ isDirectOffered: false, hasDigestKey: false }), 'whole');
+});
+
+test('an endpoint keeps the keys of earlier releases', () => {
+  const keptDisks = { '/a': '00' };
+  for (const wire of [
+    { keptDisks, memory: 'direct', isEmpty: true },
+    { keptDisks, memory: 'direct', isEmpty: false, holdsPages: true },
+    { keptDisks, stagingBytes: 4096 },
+    { keptDisks, reason: 'because' },
+  ]) {
+    assert.deepEqual(writeEndpoint(readEndpoint(wire)), wire);
+  }
+});
+
+test('a malformed endpoint offers only the whole stream', () => {
+  const wire = { memory: 1, stagingBytes: '4096', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
+  assert.deepEqual(readEndpoint(wire), {
+    memory: { path: 'stream', stagingBytes: null, reason: null },
+    keptDisks: {},
+  });
+});
+
+test('a recorded VM and a released one are no orphans', () => {
+  const keep = new Set(['/kept']);
+  assert.equal(isOrphan({ socketPath: '/kept', isReleasedAndAlive: false }, keep), false);
+  assert.equal(isOrphan({ socketPath: null, isReleasedAndAlive: true }, keep), false);
+  assert.equal(isOrphan({ socketPath: '/other', isReleasedAndAlive: false }, keep), true);
+  assert.equal(isOrphan({ socketPath: null, isReleasedAndAlive: false }, keep), true);
+});
