@@ -20,6 +20,7 @@ import type { LinkReport } from '../link/reports.ts';
 import type { DryRunMessage } from '../migration/dry-run.ts';
 import type { IncomingChecked } from '../migration/inbox.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
+import type { ClaimNews } from './operator/claims.ts';
 import type { Searched, SilentGuest } from './search.ts';
 
 export interface MigrateCommand {
@@ -155,16 +156,6 @@ export interface Confirmed {
 
 export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
 
-export interface ClaimAnswered {
-  readonly type: 'claimAnswered';
-  readonly guestName: string;
-  readonly operator: string;
-  /** The migration from this host that gave the VM to the dead owner, if its session still runs. */
-  readonly migrationId: string | null;
-  readonly done: Completion<ClaimReceipt>;
-  readonly outcome: Outcome<OwnershipAnswer>;
-}
-
 /** Messages about guests that did not answer when the node started. */
 export type SearchNews = Searched | { readonly type: 'searchAgain'; readonly silent: SilentGuest };
 
@@ -172,13 +163,10 @@ export type LogReport =
   | OwnershipNews
   | Insisted
   | Confirmed
-  | ClaimAnswered
+  | ClaimNews
   /** A command that must still reach the log after its session has ended. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
-  | { readonly type: 'reviewClaims' }
-  /** The owner of a VM answered after `claim` had arrived. */
-  | { readonly type: 'ownerHeard'; readonly claim: ClaimCommand }
   /** This host was removed from the cluster, and is about to end. */
   | { readonly type: 'removed'; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };

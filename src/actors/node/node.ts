@@ -17,6 +17,7 @@ import { LinkTable } from './links.ts';
 import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import { ModeTable } from './modes.ts';
 import { Operations } from './operations.ts';
+import { Claims } from './operator/claims.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
 import type { Recovery } from './recovery.ts';
@@ -46,6 +47,7 @@ export class NodeState {
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
   readonly #operations: Operations;
+  readonly #claims: Claims;
   readonly #queue: MoveQueue;
   readonly #dryRuns: DryRuns;
   readonly #inbox: NodeInbox;
@@ -96,6 +98,7 @@ export class NodeState {
         ? null
         : new LinkGovernor(options.cpu, options.view.links, bandwidth, context);
     const tables = { guests, links, sessions, admission };
+    this.#claims = new Claims({ options, ...tables });
     this.#dryRuns = new DryRuns(options, tables);
     this.#inbox = new NodeInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
@@ -152,13 +155,9 @@ export class NodeState {
       case 'cancel':
         return this.#operations.cancel(message.migrationId, message.done, context);
       case 'claim':
-        return this.#operations.claim(message, context);
+      case 'claimInput':
       case 'reviewClaims':
-        return this.#operations.reviewClaims(context);
-      case 'ownerHeard':
-        return this.#operations.ownerHeard(message.claim, context);
-      case 'claimAnswered':
-        return this.#operations.claimAnswered(message, context);
+        return this.#claims.receive(message, context);
       case 'linkMode':
         return this.#modes.report(message.peer, message.status);
       case 'setLinkMode':

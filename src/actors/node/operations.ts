@@ -1,42 +1,17 @@
-/** An operator's commands on the migrations of a node: begin, limit, cancel, claim. */
+/** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import { type ClaimRefusal, claimRefusal } from '../../protocols/ownership/claim.ts';
-import type { OwnershipAnswer, VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
 import { newDigestKey } from '../migration/new-id.ts';
 import type { MoveQueue } from '../migration/queue.ts';
-import type { Session, SessionTable } from '../migration/sessions.ts';
-import { type SessionLink, tooLate } from '../migration/shell.ts';
+import type { SessionTable } from '../migration/sessions.ts';
+import { tooLate } from '../migration/shell.ts';
 import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
 import type { BandwidthTable } from './bandwidth.ts';
-import { claimError, oldCopyHere, unknownVm } from './custody/claim-errors.ts';
 import type { GuestTable, ManagedGuest } from './guests.ts';
 import type { LinkTable } from './links.ts';
-import type {
-  ClaimAnswered,
-  ClaimCommand,
-  DescribedMove,
-  MigrateCommand,
-  NodeContext,
-  NodeMessage,
-} from './messages.ts';
+import type { DescribedMove, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import type { NodeActorOptions } from './options.ts';
-
-/** An operator waits for the answer. */
-const CLAIM_PATIENCE_MS = 5_000;
-/** Longer than a silent link lasts in any mode. */
-const OWNER_SILENCE_US = 17_000_000;
-const REVIEW_CLAIMS_US = 100_000;
-const WAITING_CLAIMS_MAX = 256;
-
-interface WaitingClaim {
-  /** The log's entry when the claim arrived. */
-  readonly vm: VmOwnership;
-  readonly untilUs: number;
-  /** The link on which the owner was pinged. */
-  readonly probed: SessionLink | null;
-}
 
 export interface OperationParts {
   readonly options: NodeActorOptions;
@@ -52,7 +27,6 @@ export interface OperationParts {
 
 export class Operations {
   readonly #parts: OperationParts;
-  readonly #waitingClaims = new Map<ClaimCommand, WaitingClaim>();
 
   constructor(parts: OperationParts) {
     this.#parts = parts;
@@ -158,107 +132,6 @@ export class Operations {
     }
     this.#parts.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
     context.effect(() => done(succeeded(undefined)));
-  }
-
-  /** A link outlives a host that lost power by some seconds, so a claim waits until the owner answers or the link fails. */
-  claim(command: ClaimCommand, context: NodeContext): void {
-    const { guestName, done } = command;
-    const vm = this.#parts.options.ownership.get(guestName);
-    if (vm === null) return context.effect(() => done(failed(unknownVm(guestName))));
-    const mayWait = this.#waitingClaims.size < WAITING_CLAIMS_MAX;
-    const untilUs = context.nowUs() + (mayWait ? OWNER_SILENCE_US : 0);
-    this.#judgeClaim(command, { vm, untilUs, probed: null }, context);
-  }
-
-  reviewClaims(context: NodeContext): void {
-    for (const [command, waiting] of [...this.#waitingClaims]) {
-      this.#judgeClaim(command, waiting, context);
-    }
-  }
-
-  ownerHeard(command: ClaimCommand, context: NodeContext): void {
-    const waiting = this.#waitingClaims.get(command);
-    if (waiting === undefined) return;
-    this.#refuseClaim(command, claimError({ type: 'ownerAnswers' }, waiting.vm), context);
-  }
-
-  #judgeClaim(command: ClaimCommand, waiting: WaitingClaim, context: NodeContext): void {
-    const { guestName, terms = {} } = command;
-    const { options, guests, links } = this.#parts;
-    const refuse = (error: DwcpError): void => this.#refuseClaim(command, error, context);
-    const vm = options.ownership.get(guestName);
-    if (vm === null) return refuse(unknownVm(guestName));
-    // The operator's word is not about an owner that came while the claim waited.
-    if (vm.epoch !== waiting.vm.epoch) return refuse(claimError({ type: 'overtaken' }, vm));
-    const refusal = this.#refusalToClaim(vm, terms.from ?? null);
-    if (refusal === null) {
-      if (guests.get(guestName)?.migrationId === null) return refuse(oldCopyHere(vm));
-      this.#waitingClaims.delete(command);
-      return this.#proposeClaim(command, vm, context);
-    }
-    if (refusal.type !== 'ownerAnswers' || context.nowUs() >= waiting.untilUs) {
-      return refuse(claimError(refusal, vm));
-    }
-    const probed = links.get(vm.owner);
-    this.#waitingClaims.set(command, { ...waiting, probed });
-    context.setTimer('claims', context.nowUs() + REVIEW_CLAIMS_US, { type: 'reviewClaims' });
-    if (probed === null || probed === waiting.probed) return;
-    const heard = context.listener<null>(() => ({ type: 'ownerHeard', claim: command }));
-    context.effect(() => void probed.link.tell({ type: 'probe', onHeard: () => void heard(null) }));
-  }
-
-  #refuseClaim(command: ClaimCommand, error: DwcpError, context: NodeContext): void {
-    this.#waitingClaims.delete(command);
-    context.effect(() => command.done(failed(error)));
-  }
-
-  #proposeClaim(command: ClaimCommand, vm: VmOwnership, context: NodeContext): void {
-    const { guestName, operator, terms = {}, done } = command;
-    const { id, ownership } = this.#parts.options;
-    if (terms.discardCopy === true) this.#committedSession(vm)?.ref.tell({ type: 'discardCopy' });
-    const { epoch } = vm;
-    const claim = { type: 'claim', vm: guestName, epoch, host: id, operator } as const;
-    const migrationId = this.#committedSession(vm)?.migrationId ?? null;
-    const answered = context.completion<OwnershipAnswer>((outcome) => {
-      return { type: 'claimAnswered', guestName, operator, migrationId, done, outcome };
-    });
-    context.effect(() => ownership.propose(claim, CLAIM_PATIENCE_MS, answered));
-  }
-
-  /** An accepted claim is already applied here, so a frozen local copy may run again. */
-  claimAnswered(answer: ClaimAnswered, context: NodeContext): void {
-    const { guestName, operator, done, outcome } = answer;
-    if (!outcome.ok) return context.effect(() => done(outcome));
-    const { value } = outcome;
-    if (!value.ok) {
-      const what = `the log of the group did not take the claim of "${guestName}" (${value.code})`;
-      const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
-      const error = new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
-      return context.effect(() => done(failed(error)));
-    }
-    const { guests, sessions } = this.#parts;
-    const session = sessions.sourceOf(guestName);
-    // A copy from an earlier migration is destroyed by its session, which hears of the claim from the log.
-    const isOwnCopy = session !== undefined && session.migrationId === answer.migrationId;
-    if (isOwnCopy) session.ref.tell({ type: 'claimed', operator });
-    const mayRun = session === undefined || (isOwnCopy && session.copy?.() !== 'outdated');
-    const resumed = guests.get(guestName) !== undefined && mayRun;
-    const epoch = value.vm?.epoch ?? 0;
-    context.effect(() => done(succeeded({ guest: guestName, epoch, resumed })));
-  }
-
-  #refusalToClaim(entry: VmOwnership, from: string | null): ClaimRefusal | null {
-    const { id: self, view, awaitsLink } = this.#parts.options;
-    // In a large cluster a host without a link counts as alive until a link to it fails.
-    const answers = (host: string): boolean => view.links.has(host) || awaitsLink?.(host) === true;
-    const copy = this.#committedSession(entry)?.copy?.() ?? null;
-    return claimRefusal({ self, entry, from, answers, copy });
-  }
-
-  /** This host's source session of the migration that gave the VM to its owner. */
-  #committedSession({ vm, by }: VmOwnership): Session | undefined {
-    const session = this.#parts.sessions.sourceOf(vm);
-    return by.type === 'migrated' && by.migrationId === session?.migrationId ? session : undefined;
   }
 }
 

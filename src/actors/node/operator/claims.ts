@@ -1,0 +1,150 @@
+/** The shell of `protocols/vms/claim.ts`. It is part of the node's actor, because a claim may resume a frozen copy. */
+import type { ClaimReceipt } from '../../../api.ts';
+import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
+import {
+  Claim,
+  type ClaimEffect,
+  type ClaimInput,
+  type ClaimKnowledge,
+  type ClaimResult,
+} from '../../../protocols/vms/claim.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { SessionTable } from '../../migration/sessions.ts';
+import type { SessionLink } from '../../migration/shell.ts';
+import { claimError, oldCopyHere, unknownVm } from '../custody/claim-errors.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { ClaimCommand, NodeContext } from '../messages.ts';
+import type { NodeActorOptions } from '../options.ts';
+
+export type ClaimNews =
+  | { readonly type: 'claimInput'; readonly command: ClaimCommand; readonly input: ClaimInput }
+  | { readonly type: 'reviewClaims' };
+
+export interface ClaimParts {
+  readonly options: NodeActorOptions;
+  readonly guests: GuestTable;
+  readonly sessions: SessionTable;
+  readonly links: LinkTable;
+}
+
+interface OpenClaim {
+  readonly core: Claim;
+  /** The link on which the owner was pinged. */
+  pinged: SessionLink | null;
+}
+
+/** An operator waits for the answer. */
+const PROPOSAL_TIMEOUT_MS = 5_000;
+/** Longer than a silent link lasts in any mode. */
+const OWNER_SILENCE_US = 17_000_000;
+const REVIEW_US = 100_000;
+const WAITING_MAX = 256;
+
+export class Claims {
+  readonly #parts: ClaimParts;
+  readonly #open = new Map<ClaimCommand, OpenClaim>();
+
+  constructor(parts: ClaimParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: ClaimCommand | ClaimNews, context: NodeContext): void {
+    const review = { type: 'review', nowUs: context.nowUs() } as const;
+    switch (news.type) {
+      case 'claim':
+        this.#open.set(news, { core: this.#newClaim(news, review.nowUs), pinged: null });
+        return this.#step(news, review, context);
+      case 'claimInput':
+        return this.#step(news.command, news.input, context);
+      case 'reviewClaims':
+        for (const command of [...this.#open.keys()]) this.#step(command, review, context);
+    }
+  }
+
+  #newClaim({ guestName: vm, operator, terms = {} }: ClaimCommand, nowUs: number): Claim {
+    const untilUs = nowUs + (this.#open.size < WAITING_MAX ? OWNER_SILENCE_US : 0);
+    const wishes = { from: terms.from ?? null, discardCopy: terms.discardCopy === true };
+    return new Claim({ vm, operator, untilUs, ...wishes }, this.#knowledgeOf(vm));
+  }
+
+  #knowledgeOf(vm: string): ClaimKnowledge {
+    const { options, guests, sessions } = this.#parts;
+    const { id: self, ownership, view, awaitsLink } = options;
+    return {
+      self,
+      // In a large cluster a host without a link counts as alive until a link to it fails.
+      answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
+      entry: () => ownership.get(vm),
+      guest: () => guests.get(vm),
+      source: () => {
+        const session = sessions.sourceOf(vm);
+        if (session === undefined) return null;
+        return { migrationId: session.migrationId, copy: session.copy?.() ?? null };
+      },
+    };
+  }
+
+  #step(command: ClaimCommand, input: ClaimInput, context: NodeContext): void {
+    const claim = this.#open.get(command);
+    // A ping may be answered after its claim has ended.
+    if (claim === undefined) return;
+    for (const effect of claim.core.step(input)) this.#perform(effect, command, claim, context);
+  }
+
+  #perform(
+    effect: ClaimEffect,
+    command: ClaimCommand,
+    claim: OpenClaim,
+    context: NodeContext,
+  ): void {
+    const { options, sessions, links } = this.#parts;
+    const { guestName: vm, operator } = command;
+    const news = (input: ClaimInput): ClaimNews => ({ type: 'claimInput', command, input });
+    switch (effect.type) {
+      case 'awaitOwner': {
+        context.setTimer('claims', context.nowUs() + REVIEW_US, { type: 'reviewClaims' });
+        const link = links.get(effect.owner);
+        if (link === null || link === claim.pinged) return;
+        claim.pinged = link;
+        const heard = context.listener<null>(() => news({ type: 'ownerHeard' }));
+        const onHeard = (): void => void heard(null);
+        return context.effect(() => link.link.tell({ type: 'probe', onHeard }));
+      }
+      case 'discardCopy':
+        return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
+      case 'tellSource':
+        return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator });
+      case 'propose': {
+        const done = context.completion<OwnershipAnswer>((outcome) =>
+          news({ type: 'answered', outcome }),
+        );
+        const { ownership } = options;
+        return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
+      }
+      case 'finish':
+        this.#open.delete(command);
+        return context.effect(() => command.done(receiptOf(vm, effect.result)));
+    }
+  }
+}
+
+function receiptOf(vm: string, result: ClaimResult): Outcome<ClaimReceipt> {
+  switch (result.type) {
+    case 'claimed':
+      return succeeded({ guest: vm, epoch: result.epoch, resumed: result.resumed });
+    case 'unknownVm':
+      return failed(unknownVm(vm));
+    case 'refused':
+      return failed(claimError(result.refusal, result.entry));
+    case 'oldCopyHere':
+      return failed(oldCopyHere(result.entry));
+    case 'notTaken': {
+      const what = `the cluster's log did not take the claim of "${vm}" (${result.code})`;
+      const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
+      return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
+    }
+    case 'failed':
+      return failed(result.error);
+  }
+}

@@ -1,0 +1,151 @@
+/**
+ * `dwcp vm claim`: an operator's word that the owner of a VM is off. A link outlives a host that lost power by some seconds,
+ * so a claim waits until the owner answers a ping or the link fails.
+ */
+import type { DwcpError, Outcome } from '../../util/errors.ts';
+import {
+  type ClaimFacts,
+  type ClaimRefusal,
+  claimRefusal,
+  type FrozenCopy,
+} from '../ownership/claim.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  OwnershipRefusal,
+  VmOwnership,
+} from '../ownership/types.ts';
+import { Phases, type Transitions } from '../phases.ts';
+
+export interface ClaimRequest {
+  readonly vm: string;
+  readonly operator: string;
+  /** The host that the operator knows to be off; null when the claim names none. */
+  readonly from: string | null;
+  readonly discardCopy: boolean;
+  /** The claim is refused if the owner's link is still up by then. */
+  readonly untilUs: number;
+}
+
+/** What this host knows about the VM at the moment of a step. */
+export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
+  readonly entry: () => VmOwnership | null;
+  /** This host's process of the VM. */
+  readonly guest: () => { readonly migrationId: string | null } | undefined;
+  /** The migration of the VM that has its source here. */
+  readonly source: () => { readonly migrationId: string; readonly copy: FrozenCopy | null } | null;
+}
+
+export type ClaimInput =
+  /** The first input, and the answer to `awaitOwner`. */
+  | { readonly type: 'review'; readonly nowUs: number }
+  /** The owner answered a ping that was sent after the claim arrived. */
+  | { readonly type: 'ownerHeard' }
+  | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
+
+export type ClaimEffect =
+  /** Pings the owner once on each link, and reviews the claim again soon. */
+  | { readonly type: 'awaitOwner'; readonly owner: string }
+  /** Both go to the migration that has its source here. */
+  | { readonly type: 'discardCopy' | 'tellSource' }
+  /** Answered by `answered`. */
+  | { readonly type: 'propose'; readonly command: OwnershipCommand }
+  | { readonly type: 'finish'; readonly result: ClaimResult };
+
+export type ClaimResult =
+  | { readonly type: 'claimed'; readonly epoch: number; readonly resumed: boolean }
+  | { readonly type: 'unknownVm' }
+  | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
+  /** The claim would make a process from an earlier epoch the VM. */
+  | { readonly type: 'oldCopyHere'; readonly entry: VmOwnership }
+  | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
+  | { readonly type: 'failed'; readonly error: DwcpError };
+
+type Phase = 'new' | 'awaitingOwner' | 'proposing' | 'ended';
+
+const TRANSITIONS: Transitions<Phase> = {
+  new: ['awaitingOwner', 'proposing', 'ended'],
+  awaitingOwner: ['awaitingOwner', 'proposing', 'ended'],
+  proposing: ['ended'],
+  ended: [],
+};
+
+export class Claim {
+  readonly #request: ClaimRequest;
+  readonly #known: ClaimKnowledge;
+  readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
+  /** The log's entry when the claim arrived. */
+  readonly #entry: VmOwnership | null;
+  /** The migration from here that gave the VM to its owner, if it still ran when the claim was proposed. */
+  #migrationId: string | null = null;
+
+  constructor(request: ClaimRequest, known: ClaimKnowledge) {
+    this.#request = request;
+    this.#known = known;
+    this.#entry = known.entry();
+  }
+
+  step(input: ClaimInput): readonly ClaimEffect[] {
+    if (input.type === 'answered') return this.#answered(input.outcome);
+    if (!this.#phases.is('new', 'awaitingOwner')) return [];
+    const entry = this.#known.entry();
+    if (entry === null) return this.#finish({ type: 'unknownVm' });
+    // The operator's word is not about an owner that came while the claim waited.
+    if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
+    if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
+    return this.#review(entry, input.nowUs);
+  }
+
+  #review(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
+    const { self, answers } = this.#known;
+    const { from, untilUs } = this.#request;
+    const copy = this.#committedSource(entry)?.copy ?? null;
+    const refusal = claimRefusal({ self, entry, from, answers, copy });
+    if (refusal === null) return this.#propose(entry);
+    if (refusal.type !== 'ownerAnswers' || nowUs >= untilUs) return this.#refuse(refusal, entry);
+    this.#phases.enter('awaitingOwner');
+    return [{ type: 'awaitOwner', owner: entry.owner }];
+  }
+
+  #propose(entry: VmOwnership): readonly ClaimEffect[] {
+    const { self: host, guest } = this.#known;
+    if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
+    this.#phases.enter('proposing');
+    this.#migrationId = this.#committedSource(entry)?.migrationId ?? null;
+    const { vm, operator, discardCopy } = this.#request;
+    const command = { type: 'claim', vm, epoch: entry.epoch, host, operator } as const;
+    const propose = { type: 'propose', command } as const;
+    return discardCopy && this.#migrationId !== null
+      ? [{ type: 'discardCopy' }, propose]
+      : [propose];
+  }
+
+  /** An accepted claim is already applied here, so a frozen local copy may run again. */
+  #answered(outcome: Outcome<OwnershipAnswer>): readonly ClaimEffect[] {
+    if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
+    const answer = outcome.value;
+    if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
+    const source = this.#known.source();
+    // A copy from an earlier migration is destroyed by its session, which hears of the claim from the log.
+    const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
+    const mayRun = source === null || (isOwnCopy && source.copy !== 'outdated');
+    const resumed = this.#known.guest() !== undefined && mayRun;
+    const finish = this.#finish({ type: 'claimed', epoch: answer.vm?.epoch ?? 0, resumed });
+    return isOwnCopy ? [{ type: 'tellSource' }, ...finish] : finish;
+  }
+
+  /** The source of the migration that gave the VM to its owner, if that is this host. */
+  #committedSource({ by }: VmOwnership): ReturnType<ClaimKnowledge['source']> {
+    const source = this.#known.source();
+    return by.type === 'migrated' && by.migrationId === source?.migrationId ? source : null;
+  }
+
+  #refuse(refusal: ClaimRefusal, entry: VmOwnership): readonly ClaimEffect[] {
+    return this.#finish({ type: 'refused', refusal, entry });
+  }
+
+  #finish(result: ClaimResult): readonly ClaimEffect[] {
+    this.#phases.enter('ended');
+    return [{ type: 'finish', result }];
+  }
+}
