@@ -2,10 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';
-import { OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
+import { NodeView } from '../../src/actors/node/view.ts';
+import { MoveHistory } from '../../src/actors/placement/move-history.ts';
+import { type MoveEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
 import { receiptFromWire } from '../../src/agent/admin-wire.ts';
 import { runAndFollow } from '../../src/cli/follow-plan.ts';
-import { PlanRun } from '../../src/protocols/placement/plan-run.ts';
+import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
+import { systemRandom } from '../../src/system/random.ts';
 import { RECEIPT } from '../agent/samples.ts';
 import { cluster, host, planned, vm } from '../protocols/placement/scene.ts';
 
@@ -50,8 +53,20 @@ test('a plan fails when one of its VMs arrived different', async () => {
   const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, { type: 'evacuate', subject: 'a' }), 'ann');
   const [move] = run.step({ type: 'beat', nowUs: 0, cluster: before });
-  const outcome = { ok: true, value: { ...RECEIPT, differentPages: 1 } };
-  const report = new OrderedMoves({} as never).ended({ move, outcome } as never);
+  const source = {
+    ownership: { get: () => null },
+    view: new NodeView(),
+    history: new MoveHistory(),
+  };
+  const moves = new OrderedMoves({ self: 'a', random: systemRandom(), ...source } as never);
+  const ends: ((outcome: unknown) => MoveEnded)[] = [];
+  const context = {
+    completion: (end: (typeof ends)[0]) => ends.push(end),
+    effect: () => {},
+  } as never;
+  moves.step({ type: 'order', move, planner: 'a' } as never, context);
+  const ended = ends[0]?.({ ok: true, value: { ...RECEIPT, differentPages: 1 } });
+  const report = moves.step(ended ?? assert.fail(), context);
   run.step({ type: 'report', vm: 'v1', report });
   assert.equal(run.plan.moves[0]?.state, 'moved');
   await assert.rejects(runAndFollow({ runPlan: async () => run.plan } as never, {}, 'id'), {

@@ -1,12 +1,15 @@
-/**
- * Moves that plans asked of this host, their source. An order may come twice, so a known order is
- * only reported. After a restart the guest and the log tell the outcome of an order.
- */
+/** The shell of `protocols/placement/plans/orders.ts`: it begins, limits and cancels the migrations that plans ask of this host. */
 import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
-import type { MoveReport } from '../../protocols/placement/plan-run.ts';
-import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
+import {
+  type Order,
+  type OrderEffect,
+  type OrderInput,
+  Orders,
+} from '../../protocols/placement/plans/orders.ts';
+import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
+import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { differenceIn } from '../migration/comparison.ts';
 import { newMigrationId } from '../migration/new-id.ts';
@@ -15,15 +18,8 @@ import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../node/view.ts';
 import { lowestLimit } from './link-rates.ts';
 import type { MoveHistory } from './move-history.ts';
-import type { OrderedMove } from './wire.ts';
 
-export interface MoveEnded {
-  readonly type: 'moveEnded';
-  readonly move: OrderedMove;
-  /** The host that runs the plan. */
-  readonly planner: string;
-  readonly outcome: Outcome<MigrationReceipt>;
-}
+export type MoveEnded = Extract<OrderInput, { readonly type: 'ended' }>;
 
 export interface OrderedMovesParts {
   readonly self: string;
@@ -32,118 +28,65 @@ export interface OrderedMovesParts {
   readonly view: NodeView;
   readonly random: Random;
   readonly history: MoveHistory;
-  /** The configured limit of every move, which no order lifts; 0 is unlimited. */
+  /** The configured limit of every migration, which no order lifts; 0 is unlimited. */
   readonly migrationBandwidth: number;
 }
 
-/** Reports that are kept for planners who ask again. */
-const REPORTS_MAX = 4_096;
-
 export class OrderedMoves {
   readonly #parts: OrderedMovesParts;
-  readonly #reports = new Map<string, MoveReport>();
-  /** By VM, the last order that was carried out for a running move. */
-  readonly #orders = new Map<string, OrderedMove>();
+  readonly #orders: Orders;
 
   constructor(parts: OrderedMovesParts) {
+    const { self, ownership, view } = parts;
     this.#parts = parts;
+    this.#orders = new Orders({
+      self,
+      trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
+      entry: (vm) => ownership.get(vm),
+      guest: (vm) => view.guests.get(vm),
+    });
   }
 
-  order<M>(move: OrderedMove, planner: string, context: ActorContext<M | MoveEnded>): MoveReport {
-    const { self, ownership } = this.#parts;
-    // A liar's order would make the owner sign its VM away.
-    if (planner !== self && ownership.group().consensus?.engine === 'pbft') return untrusted(self);
-    const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
-    if (known?.type === 'moving') this.#steer(move, context);
-    else this.#orders.delete(move.vm);
-    if (known !== null) return known;
-    if (move.isWithdrawn) return this.#keep(move, destinationLost(move));
-    const outcome = context.completion<MigrationReceipt>((ended) => {
-      return { type: 'moveEnded', move, planner, outcome: ended };
+  /** Returns the report for the planner. */
+  step<M>(input: OrderInput, context: ActorContext<M | MoveEnded>): MoveReport {
+    const { effects, report } = this.#orders.step(input);
+    for (const effect of effects) this.#perform(effect, input, context);
+    return report;
+  }
+
+  #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MoveEnded>): void {
+    if (effect.type === 'migrate') return this.#migrate(order, context);
+    const { node, history, migrationBandwidth } = this.#parts;
+    const { operator, planId, maxBandwidth } = order.move;
+    const about = { migrationId: effect.migrationId, done: () => {} };
+    switch (effect.type) {
+      case 'attribute':
+        return history.attribute(effect.migrationId, { operator, planId });
+      case 'cancel':
+        return context.effect(() => node.tell({ type: 'cancel', ...about }));
+      case 'limit': {
+        const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
+        context.effect(() => node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...about }));
+      }
+    }
+  }
+
+  #migrate<M>({ move, planner }: Order, context: ActorContext<M | MoveEnded>): void {
+    const done = context.completion<MigrationReceipt>((ended) => {
+      const outcome = ended.ok ? succeeded(faultOf(differenceIn(ended.value))) : ended;
+      return { type: 'ended', move, planner, outcome };
     });
-    const { node, random, history, migrationBandwidth } = this.#parts;
+    const { node, view, random, history, migrationBandwidth } = this.#parts;
     const { vm: guestName, to, maxDowntimeMs, operator, planId } = move;
     const maxBandwidth = lowestLimit(move.maxBandwidth, migrationBandwidth);
     const options = { to, maxBandwidth, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
-    // The flag chose the rates that the move was planned with.
-    this.#parts.view.flags.choose('prediction', ids.migrationId);
-    this.#orders.set(guestName, move);
+    // The flag chose the rates that the migration was planned with.
+    view.flags.choose('prediction', ids.migrationId);
     context.effect(() => {
-      const told = node.tell({ type: 'migrate', guestName, options, done: outcome, ...ids });
-      if (told !== 'accepted') outcome(failed(new DwcpError('ERR_DWCP_LIMIT', 'the node is busy')));
+      const told = node.tell({ type: 'migrate', guestName, options, done, ...ids });
+      if (told !== 'accepted') done(failed(new DwcpError('ERR_DWCP_LIMIT', 'the agent is busy')));
     });
-    return this.#keep(move, { type: 'moving' });
   }
-
-  ended({ move, outcome }: MoveEnded): MoveReport {
-    const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
-    this.#orders.delete(move.vm);
-    if (outcome.ok) return this.#keep(move, arrived(outcome.value));
-    if (wasWithdrawn) return this.#keep(move, destinationLost(move));
-    const { code, message, hint } = outcome.error;
-    if (code === 'ERR_DWCP_LIMIT') {
-      // The host moves as many as it may already.
-      this.#reports.delete(keyOf(move));
-      return { type: 'busy' };
-    }
-    return this.#keep(move, { type: 'failed', problem: { code, message, hint } });
-  }
-
-  /** Only a changed share is set, so that an operator's own `dwcp limit` lasts. */
-  #steer<M>(move: OrderedMove, context: ActorContext<M>): void {
-    const { node, view, history, migrationBandwidth } = this.#parts;
-    const { vm, planId, operator, maxBandwidth, isWithdrawn } = move;
-    const migrationId = view.guests.get(vm)?.migrationId ?? null;
-    const before = this.#orders.get(vm);
-    if (migrationId === null || before?.isWithdrawn === true) return;
-    this.#orders.set(vm, move);
-    // A restarted agent has forgotten who asked.
-    if (before === undefined) history.attribute(migrationId, { operator, planId });
-    const about = { migrationId, done: () => {} };
-    if (isWithdrawn) return context.effect(() => void node.tell({ type: 'cancel', ...about }));
-    if (maxBandwidth === (before?.maxBandwidth ?? 0)) return;
-    const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
-    context.effect(() => void node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...about }));
-  }
-
-  /** Null when the move is to begin now. */
-  #earlier({ vm, to }: OrderedMove): MoveReport | null {
-    const { ownership, view } = this.#parts;
-    const logged = ownership.get(vm);
-    const guest = view.guests.get(vm);
-    if (guest === undefined && logged?.owner === to) return { type: 'moved' };
-    if (guest === undefined || guest.migrationId === null) return null;
-    return { type: logged?.migration?.to === to || logged?.owner === to ? 'moving' : 'busy' };
-  }
-
-  #keep(move: OrderedMove, report: MoveReport): MoveReport {
-    this.#reports.set(keyOf(move), report);
-    for (const [key, { type }] of this.#reports) {
-      if (this.#reports.size <= REPORTS_MAX) break;
-      if (type !== 'moving') this.#reports.delete(key);
-    }
-    return report;
-  }
-}
-
-function arrived(receipt: MigrationReceipt): MoveReport {
-  const problem = faultOf(differenceIn(receipt));
-  return problem === null ? { type: 'moved' } : { type: 'moved', problem };
-}
-
-function untrusted(self: string): MoveReport {
-  const message = `"${self}" takes no orders from other hosts while the group runs pbft`;
-  const hint = `Run the plan through the agent of ${self}.`;
-  return { type: 'failed', problem: { code: 'ERR_DWCP_UNSUPPORTED', message, hint } };
-}
-
-function destinationLost({ to }: OrderedMove): MoveReport {
-  const message = `"${to}" does not answer`;
-  return { type: 'failed', problem: { code: 'ERR_DWCP_PEER_UNREACHABLE', message, hint: null } };
-}
-
-function keyOf({ planId, retries, vm }: OrderedMove): string {
-  return `${planId} ${retries} ${vm}`;
 }

@@ -3,10 +3,10 @@ import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds, QemuOffer, QemuProbe } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
+import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../node/view.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MoveHistory } from './move-history.ts';
-import type { PlanTable } from './plans.ts';
 
 export interface HostCapacity {
   /** Memory that could still be promised to guests. */

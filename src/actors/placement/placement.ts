@@ -8,8 +8,14 @@ import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
-import type { MoveReport } from '../../protocols/placement/plan-run.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
+import type { Attempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
+import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
+import {
+  type PlanOrder,
+  type PlanTable,
+  searchPlan,
+} from '../../protocols/placement/plans/plan-table.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../migration/new-id.ts';
@@ -17,14 +23,7 @@ import type { PeerNews } from '../router.ts';
 import { HostTable } from './hosts.ts';
 import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
-import { type PlanTable, searchPlan } from './plans.ts';
-import {
-  type Attempt,
-  decodePlacement,
-  encodePlacement,
-  type OrderedMove,
-  type PlacementMessage,
-} from './wire.ts';
+import { decodePlacement, encodePlacement, type PlacementMessage } from './wire.ts';
 
 interface Proposing {
   readonly type: 'propose';
@@ -88,11 +87,11 @@ const MAILBOX_LIMIT = 1_024;
 
 export function placementActor(
   options: PlacementOptions,
-): SpawnOptions<PlacementRoom, PlacementNews> {
+): SpawnOptions<PlacementActor, PlacementNews> {
   return {
     name: 'placement',
     mailboxLimit: MAILBOX_LIMIT,
-    initialState: (context) => new PlacementRoom(options, context),
+    initialState: (context) => new PlacementActor(options, context),
     behavior: (state, message, context) => {
       state.receive(message, context);
       return state;
@@ -105,7 +104,7 @@ interface Waiting {
   readonly untilUs: number;
 }
 
-class PlacementRoom {
+class PlacementActor {
   readonly #options: PlacementOptions;
   readonly #hosts: HostTable;
   readonly #moves: OrderedMoves;
@@ -155,8 +154,8 @@ class PlacementRoom {
         const message = decodePlacement(news.envelope.body ?? new Uint8Array());
         return message === null ? undefined : this.#heard(news.peer, message, context);
       }
-      case 'moveEnded':
-        return this.#report(news.planner, news.move, this.#moves.ended(news), context);
+      case 'ended':
+        return this.#stepOrder(news, context);
       case 'propose':
       case 'survey':
       case 'run': {
@@ -207,7 +206,7 @@ class PlacementRoom {
         this.#hosts.heard({ ...message.facts, name: peer }, context.nowUs());
         return this.#answerWaiting(context);
       case 'moveOrder':
-        return this.#report(peer, message, this.#moves.order(message, peer, context), context);
+        return this.#stepOrder({ type: 'order', move: message, planner: peer }, context);
       case 'moveReport':
         return this.#reported(peer, message, message.report, context);
     }
@@ -230,9 +229,7 @@ class PlacementRoom {
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
     if (this.#plans.isRunning && this.#hasReadLog && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
-      for (const { from, move } of this.#plans.beat(context.nowUs(), cluster)) {
-        this.#order(from, move, context);
-      }
+      for (const order of this.#plans.beat(context.nowUs(), cluster)) this.#order(order, context);
       this.#hosts.ask();
     }
     context.effect(() => this.#records.save(this.#plans.list()));
@@ -294,14 +291,16 @@ class PlacementRoom {
     context.effect(() => done(succeeded(plan)));
   }
 
-  #order(from: string, move: OrderedMove, context: Context): void {
+  #order({ from, move }: PlanOrder, context: Context): void {
     const { self } = this.#options;
     if (from !== self)
       return context.effect(() => this.#send(from, { type: 'moveOrder', ...move }));
-    this.#report(self, move, this.#moves.order(move, self, context), context);
+    this.#stepOrder({ type: 'order', move, planner: self }, context);
   }
 
-  #report(planner: string, move: OrderedMove, report: MoveReport, context: Context): void {
+  #stepOrder(input: OrderInput, context: Context): void {
+    const { planner, move } = input;
+    const report = this.#moves.step(input, context);
     if (planner === this.#options.self) return this.#reported(planner, move, report, context);
     context.effect(() => this.#send(planner, { ...move, type: 'moveReport', report }));
   }

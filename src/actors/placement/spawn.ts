@@ -1,6 +1,7 @@
 /** Placement among the other actors of a node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import { NO_LIMITS, type VmRules } from '../../ports/placement.ts';
+import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
@@ -9,7 +10,6 @@ import { LinkRates } from './link-rates.ts';
 import { MoveHistory } from './move-history.ts';
 import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
 import { type PlacementNews, type PlacementOptions, placementActor } from './placement.ts';
-import { PlanTable } from './plans.ts';
 import { RULES } from './rules-json.ts';
 
 export interface PlacementParts

@@ -2,7 +2,8 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type { MoveOrder, MoveReport } from '../../protocols/placement/plan-run.ts';
+import type { Attempt, OrderedMove } from '../../protocols/placement/plans/orders.ts';
+import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
 import { cpuToWire } from './cpu-bits.ts';
 import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
 
@@ -11,16 +12,6 @@ export type PlacementMessage =
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMove)
   | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt);
-
-/** One try of one move of a plan. */
-export type Attempt = Pick<OrderedMove, 'planId' | 'vm' | 'retries'>;
-
-export interface OrderedMove extends Omit<MoveOrder, 'from'> {
-  readonly planId: string;
-  readonly operator: string;
-  /** 0 is the default of the source. */
-  readonly maxDowntimeMs: number;
-}
 
 const attemptSchema = z.object({ planId: name, vm: name, retries: amount });
 const orderSchema = attemptSchema.extend({

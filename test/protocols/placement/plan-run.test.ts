@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PlanRun } from '../../../src/protocols/placement/plan-run.ts';
+import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { cluster, host, move, planned, vm } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { machineNeeds } from '../../../src/actors/placement/own-facts.ts';
-import { PlanTable } from '../../../src/actors/placement/plans.ts';
 import { Judge } from '../../../src/protocols/placement/judge.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';
+import { PlanTable } from '../../../src/protocols/placement/plans/plan-table.ts';
 import { verdicts } from '../../../src/protocols/placement/verdicts.ts';
 import { cluster, host, planned, vm, ways } from './scene.ts';
 

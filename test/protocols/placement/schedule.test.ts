@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { describePlan } from '../../../src/cli/plan-display.ts';
 import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
-import { PlanRun } from '../../../src/protocols/placement/plan-run.ts';
+import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededStream } from '../../../src/util/seeded-stream.ts';
 import { cluster, GIB, host, link, move, planned, vm, ways } from './scene.ts';

@@ -2,10 +2,10 @@
  * The check of a move just before it begins. Moves under way may arrive or fail, so the move must be legal both without them
  * and with them.
  */
-import type { Plan, PlannedMove } from '../../ports/placement.ts';
-import { type Cluster, EMPTY_VM, openMoves, type Way } from './cluster.ts';
-import { Judge } from './judge.ts';
-import { verdicts } from './verdicts.ts';
+import type { Plan, PlannedMove } from '../../../ports/placement.ts';
+import { type Cluster, EMPTY_VM, openMoves, type Way } from '../cluster.ts';
+import { Judge } from '../judge.ts';
+import { verdicts } from '../verdicts.ts';
 
 export class StepCheck {
   readonly #plan: Plan;

@@ -1,12 +1,12 @@
 /** This host's plans. A proposed plan may start for ten minutes; a run asks sources for moves. */
-import type { Plan, PlanGoal } from '../../ports/placement.ts';
-import type { Cluster, MoveFacts, RunningPlan } from '../../protocols/placement/cluster.ts';
-import { type MoveReport, PlanRun } from '../../protocols/placement/plan-run.ts';
-import { type PlannedSteps, plan as planFor } from '../../protocols/placement/planning.ts';
-import { isOpen } from '../../protocols/placement/step-check.ts';
-import { unknownVm } from '../../protocols/vms/errors.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { Attempt, OrderedMove } from './wire.ts';
+import type { Plan, PlanGoal } from '../../../ports/placement.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { unknownVm } from '../../vms/errors.ts';
+import type { Cluster, MoveFacts, RunningPlan } from '../cluster.ts';
+import { type PlannedSteps, plan as planFor } from '../planning.ts';
+import type { Attempt, OrderedMove } from './orders.ts';
+import { type MoveReport, PlanRun } from './plan-run.ts';
+import { isOpen } from './step-check.ts';
 
 const PROPOSAL_LASTS_US = 600_000_000;
 const PLANS_MAX = 64;

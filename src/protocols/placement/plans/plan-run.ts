@@ -2,11 +2,12 @@
  * A plan that runs. Every beat brings the state of the group and is answered with an order for each move that should run.
  * Sources take a repeated order as a question, so nothing that is lost needs to be remembered.
  */
-import type { PlacementProblem, Plan, PlannedMove } from '../../ports/placement.ts';
-import { assert } from '../../util/assert.ts';
-import { type Cluster, hostOf, hostOfVm, openMoves, type Way } from './cluster.ts';
-import { Demands } from './schedule/demands.ts';
-import { Traffic } from './schedule/traffic.ts';
+import type { PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
+import { assert } from '../../../util/assert.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { type Cluster, hostOf, hostOfVm, openMoves, type Way } from '../cluster.ts';
+import { Demands } from '../schedule/demands.ts';
+import { Traffic } from '../schedule/traffic.ts';
 import { isOpen, StepCheck } from './step-check.ts';
 
 export type PlanInput =
@@ -30,6 +31,22 @@ export interface MoveOrder extends Way {
   /** The destination is gone: the source is to cancel the move. */
   readonly isWithdrawn: boolean;
 }
+
+const PLAN_TRANSITIONS: Transitions<Plan['state']> = {
+  proposed: ['running'],
+  running: ['stopping', 'ended'],
+  stopping: ['ended'],
+  ended: [],
+};
+
+/** A migration that waits is `moved` when someone else has taken its VM away. */
+const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
+  waiting: ['moving', 'moved', 'failed', 'stopped'],
+  moving: ['waiting', 'moved', 'failed'],
+  moved: [],
+  failed: [],
+  stopped: [],
+};
 
 /** Only the source can move its VMs, so the source is given time to restart. */
 const SOURCE_PATIENCE_US = 60_000_000;
@@ -62,8 +79,7 @@ export class PlanRun {
   }
 
   static begin(plan: Plan, operator: string): PlanRun {
-    assert(plan.state === 'proposed', 'a plan runs once');
-    return new PlanRun({ ...plan, operator, state: 'running' });
+    return new PlanRun(entering({ ...plan, operator }, 'running'));
   }
 
   get plan(): Plan {
@@ -74,7 +90,7 @@ export class PlanRun {
     const orders = input.type === 'beat' ? this.#beat(input.nowUs, input.cluster) : [];
     if (input.type === 'report') this.#reported(input.vm, input.report);
     if (input.type === 'stop' && this.#plan.state === 'running') {
-      this.#plan = { ...this.#plan, state: 'stopping' };
+      this.#plan = entering(this.#plan, 'stopping');
     }
     this.#settle();
     return orders;
@@ -184,7 +200,7 @@ export class PlanRun {
   }
 
   #change(vm: string, change: Partial<PlannedMove>): void {
-    const moves = this.#plan.moves.map((move) => (move.vm === vm ? { ...move, ...change } : move));
+    const moves = this.#plan.moves.map((move) => (move.vm === vm ? changed(move, change) : move));
     this.#plan = { ...this.#plan, moves };
   }
 
@@ -193,8 +209,21 @@ export class PlanRun {
       for (const { vm } of this.#inState('waiting')) this.#change(vm, { state: 'stopped' });
     }
     const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isOpen);
-    if (isOver) this.#plan = { ...this.#plan, state: 'ended' };
+    if (isOver) this.#plan = entering(this.#plan, 'ended');
   }
+}
+
+/** The phase is part of the plan, because the plan is what is stored. */
+function entering(plan: Plan, state: Plan['state']): Plan {
+  new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
+  return { ...plan, state };
+}
+
+function changed(move: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
+  const { state } = change;
+  if (state !== undefined)
+    new Phases('a planned migration', MOVE_TRANSITIONS, move.state).enter(state);
+  return { ...move, ...change };
 }
 
 function keyOf({ vm, from }: Way): string {

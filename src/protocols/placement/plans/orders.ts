@@ -1,0 +1,147 @@
+/**
+ * The migrations that plans ask of this host, their source. An order may come twice, so a known order is only reported.
+ * After a restart the VM and the log tell the outcome of an order.
+ */
+import type { PlacementProblem } from '../../../ports/placement.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Outcome } from '../../../util/errors.ts';
+import type { VmOwnership } from '../../ownership/types.ts';
+import type { MoveOrder, MoveReport } from './plan-run.ts';
+
+export interface OrderedMove extends Omit<MoveOrder, 'from'> {
+  readonly planId: string;
+  readonly operator: string;
+  /** 0 is the default of the source. */
+  readonly maxDowntimeMs: number;
+}
+
+/** One try of one migration of a plan. */
+export type Attempt = Pick<OrderedMove, 'planId' | 'vm' | 'retries'>;
+
+export interface Order {
+  readonly move: OrderedMove;
+  /** The host that runs the plan. */
+  readonly planner: string;
+}
+
+export interface SourceKnowledge {
+  readonly self: string;
+  readonly trustsPeers: () => boolean;
+  readonly entry: (vm: string) => VmOwnership | null;
+  /** Undefined when this host has no process of the VM. */
+  readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
+}
+
+export type OrderInput =
+  | ({ readonly type: 'order' } & Order)
+  /** A migration that succeeded has a problem if the VM arrived different. */
+  | ({ readonly type: 'ended'; readonly outcome: Outcome<PlacementProblem | null> } & Order);
+
+export type OrderEffect =
+  /** Answered by `ended`. */
+  | { readonly type: 'migrate' }
+  /** `attribute` notes which plan and operator asked for the migration. */
+  | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string };
+
+/** Both are about the order of the input. */
+export interface OrderStep {
+  readonly effects: readonly OrderEffect[];
+  readonly report: MoveReport;
+}
+
+/** Reports that are kept for planners who ask again. */
+const REPORTS_MAX = 4_096;
+
+export class Orders {
+  readonly #known: SourceKnowledge;
+  /** The phase of each attempt: absent, then `moving`, then its end. */
+  readonly #reports = new Map<string, MoveReport>();
+  /** By VM, the last order that was carried out for a running migration. */
+  readonly #orders = new Map<string, OrderedMove>();
+
+  constructor(known: SourceKnowledge) {
+    this.#known = known;
+  }
+
+  step(input: OrderInput): OrderStep {
+    if (input.type === 'order') return this.#order(input);
+    return { effects: [], report: this.#ended(input.move, input.outcome) };
+  }
+
+  #order({ move, planner }: Order): OrderStep {
+    const { self, trustsPeers } = this.#known;
+    // A liar's order would make the owner sign its VM away.
+    if (planner !== self && !trustsPeers()) return { effects: [], report: untrusted(self) };
+    const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
+    if (known?.type === 'moving') return { effects: this.#steer(move), report: known };
+    this.#orders.delete(move.vm);
+    if (known !== null) return { effects: [], report: known };
+    if (move.isWithdrawn) return { effects: [], report: this.#keep(move, destinationLost(move)) };
+    this.#orders.set(move.vm, move);
+    return { effects: [{ type: 'migrate' }], report: this.#keep(move, { type: 'moving' }) };
+  }
+
+  #ended(move: OrderedMove, outcome: Outcome<PlacementProblem | null>): MoveReport {
+    assert(this.#reports.get(keyOf(move))?.type === 'moving', 'only a running migration ends');
+    const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
+    this.#orders.delete(move.vm);
+    if (outcome.ok) {
+      const problem = outcome.value;
+      return this.#keep(move, problem === null ? { type: 'moved' } : { type: 'moved', problem });
+    }
+    if (wasWithdrawn) return this.#keep(move, destinationLost(move));
+    const { code, message, hint } = outcome.error;
+    if (code === 'ERR_DWCP_LIMIT') {
+      // The host is in as many migrations as it may be.
+      this.#reports.delete(keyOf(move));
+      return { type: 'busy' };
+    }
+    return this.#keep(move, { type: 'failed', problem: { code, message, hint } });
+  }
+
+  /** Only a changed share is set, so that an operator's own `dwcp limit` lasts. */
+  #steer(move: OrderedMove): readonly OrderEffect[] {
+    const migrationId = this.#known.guest(move.vm)?.migrationId ?? null;
+    const before = this.#orders.get(move.vm);
+    if (migrationId === null || before?.isWithdrawn === true) return [];
+    this.#orders.set(move.vm, move);
+    // A restarted agent has forgotten who asked.
+    const effects: OrderEffect[] = before === undefined ? [{ type: 'attribute', migrationId }] : [];
+    if (move.isWithdrawn) return [...effects, { type: 'cancel', migrationId }];
+    if (move.maxBandwidth === (before?.maxBandwidth ?? 0)) return effects;
+    return [...effects, { type: 'limit', migrationId }];
+  }
+
+  /** Null when the migration is to begin now. */
+  #earlier({ vm, to }: OrderedMove): MoveReport | null {
+    const entry = this.#known.entry(vm);
+    const guest = this.#known.guest(vm);
+    if (guest === undefined && entry?.owner === to) return { type: 'moved' };
+    if (guest === undefined || guest.migrationId === null) return null;
+    return { type: entry?.migration?.to === to || entry?.owner === to ? 'moving' : 'busy' };
+  }
+
+  #keep(move: OrderedMove, report: MoveReport): MoveReport {
+    this.#reports.set(keyOf(move), report);
+    for (const [key, { type }] of this.#reports) {
+      if (this.#reports.size <= REPORTS_MAX) break;
+      if (type !== 'moving') this.#reports.delete(key);
+    }
+    return report;
+  }
+}
+
+function untrusted(self: string): MoveReport {
+  const message = `"${self}" takes no orders from other hosts while the cluster runs pbft`;
+  const hint = `Run the plan through the agent of ${self}.`;
+  return { type: 'failed', problem: { code: 'ERR_DWCP_UNSUPPORTED', message, hint } };
+}
+
+function destinationLost({ to }: OrderedMove): MoveReport {
+  const message = `"${to}" does not answer`;
+  return { type: 'failed', problem: { code: 'ERR_DWCP_PEER_UNREACHABLE', message, hint: null } };
+}
+
+function keyOf({ planId, retries, vm }: Attempt): string {
+  return `${planId} ${retries} ${vm}`;
+}

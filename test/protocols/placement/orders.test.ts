@@ -1,0 +1,84 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type OrderedMove, Orders } from '../../../src/protocols/placement/plans/orders.ts';
+import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
+
+const MOVE: OrderedMove = {
+  planId: 'p',
+  operator: 'ann',
+  vm: 'v',
+  to: 'b',
+  retries: 0,
+  maxBandwidth: 0,
+  maxDowntimeMs: 0,
+  isWithdrawn: false,
+};
+
+/** Host a, which runs v. */
+class Source {
+  trustsPeers = true;
+  owner = 'a';
+  guest: { migrationId: string | null } | undefined = { migrationId: null };
+  readonly #orders = new Orders({
+    self: 'a',
+    trustsPeers: () => this.trustsPeers,
+    entry: (vm) => ({
+      vm,
+      owner: this.owner,
+      epoch: 1,
+      by: { type: 'registered' },
+      migration: null,
+    }),
+    guest: () => this.guest,
+  });
+
+  order(change: Partial<OrderedMove> = {}, planner = 'c'): string {
+    const move = { ...MOVE, ...change };
+    const { effects, report } = this.#orders.step({ type: 'order', move, planner });
+    return [...effects, report].map(({ type }) => type).join(' ');
+  }
+
+  end(code?: ErrorCode): string {
+    const outcome = code ? failed(new DwcpError(code, '')) : succeeded(null);
+    return this.#orders.step({ type: 'ended', move: MOVE, planner: 'c', outcome }).report.type;
+  }
+}
+
+test("where hosts do not trust each other, only a host's own plan moves its VMs", () => {
+  const source = new Source();
+  source.trustsPeers = false;
+  assert.deepEqual([source.order(), source.order({}, 'a')], ['failed', 'migrate moving']);
+});
+
+test('a repeated order begins nothing, also after the VM has come back', () => {
+  const source = new Source();
+  assert.deepEqual([source.order(), source.order()], ['migrate moving', 'moving']);
+  assert.deepEqual([source.end(), source.order()], ['moved', 'moved']);
+});
+
+test('an order is tried again only if the source was busy, or under a new number', () => {
+  const source = new Source();
+  source.order();
+  assert.deepEqual([source.end('ERR_DWCP_LIMIT'), source.order()], ['busy', 'migrate moving']);
+  assert.deepEqual([source.end('ERR_DWCP_TIMEOUT'), source.order()], ['failed', 'failed']);
+  assert.equal(source.order({ retries: 1 }), 'migrate moving');
+});
+
+test('a changed share is set once, and a withdrawn order cancels once', () => {
+  const source = new Source();
+  source.order();
+  source.guest = { migrationId: 'm' };
+  const twice = (change: Partial<OrderedMove>) => [source.order(change), source.order(change)];
+  assert.deepEqual(twice({ maxBandwidth: 5 }), ['limit moving', 'moving']);
+  assert.deepEqual(twice({ isWithdrawn: true }), ['cancel moving', 'moving']);
+});
+
+test('a restarted source reads the outcome from its VM and the log', () => {
+  const source = new Source();
+  source.guest = { migrationId: 'of an operator' };
+  assert.equal(source.order({ isWithdrawn: true }), 'busy');
+  source.owner = 'b';
+  assert.equal(source.order(), 'attribute moving');
+  source.guest = undefined;
+  assert.equal(source.order(), 'moved');
+});
