@@ -13,9 +13,9 @@ import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
+import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
 import { QemuGuestModel } from '../hypervisor/qemu-guest.ts';
-import { QemuHypervisorModel } from '../hypervisor/qemu-hypervisor.ts';
 import { QemuProcess } from '../hypervisor/qemu-process.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
@@ -185,7 +185,7 @@ export class SimAgents {
       .map(({ name }) => ({ id: name, host: name, port: CONTROL_PORT }));
     const hypervisors = new Map<GuestKind, Hypervisor>([
       ['memory', new MemoryHypervisorModel(guests)],
-      ['qemu', new QemuHypervisorModel(guests)],
+      ['qemu', simQemuHypervisor(guests)],
     ]);
     for (const name of Object.keys(host.disk.durableState())) {
       world.sometimes('an agent restarted with a fence', name.startsWith('fence/'));

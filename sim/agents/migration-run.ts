@@ -270,6 +270,11 @@ export class MigrationRun {
     this.#world.sometimes('a move went on after an agent died', regained);
     const isAnew = regained && outcome.value.guest.startsWith('vm-q');
     this.#world.sometimes('a QEMU was sent anew after an agent died', isAnew);
+    const isQemu = outcome.ok && outcome.value.guest.startsWith('vm-q');
+    this.#world.sometimes(
+      'a QEMU arrived by the direct path',
+      isQemu && outcome.ok && outcome.value.memory === 'direct',
+    );
     this.#world.sometimes('memory was compared', outcome.ok && outcome.value.verified === true);
     this.#world.sometimes('a disk was compared', outcome.ok && !!outcome.value.disks[0]?.verified);
     if (outcome.ok && outcome.value.differentPages > 0) {

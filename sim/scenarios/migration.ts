@@ -32,6 +32,11 @@ const MODELS: readonly (readonly FaultKind[])[] = [
   ['guest-kill'],
   ['power-loss'],
 ];
+const SHARED_RAM_PROBES = [
+  'a QEMU arrived by the direct path',
+  'a destination QEMU was started again on its RAM',
+  'a destination QEMU took over former RAM',
+];
 
 export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
   const runs = new WeakMap<World, MigrationRun>();
@@ -97,9 +102,9 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['the cache had lost a content', 'the cache found a content rotten'],
       ...['a refused page was sent whole', 'a link got the keys of a later session'],
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
-      'a replayed frame ended its stream',
+      ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
       ...(change.hasDisk ? ['a disk was compared'] : []),
-      ...(change.hasSharedRam ? ['a QEMU arrived by the direct road'] : []),
+      ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

@@ -3,13 +3,7 @@
  * that an earlier agent left, and reaches the memory that a migration fills.
  */
 import type { Completion } from '../../util/errors.ts';
-import type {
-  Guest,
-  GuestDescription,
-  GuestReference,
-  IncomingGuest,
-  IncomingOptions,
-} from '../hypervisor.ts';
+import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 import type { ByteReceiveEvent } from '../transport.ts';
@@ -22,7 +16,7 @@ export interface QemuLauncher {
    * Checks the launch terms, and sets RAM and a run directory aside. The RAM is taken over from `former` if that QEMU
    * still lives. Throws a preflight error when the host cannot take the VM.
    */
-  reserve(description: GuestDescription, former: GuestReference | null): DestinationSlot;
+  reserve(options: IncomingOptions): DestinationSlot;
   /** One entry for each QEMU that an agent of this data directory has started or adopted. */
   runDirectories(): readonly RunDirectory[];
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */

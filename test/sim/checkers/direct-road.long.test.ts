@@ -14,11 +14,11 @@ const run = (seed: number) =>
 const finds = (checker: string, words: RegExp) => () =>
   assertFound({ checker, words, seeds: 20, run });
 
-test('shared RAM moves under faults, and outlives twins and agents', () => {
+test('shared RAM moves under faults, and outlives destination QEMUs and agents', () => {
   const unseen = new Set([
-    'a QEMU arrived by the direct road',
-    'a twin took over the RAM of a former twin',
-    'a twin was started again on its RAM',
+    'a QEMU arrived by the direct path',
+    'a destination QEMU took over former RAM',
+    'a destination QEMU was started again on its RAM',
   ]);
   for (let seed = 1; seed <= 60 && unseen.size > 0; seed += 1) {
     const { violation, sometimes } = run(seed);
@@ -38,7 +38,7 @@ test("a disk's read that lands after the scan is caught", () => {
   );
 });
 
-test('a twin that starts on the file of an earlier visit is caught', () => {
+test('a destination QEMU that starts on the file of an earlier visit is caught', () => {
   const onOldFile = (start: HostGuests['start']): HostGuests['start'] =>
     function (this: HostGuests, spec) {
       const earlier = [...this.processes.values()].find(({ vm }) => vm === spec.vm);

@@ -49,9 +49,9 @@ export class QemuHypervisor implements Hypervisor {
 
   #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {
     const { launcher, clock } = this.#parts;
-    const { description, former, mayPostcopy = false, digestKey } = options;
+    const { former, mayPostcopy = false, digestKey } = options;
     // The RAM is taken over before the former QEMU is killed, because the RAM would end with that process.
-    const reserved = attempt(() => launcher.reserve(description, former?.reference ?? null));
+    const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
     const { isDirectOffered } = slot;

@@ -1,6 +1,6 @@
 /** The `QemuLauncher` port on a real host. */
 import { join } from 'node:path';
-import type { Guest, GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
+import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
@@ -50,7 +50,9 @@ export class RealLauncher implements QemuLauncher {
     }, done);
   }
 
-  reserve(description: GuestDescription, former: GuestReference | null): DestinationSlot {
+  reserve(options: IncomingOptions): DestinationSlot {
+    const { description } = options;
+    const former = options.former?.reference ?? null;
     const host = this.#host;
     const terms = readDestinationTerms(description.launch);
     // The former QEMU had the memory, and leaves it to this one.

@@ -1,0 +1,127 @@
+/**
+ * The `Feeder` port over the model's stream; see `native/qemu/target.h`. Where staging was offered it keeps the RAM
+ * records, so that a replacement can be fed again.
+ */
+import type { Feeder, FeederOptions } from '../../../src/ports/qemu/launch.ts';
+import type { ByteReceiver } from '../../../src/ports/transport.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { PAGE_BYTES, SimMemory } from '../memory.ts';
+import { Channel, type Frame, RECORD, record } from '../qemu/stream.ts';
+
+const WINDOW_BYTES = 8 * 2 ** 20;
+
+interface Socket {
+  readonly end: LocalEnd;
+  readonly channel: Channel;
+}
+
+export class SimFeeder implements Feeder {
+  readonly #guests: HostGuests;
+  readonly #options: FeederOptions;
+  readonly #receiver: ByteReceiver;
+  readonly #records: Frame[] = [];
+  /** How many of the records the current QEMU has been given. */
+  #fedCount = 0;
+  #source: Socket | null = null;
+  /** Null while a replacement is awaited. */
+  #qemu: Socket | null;
+  #hasRamEnded = false;
+  #isClosed = false;
+
+  constructor(guests: HostGuests, options: FeederOptions) {
+    const { link, transferId, epoch } = options.incoming;
+    const connectPath = `${options.qemuPath}.c`;
+    this.#guests = guests;
+    this.#options = options;
+    const qemu = this.#connect(options.qemuPath);
+    this.#qemu = qemu;
+    guests.sockets.listen(connectPath, 'agent', (end) => {
+      this.#source = this.#watch(end);
+    });
+    try {
+      const transfer = { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES };
+      this.#receiver = link.receiveBytes(transfer, options.onEvent);
+    } catch (error) {
+      qemu.end.close();
+      throw error;
+    } finally {
+      guests.sockets.unlisten(connectPath);
+    }
+  }
+
+  get isRepeatable(): boolean {
+    const isKept = this.#options.mayStage || this.#records.length === 0;
+    return !this.#isClosed && isKept && !this.#hasRamEnded;
+  }
+
+  say(bytes: Uint8Array): void {
+    this.#options.incoming.onReturn(bytes);
+  }
+
+  replace(qemuPath: string): void {
+    this.#qemu?.end.close();
+    this.#qemu = null;
+    this.#qemu = this.#connect(qemuPath);
+    this.#guests.host.world.sometimes('a destination QEMU was fed again', this.#fedCount > 1);
+    this.#fedCount = 0;
+    this.#pump();
+  }
+
+  fedDigests(): ReturnType<Feeder['fedDigests']> {
+    if (!this.#records.some(({ type }) => type === RECORD.devices)) return null;
+    const { description, digestKey } = this.#options.incoming;
+    const memory = new SimMemory(description.memoryBytes / PAGE_BYTES);
+    for (const { type, value, body } of this.#records) {
+      if (type === RECORD.page) memory.land(value, body);
+      if (type === RECORD.zeroPage) memory.land(value, null);
+    }
+    return (firstPage, pageCount) => memory.digests(firstPage, pageCount, digestKey);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#receiver.close();
+    this.#source?.end.close();
+    this.#qemu?.end.close();
+  }
+
+  #connect(path: string): Socket {
+    const end = this.#guests.sockets.connect(path, 'agent');
+    if (end === null) throw new DwcpError('ERR_DWCP_NATIVE', `no QEMU listens at ${path}`);
+    return this.#watch(end);
+  }
+
+  #watch(end: LocalEnd): Socket {
+    end.subscribe(() => this.#pump());
+    return { end, channel: new Channel(end) };
+  }
+
+  #pump(): void {
+    const [source, qemu] = [this.#source, this.#qemu];
+    if (source === null || qemu === null || this.#isClosed) return;
+    if (qemu.end.unreadBytes > 0) source.channel.write(qemu.end.read(qemu.end.unreadBytes));
+    if (qemu.end.isAtEnd) return this.#lose(qemu, source);
+    for (qemu.channel.flush(); !qemu.channel.isBlocked; this.#fedCount += 1) {
+      const next = this.#records[this.#fedCount] ?? this.#read(source);
+      if (next === null) return source.end.isAtEnd ? qemu.end.end() : undefined;
+      qemu.channel.write(record(next.type, next.value, next.body));
+    }
+  }
+
+  #read(source: Socket): Frame | null {
+    const next = source.channel.readRecord();
+    if (next === null) return null;
+    this.#records.push(next);
+    this.#hasRamEnded ||= next.type === RECORD.devices || next.type === RECORD.postcopyRun;
+    return next;
+  }
+
+  #lose(qemu: Socket, source: Socket): void {
+    qemu.end.close();
+    this.#qemu = null;
+    if (this.isRepeatable) this.#options.onLost();
+    else source.end.close();
+  }
+}

@@ -1,0 +1,63 @@
+/** The shipped QEMU hypervisor on a simulated host, and the `QemuLauncher` port beneath it. */
+import { QemuHypervisor } from '../../../src/hypervisors/qemu/incoming/hypervisor.ts';
+import type {
+  Guest,
+  GuestReference,
+  Hypervisor,
+  IncomingOptions,
+} from '../../../src/ports/hypervisor.ts';
+import type {
+  DestinationSlot,
+  QemuLauncher,
+  RunDirectory,
+} from '../../../src/ports/qemu/launch.ts';
+import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
+import { addSimDisks } from '../disk/incoming.ts';
+import { gone, type HostGuests } from '../host-guests.ts';
+import { SimQemu } from '../qemu/qemu.ts';
+import { openSimGuest } from './guest.ts';
+import { SimSlot } from './slot.ts';
+
+const TURN_US = [1, 50] as const;
+
+export function simQemuHypervisor(guests: HostGuests): Hypervisor {
+  return new QemuHypervisor({
+    launcher: new SimLauncher(guests),
+    clock: guests.host.clock,
+    addDisks: (options, prepareMemory, done) => addSimDisks(guests, options, prepareMemory, done),
+  });
+}
+
+class SimLauncher implements QemuLauncher {
+  readonly #guests: HostGuests;
+
+  constructor(guests: HostGuests) {
+    this.#guests = guests;
+  }
+
+  attach(reference: GuestReference, done: Completion<Guest>): void {
+    this.#guests.adopt(reference, done, (qemu) =>
+      qemu instanceof SimQemu
+        ? succeeded(openSimGuest(this.#guests, qemu))
+        : failed(gone(reference.name)),
+    );
+  }
+
+  reserve(options: IncomingOptions): DestinationSlot {
+    return new SimSlot(this.#guests, options);
+  }
+
+  runDirectories(): readonly RunDirectory[] {
+    const qemus = this.#guests.living.filter((process) => process instanceof SimQemu);
+    return qemus.map((qemu) => {
+      const { socketPath } = qemu.reference;
+      const destroy: RunDirectory['destroy'] = (done) =>
+        this.#guests.kill(qemu, () => done(succeeded(socketPath)));
+      return { socketPath, isReleasedAndAlive: false, destroy };
+    });
+  }
+
+  defer(work: () => void): void {
+    this.#guests.later(TURN_US, work);
+  }
+}

@@ -1,0 +1,137 @@
+/** The `DestinationSlot` port on a simulated host. */
+
+import { attempt } from '../../../src/hypervisors/page-rounds.ts';
+import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
+import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
+import type { DigestKey } from '../../../src/ports/memory.ts';
+import type {
+  DestinationRam,
+  DestinationSlot,
+  Feeder,
+  FeederOptions,
+  KeptDisksOffer,
+  LaunchedQemu,
+} from '../../../src/ports/qemu/launch.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { SimRamFile } from '../direct/ram-file.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { PAGE_BYTES, SimRegion } from '../memory.ts';
+import { simPageHost } from '../page-host.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import { SimFeeder } from './feeder.ts';
+import { openSimGuest } from './guest.ts';
+
+const EARLY_DEATH_US = [100, 100_000] as const;
+
+export class SimSlot implements DestinationSlot {
+  readonly isDirectOffered: boolean;
+  readonly keepsRam: boolean;
+  readonly hasFormerRam: boolean;
+  readonly #guests: HostGuests;
+  readonly #options: IncomingOptions;
+  readonly #diskFiles: readonly string[];
+  readonly #ram: SimRamFile | null;
+  /** Every QEMU that was started here. The last one is current. */
+  readonly #started: SimQemu[] = [];
+  #isClosed = false;
+
+  constructor(guests: HostGuests, options: IncomingOptions) {
+    const { description, former } = options;
+    const terms = readDestinationTerms(description.launch);
+    const formerRam = former === undefined ? null : (guests.find(former.reference)?.ram ?? null);
+    this.#guests = guests;
+    this.#options = options;
+    this.#diskFiles = (description.launch['diskFiles'] ?? []) as string[];
+    this.isDirectOffered = terms.isDirectOffered;
+    this.keepsRam = terms.isDirectOffered;
+    this.hasFormerRam = formerRam !== null;
+    this.#ram = formerRam ?? (this.keepsRam ? new SimRamFile(this.#pageCount) : null);
+  }
+
+  launch(done: Completion<LaunchedQemu>): void {
+    this.#guests.afterStart(() => done(attempt(() => this.#start())));
+  }
+
+  #start(): LaunchedQemu {
+    const guests = this.#guests;
+    const { world } = guests.host;
+    const { description, epoch } = this.#options;
+    assert(!this.#isClosed, 'a QEMU inherits RAM that is still open');
+    if (world.buggify('a destination QEMU does not start') && this.#started.length > 0) {
+      throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU did not start');
+    }
+    const qemu = guests.startQemu({
+      vm: description.name,
+      pageCount: this.#pageCount,
+      diskFiles: this.#diskFiles,
+      ram: this.#ram,
+      epoch,
+      isIncoming: true,
+    });
+    const isAgain = this.#started.length > 0;
+    world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
+    this.#started.push(qemu);
+    if (world.buggify('a waiting destination QEMU dies')) this.#dieEarly(qemu);
+    return {
+      guest: openSimGuest(guests, qemu),
+      streamPath: `${qemu.reference.socketPath}-incoming`,
+      hasSharedRam: this.#ram !== null,
+      hasRoomToStage: !world.buggify('a destination has no room to stage'),
+      connectNetworks: (connected) => guests.answer(connected, () => succeeded(undefined)),
+    };
+  }
+
+  /** Only before the commit, so that the VM is never lost. In post-copy the commit does not wait for QEMU. */
+  #dieEarly(qemu: SimQemu): void {
+    if (this.#options.mayPostcopy === true) return;
+    this.#guests.later(EARLY_DEATH_US, () => {
+      if (qemu.runState === 'inmigrate') qemu.kill();
+    });
+  }
+
+  killAll(done: Completion<void>): void {
+    for (const qemu of this.#started) qemu.kill();
+    this.#guests.answer(done, () => succeeded(undefined));
+  }
+
+  mapRam(): DestinationRam {
+    const ram = this.#ram;
+    assert(ram !== null, 'the RAM is shared');
+    const hasPages = ram.holes().size() < ram.pageCount;
+    this.#guests.host.world.sometimes('a destination QEMU took over former RAM', hasPages);
+    const host = simPageHost(this.#guests, this.#qemu());
+    return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
+  }
+
+  openFeeder(options: FeederOptions): Feeder {
+    return new SimFeeder(this.#guests, options);
+  }
+
+  offerKeptDisks(): KeptDisksOffer {
+    return { secrets: {}, close: () => {} };
+  }
+
+  readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
+    return this.#qemu().memory.digests(firstPage, pageCount, key);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  destroy(done: Completion<void>): void {
+    this.close();
+    this.killAll(done);
+  }
+
+  get #pageCount(): number {
+    return this.#options.description.memoryBytes / PAGE_BYTES;
+  }
+
+  #qemu(): SimQemu {
+    const qemu = this.#started.at(-1);
+    assert(qemu !== undefined, 'the destination QEMU was launched');
+    return qemu;
+  }
+}
