@@ -132,7 +132,7 @@ export class QemuOutgoing implements OutgoingMigration {
     this.#guest.giveBack(this.#wasRunning, done);
   }
 
-  release(done: Completion<void>): void {
+  destroySource(done: Completion<void>): void {
     this.#close();
     this.#guest.kill(done);
   }

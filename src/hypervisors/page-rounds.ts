@@ -15,7 +15,7 @@ import type { PageHost } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
-import { guestError } from '../util/promised.ts';
+import { attempt } from './steps.ts';
 
 const PAGE_BYTES = 4096;
 
@@ -216,11 +216,4 @@ export class PageRounds {
   }
 }
 
-/** The outcome of a call into a guest's memory, which throws when the guest is gone. */
-export function attempt<T>(run: () => T): Outcome<T> {
-  try {
-    return succeeded(run());
-  } catch (error) {
-    return failed(guestError(error));
-  }
-}
+export { attempt };

@@ -3,7 +3,7 @@
  * machine drives every kind of guest through these same steps; how a kind finds its dirty pages or
  * carries its stream is its own affair.
  *
- *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> release
+ *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> destroySource
  *                                                                     \-> abort, before `fenced` was sent
  *   target  prepareIncoming -> loaded -> (the commit is applied) -> resume
  *                                    \-> discard
@@ -251,8 +251,6 @@ export interface OutgoingOptions extends TransferName {
    */
   readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
-  /** Called before the guest stops, and when the migration is closed. QEMU only. */
-  readonly onRoundsOver?: () => void;
 }
 
 /**
@@ -311,7 +309,7 @@ export interface OutgoingMigration {
    */
   abort(done: Completion<void>): void;
   /** After the commit: the source guest is killed for good. Idempotent. */
-  release(done: Completion<void>): void;
+  destroySource(done: Completion<void>): void;
   /** The node stops: closes what this process holds, and leaves the guest as a dead agent would. Absent in models. */
   detach?(): void;
   /** Bytes of the destination's `onReturn`, in order. Ignored by guests that have no such stream. */

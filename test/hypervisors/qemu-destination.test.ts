@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { kill } from '../../src/hypervisors/process-fence.ts';
+import { converse } from '../../src/hypervisors/qemu/converse.ts';
 import {
   asGuestCpu,
   type GuestCpu,
@@ -19,7 +20,8 @@ import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destinat
 import { checkTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { applySettings, readSettings } from '../../src/hypervisors/qemu/restore/settings.ts';
+import type { Dialogue } from '../../src/protocols/qemu/dialogue.ts';
+import { applySettings, readSettings } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
 
@@ -107,13 +109,14 @@ test('a QEMU that does not run leaves the features unknown', async () => {
 
 test('a setting that this QEMU refuses does not keep the others from being restored', () =>
   withQemu([], async (qmp) => {
-    const found = await readSettings(qmp);
-    await applySettings(qmp, { capabilities: { 'x-ignore-shared': true }, parameters: {} });
+    const run = <T>(dialogue: Dialogue<T>) => promised<T>((done) => converse(qmp, dialogue, done));
+    const found = await run(readSettings());
+    await run(applySettings({ capabilities: { 'x-ignore-shared': true }, parameters: {} }));
     // Preemption needs post-copy, which is off.
     const capabilities = { ...found.capabilities, xbzrle: true, 'postcopy-preempt': true };
     const parameters = { 'multifd-compression': 'no-such', 'downtime-limit': 77 };
-    await applySettings(qmp, { capabilities, parameters });
-    assert.deepEqual(await readSettings(qmp), {
+    await run(applySettings({ capabilities, parameters }));
+    assert.deepEqual(await run(readSettings()), {
       capabilities: { ...found.capabilities, xbzrle: true },
       parameters: { ...found.parameters, 'downtime-limit': 77 },
     });

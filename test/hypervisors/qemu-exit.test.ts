@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
-import { QemuGuest } from '../../src/hypervisors/qemu/guest.ts';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
 import { promised } from '../../src/util/promised.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
@@ -32,7 +32,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
   const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
   const exits: (string | undefined)[] = [];
-  const guest = new QemuGuest({
+  const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
     runDirectory: folder,
@@ -59,7 +59,7 @@ test('a QEMU that dies while nobody is connected is noticed by who looks', async
   const pid = child.pid ?? assert.fail('no process');
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
   const qmpPath = join(folder, 'nobody');
-  const guest = new QemuGuest({
+  const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
     runDirectory: folder,
@@ -101,12 +101,12 @@ test('a guest runs again however long its QEMU answers nobody, and one that was 
     runDirectory: mkdtempSync(join(folder, 'run-')),
     qmp: null,
   };
-  const guest = new QemuGuest(parts);
+  const guest = new RealQemuGuest(parts);
   await promised<void>((done) => guest.unfence(done));
   assert.equal(said.at(-1), 'cont');
   guest.detach();
   refused = 0;
-  const released = new QemuGuest(parts);
+  const released = new RealQemuGuest(parts);
   const unfenced = promised<void>((done) => released.unfence(done));
   released.detach();
   await assert.rejects(unfenced);

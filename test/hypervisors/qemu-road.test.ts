@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { freeze } from '../../src/hypervisors/process-fence.ts';
 import { findRam } from '../../src/hypervisors/qemu/direct/ram-files.ts';
-import { memoryRoad } from '../../src/hypervisors/qemu/direct/road.ts';
+import { directObstacle } from '../../src/hypervisors/qemu/direct/road.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
@@ -17,7 +17,6 @@ import { kill } from './waiting.ts';
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
 ) as QemuBinary;
-const DIRECT = { road: 'direct', reason: null };
 
 function scratch(t: TestContext): string {
   const folder = mkdtempSync('/dev/shm/dwcp-road-');
@@ -46,17 +45,15 @@ function underKvm(enabled: boolean): Pick<Qmp, 'ask'> {
 
 test('private RAM takes the stream, and the reason has the argument that shares it', async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
-  const { road, reason } = await memoryRoad(qmp, pid, ram, false);
-  assert.equal(road, 'stream');
+  const reason = await directObstacle(qmp, pid, ram, false);
   assert.match(reason ?? '', /"n0" is in no shared file.*memory-backend-file.*share=on/);
 });
 
-test('under KVM the direct road is taken only where the host allows it', async (t) => {
+test('under KVM the direct path is taken only where the host allows it', async (t) => {
   const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
-  const { road, reason } = await memoryRoad(underKvm(true), pid, ram, false);
-  assert.equal(road, 'stream');
+  const reason = await directObstacle(underKvm(true), pid, ram, false);
   assert.match(reason ?? '', /migrations\.directUnderKvm is set to false/);
-  assert.deepEqual(await memoryRoad(underKvm(true), pid, ram, true), DIRECT);
+  assert.equal(await directObstacle(underKvm(true), pid, ram, true), null);
 });
 
 test('another process that maps one of the RAM files is named, for as long as it lives', async (t) => {
@@ -64,9 +61,9 @@ test('another process that maps one of the RAM files is named, for as long as it
   const { pid, qmp, ram } = await start(t, paths);
   const other = await start(t, paths.slice(1));
   const reason = `process ${other.pid} writes to its RAM past QEMU`;
-  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), { road: 'stream', reason });
+  assert.equal(await directObstacle(qmp, pid, ram, false), reason);
   await kill(other.process);
-  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), DIRECT);
+  assert.equal(await directObstacle(qmp, pid, ram, false), null);
 });
 
 test('a device that writes past QEMU is named', async (t) => {
@@ -82,24 +79,22 @@ test('a device that writes past QEMU is named', async (t) => {
     const holder = spawn('unshare', [...own, `${mount} && exec 3>${path} && echo && read _`]);
     t.after(() => holder.kill('SIGKILL'));
     await once(holder.stdout, 'readable');
-    const found = await memoryRoad(underKvm(false), holder.pid ?? 0, { files: [] }, false);
-    assert.equal(found.road, 'stream');
-    assert.match(found.reason ?? '', name);
+    const found = await directObstacle(underKvm(false), holder.pid ?? 0, { files: [] }, false);
+    assert.match(found ?? '', name);
   }
 });
 
 test("a QEMU whose writes cannot be tracked takes the stream, with the tracker's reason", async (t) => {
   const { process, pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   await promised<void>((done) => freeze(process, done));
-  const { road, reason } = await memoryRoad(underKvm(false), pid, ram, false);
-  assert.equal(road, 'stream');
+  const reason = await directObstacle(underKvm(false), pid, ram, false);
   assert.match(reason ?? '', /does not tell what QEMU writes: .*the process is frozen/);
 });
 
 test('RAM files of one size are told apart without their names', async (t) => {
   const folder = scratch(t);
   const { pid, qmp, ram } = await start(t, [folder, folder]);
-  assert.deepEqual(await memoryRoad(qmp, pid, ram, false), DIRECT);
+  assert.equal(await directObstacle(qmp, pid, ram, false), null);
   assert.ok('files' in ram);
   assert.equal(new Set(ram.files.map(({ inode }) => inode)).size, 2);
 });

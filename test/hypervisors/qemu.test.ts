@@ -14,13 +14,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { freeze, isAlive } from '../../src/hypervisors/process-fence.ts';
+import { converse } from '../../src/hypervisors/qemu/converse.ts';
 import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import { prepareMigration, throttleMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import { checkDisks, describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import { ReturnPath } from '../../src/protocols/qemu/return-path.ts';
+import { prepareMigration, throttleMigration } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';
 import { kill, until } from './waiting.ts';
 
@@ -152,8 +153,8 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   await until(() => ticks('slow').length > 20, 'the guest did not count');
   const qmp = await open(running);
   t.after(() => qmp.close());
-  await prepareMigration(qmp, 'source', { mayThrottle: true });
-  await throttleMigration(qmp, 0);
+  await promised((done) => converse(qmp, prepareMigration('source', { mayThrottle: true }), done));
+  await promised((done) => converse(qmp, throttleMigration(0), done));
   // Never done: what its guest dirties is more than it may leave over.
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
   const sink = createServer((near) => void near.resume().on('error', () => {}));
@@ -168,7 +169,7 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   await new Promise((resolve) => setTimeout(resolve, 4000));
   assert.equal(await status(qmp), 'active');
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
-  await throttleMigration(qmp, 60);
+  await promised((done) => converse(qmp, throttleMigration(60), done));
   for (let tries = 0; (await throttled()) !== 60; tries += 1) {
     assert.ok(tries < 2400, `it is slowed down by ${await throttled()} %`);
     await new Promise((resolve) => setTimeout(resolve, 50));

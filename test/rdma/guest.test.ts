@@ -93,7 +93,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     while (after.operations === before.operations) after = await report(moved);
     assert.ok(after.operations > before.operations, 'it works');
     assert.equal(after.invariantHeld, true);
-    await ask<void>((done) => outgoing.release(done));
+    await ask<void>((done) => outgoing.destroySource(done));
     await ask<void>((done) => moved.kill(done));
   } finally {
     pair.close();

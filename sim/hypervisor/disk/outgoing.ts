@@ -60,9 +60,9 @@ export class DiskOutgoing extends QemuOutgoing {
     super.abort(done);
   }
 
-  override release(done: Completion<void>): void {
+  override destroySource(done: Completion<void>): void {
     this.#close();
-    super.release(done);
+    super.destroySource(done);
   }
 
   #pass(done: Completion<void>): void {

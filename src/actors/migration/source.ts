@@ -327,7 +327,7 @@ export class SourceSession {
 
   /** Without an outgoing migration (a restarted agent) the frozen guest itself is killed. */
   #release(done: Completion<void>): void {
-    if (this.#outgoing !== null) return this.#outgoing.release(done);
+    if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
     if (this.#options.guest !== null) return this.#options.guest.kill(done);
     done(succeeded(undefined));
   }

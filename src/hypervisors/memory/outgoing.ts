@@ -89,7 +89,7 @@ export class MemoryOutgoing implements OutgoingMigration {
     this.#guest.unfence(done);
   }
 
-  release(done: Completion<void>): void {
+  destroySource(done: Completion<void>): void {
     this.#rounds.close();
     this.#guest.kill(done);
   }

@@ -14,6 +14,12 @@ import { removeRunDirectory } from './run-directory.ts';
 const EXIT_WITHIN_MS = 30_000;
 const PAUSE_CAUSE_FILE = 'standing';
 
+export function notePauseCause(runDirectory: string, cause: PauseCause): void {
+  const path = join(runDirectory, PAUSE_CAUSE_FILE);
+  writeFileSync(`${path}.new`, cause, { mode: 0o600 });
+  renameSync(`${path}.new`, path);
+}
+
 export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly runDirectory: string;
@@ -122,9 +128,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   notePauseCause(cause: PauseCause): void {
-    const path = join(this.runDirectory, PAUSE_CAUSE_FILE);
-    writeFileSync(`${path}.new`, cause, { mode: 0o600 });
-    renameSync(`${path}.new`, path);
+    notePauseCause(this.runDirectory, cause);
   }
 
   #disconnect(): void {

@@ -1,6 +1,4 @@
 /** How large the copies of a guest's RAM are that both hosts keep while its pages travel. */
-import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
-import type { CodecPolicy } from '../../ports/transport.ts';
 
 /** Firmware, option ROMs, tables and video memory are RAM to QEMU as well; untouched, they cost nothing. */
 const BESIDE_RAM_BYTES = 256 * 2 ** 20;
@@ -17,20 +15,4 @@ export function stagingBytes(memoryBytes: number): number {
 
 export function pagesTransferId(transferId: number): number {
   return transferId + PAGES_TRANSFER;
-}
-
-/**
- * Whether a guest's pages are taken out of QEMU's stream. The destination must offer staging. Raw
- * pages stay in the stream, which saves a copy, unless a comparison follows the resume: only staged
- * pages get digests.
- */
-export function goesByPages(options: {
-  readonly endpoint: IncomingEndpoint;
-  readonly memoryBytes: number;
-  readonly policy: CodecPolicy;
-  readonly comparesAfter: boolean;
-}): boolean {
-  const { endpoint, memoryBytes, policy, comparesAfter } = options;
-  const pays = comparesAfter || policy.kind !== 'raw';
-  return pays && endpoint['stagingBytes'] === stagingBytes(memoryBytes);
 }

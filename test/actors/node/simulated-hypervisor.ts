@@ -150,7 +150,7 @@ export class SimulatedHypervisor implements Hypervisor {
       digests: (_firstPage, pageCount, done) =>
         this.#answer(done, new Uint8Array(pageCount * PAGE_DIGEST_BYTES)),
       abort: (done) => become('running', done),
-      release: (done) => become('killed', done),
+      destroySource: (done) => become('killed', done),
       writeReturn: () => {},
     };
   }

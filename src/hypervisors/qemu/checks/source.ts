@@ -1,62 +1,57 @@
 /** The reasons why a running QEMU cannot be the source of a migration, whatever the destination. */
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { GuestDescription, PreflightOptions } from '../../../ports/hypervisor.ts';
+import type {
+  GuestDescription,
+  GuestReference,
+  PreflightOptions,
+} from '../../../ports/hypervisor.ts';
+import { refuseOtherMigration } from '../../../protocols/qemu/source/prepare.ts';
+import { type MigrationInfo, migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { openRamDigests } from '../digests/ram-digests.ts';
-import { startDiskServer, stopDiskServer } from '../disks/disk-server.ts';
 import { readDiskTerms } from '../disks/disk-terms.ts';
 import { folderOf, textOf } from '../find-process.ts';
-import type { QemuGuest } from '../guest.ts';
 import { readDrives } from '../inventory.ts';
-import { isOver, type MigrationInfo, queryMigration } from '../migrate.ts';
 import { checkDisks, checkJobs, checkNames } from '../preflight.ts';
+import type { Qmp } from '../qmp.ts';
 
-const BLOCKER_LENGTH_MAX = 1_000;
+export interface CheckedSource {
+  readonly qmp: Qmp;
+  readonly reference: GuestReference;
+  readonly runDirectory: string;
+  readonly memoryBytes: number;
+  /** The absolute paths of the disks declared shared. */
+  readonly sharedDisks: readonly string[];
+  /** The migration is to take the direct path. */
+  readonly isDirect: boolean;
+}
 
 /** Runs for a migration and for `--check` alike. Every refusal that the source can foresee belongs here. */
-export async function checkSource(guest: QemuGuest, options: PreflightOptions): Promise<void> {
-  const { verify, disks = [], launchJson = '{}', allowPostcopy = false } = options;
-  const { runDirectory } = guest;
-  const { name, pid } = guest.reference;
+export async function checkSource(vm: CheckedSource, options: PreflightOptions): Promise<void> {
+  const { verify, disks = [], launchJson = '{}' } = options;
+  const { qmp, runDirectory } = vm;
+  const { name, pid } = vm.reference;
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
-  const qmp = await guest.qmp();
-  checkMigratable(name, await queryMigration(qmp));
+  checkMigratable(name, migrationInfo(await qmp.ask('query-migrate')));
   checkReachesAgent(name, pid, runDirectory);
-  const isDirect = !allowPostcopy && (launch['memory'] ?? guest.memory?.road) === 'direct';
-  if (verify !== 'off' && !isDirect) openRamDigests(pid, guest.description.memoryBytes).close();
+  if (verify !== 'off' && !vm.isDirect) openRamDigests(pid, vm.memoryBytes).close();
   const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
   const settled = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(drives, new Set([...guest.sharedDisks(), ...settled]), pid);
+  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid);
   await checkNames(qmp, pid);
   await checkJobs(qmp);
-  if (copied.length === 0) return;
-  // QEMU has one NBD server, and only a trial tells whether another program has started it.
-  await guest.restorer.whileIdle(async () => {
-    await startDiskServer(qmp, runDirectory);
-    await stopDiskServer(qmp, runDirectory);
-  });
-}
-
-/** QEMU's own reasons against any migration, in one line. Null when it has none. */
-export function blockerIn(info: MigrationInfo): string | null {
-  const reasons = info['blocked-reasons'] ?? [];
-  return reasons.length === 0 ? null : reasons.join('; ').slice(0, BLOCKER_LENGTH_MAX);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {
-  const blocker = blockerIn(info);
+  const { blocker } = info;
   if (blocker !== null) {
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', `QEMU cannot migrate "${vm}": ${blocker}`, {
       hint: 'Unplug the device that QEMU names, or restart the VM without that device or feature. The VM stays where it is.',
     });
   }
-  if (isOver(info)) return;
-  const what = `"${vm}" is already in a migration of its own (${info.status})`;
-  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Cancel it with QMP migrate_cancel first.',
-  });
+  refuseOtherMigration(vm, info);
 }
 
 /** QEMU sends its stream to a socket in the run directory, which only the agent's user may enter. */

@@ -11,17 +11,17 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Carrier } from '../../../ports/qemu/carrier.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { attempt, PageRounds } from '../../page-rounds.ts';
-import { type Carrier, passThrough } from '../carrier.ts';
+import { passThrough } from '../carrier.ts';
 import type { LeavingQemu } from './shared-ram.ts';
 
 export class DirectOutgoing implements OutgoingMigration {
   readonly #qemu: LeavingQemu;
   readonly #rounds: PageRounds;
   readonly #devices: Carrier;
-  readonly #onRoundsOver: OutgoingOptions['onRoundsOver'];
   readonly #onFailure: (error: DwcpError) => void;
   /** Waits for QEMU to stand still before its devices go. */
   #stopping: Completion<void> | null = null;
@@ -29,7 +29,6 @@ export class DirectOutgoing implements OutgoingMigration {
   constructor(qemu: LeavingQemu, options: OutgoingOptions) {
     this.#qemu = qemu;
     this.#onFailure = options.onFailure;
-    this.#onRoundsOver = options.onRoundsOver;
     const { transferId, epoch, digestKey, link, profile } = options;
     const onFailure = (error: DwcpError): void => this.#stopped(error);
     this.#rounds = new PageRounds(
@@ -37,15 +36,18 @@ export class DirectOutgoing implements OutgoingMigration {
       { link, epoch, digestKey, profile, transferId: pagesTransferId(transferId), onFailure },
     );
     try {
-      this.#devices = passThrough({
-        link,
-        transferId,
-        epoch,
-        profile,
-        onFailure,
-        listenPath: qemu.devicesPath,
-        onWritten: () => {},
-      });
+      this.#devices = passThrough(
+        {
+          link,
+          transferId,
+          epoch,
+          profile,
+          onFailure,
+          listenPath: qemu.devicesPath,
+          onWritten: () => {},
+        },
+        (run) => qemu.memory.host.later(run),
+      );
     } catch (error) {
       this.#rounds.close();
       throw error;
@@ -76,7 +78,6 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#onRoundsOver?.();
     const qemu = this.#qemu;
     const then = <T>(step: (value: T) => void): Completion<T> => this.#unlessOver(done, step);
     const sendDevices = then<RoundReport>((report) =>
@@ -107,7 +108,7 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#qemu.giveBack(done);
   }
 
-  release(done: Completion<void>): void {
+  destroySource(done: Completion<void>): void {
     this.#close();
     this.#qemu.kill(done);
   }
@@ -152,7 +153,6 @@ export class DirectOutgoing implements OutgoingMigration {
     const error = this.#rounds.aborted();
     this.#rounds.close();
     this.#stopped(error);
-    this.#onRoundsOver?.();
     this.#qemu.close();
     this.#devices.close();
   }

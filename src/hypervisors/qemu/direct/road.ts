@@ -1,8 +1,7 @@
 /**
- * The choice of road for a QEMU guest's memory, made by probing the running process. The direct road needs RAM in a
- * shared file that only QEMU writes, and a kernel that tracks QEMU's writes.
+ * Probes whether a running QEMU can take the direct path. That needs RAM in shared files that only QEMU writes, and a
+ * kernel that tracks QEMU's writes.
  */
-import type { MemoryRoad } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { Qmp } from '../qmp.ts';
@@ -13,36 +12,30 @@ import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
 const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
 
-/** A `stream` result names the obstacle to the direct road, and the remedy if there is any. */
-export async function memoryRoad(
+/** Names the obstacle, and the remedy if there is any. Null when there is none. */
+export async function directObstacle(
   qmp: Pick<Qmp, 'ask'>,
   pid: number,
   ram: FoundRam,
   directUnderKvm: boolean,
-): Promise<MemoryRoad> {
+): Promise<string | null> {
   // This comes first, because the setting is also why dwcp gave such a VM no shared RAM.
-  if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return stream(UNDER_KVM);
-  if ('reason' in ram) return stream(`${ram.reason}; what gives it one: ${SHARED_RAM}`);
+  if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return UNDER_KVM;
+  if ('reason' in ram) return `${ram.reason}; what gives it one: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);
-  if (problem !== null) return stream(`${problem.reason}. ${problem.fix}`);
-  const writer = await otherWriter(qmp, pid, ram.files);
-  if (writer !== null) return stream(writer);
-  return tryTracking(pid, ram.files);
-}
-
-function stream(reason: string): MemoryRoad {
-  return { road: 'stream', reason };
+  if (problem !== null) return `${problem.reason}. ${problem.fix}`;
+  return (await otherWriter(qmp, pid, ram.files)) ?? tryTracking(pid, ram.files);
 }
 
 /** This QEMU may refuse what the host allows. The tracker is closed at once, so no tracking state stays in QEMU. */
-function tryTracking(pid: number, files: readonly RamFile[]): MemoryRoad {
+function tryTracking(pid: number, files: readonly RamFile[]): string | null {
   try {
     const { region, tracker } = trackRam(pid, files);
     tracker.close();
     region.close();
-    return { road: 'direct', reason: null };
+    return null;
   } catch (error) {
     if (!(error instanceof DwcpError)) throw error;
-    return stream(`this host does not tell what QEMU writes: ${error.message}`);
+    return `this host does not tell what QEMU writes: ${error.message}`;
   }
 }

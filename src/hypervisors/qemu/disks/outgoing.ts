@@ -132,8 +132,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
     }, done);
   }
 
-  release(done: Completion<void>): void {
-    void this.#close().then(() => this.#parts.memory.release(done));
+  destroySource(done: Completion<void>): void {
+    void this.#close().then(() => this.#parts.memory.destroySource(done));
   }
 
   detach(): void {

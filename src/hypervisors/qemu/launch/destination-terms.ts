@@ -7,7 +7,7 @@ import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
 import { checkPeerArguments, checkWords } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
-import { type MigrationSettings, settingsSchema } from '../restore/settings.ts';
+import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTapLinks, type TapLink } from './networks.ts';
 import { plainTaps } from './tap-links.ts';
 

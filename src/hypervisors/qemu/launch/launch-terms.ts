@@ -4,27 +4,24 @@ import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { DiskTerms } from '../disks/disk-terms.ts';
 import { findDisks } from '../disks/find-disks.ts';
 import { folderOf } from '../find-process.ts';
-import type { QemuGuest } from '../guest.ts';
 import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
+import type { Qmp } from '../qmp.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapLinks } from './networks.ts';
 
 export async function describeLaunch(
-  guest: QemuGuest,
+  qmp: Qmp,
+  pid: number,
   { args: words, sharedDisks, monitors = [] }: QemuRecord,
   wishes: DiskWishes,
 ): Promise<Readonly<Record<string, unknown>> & { readonly disks: DiskTerms }> {
-  const qmp = await guest.qmp();
-  const { pid } = guest.reference;
   const folder = folderOf(pid);
-  const [vm, networks, cpu, ramBlocks, settings] = await Promise.all([
+  const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, folder),
     readNetworks(qmp),
-    guest.cpu(),
     readRamBlocks(qmp),
-    guest.restorer.original(qmp),
   ]);
   const args = await destinationArguments({ qmp, vm, words, folder, networks, pid });
   const shared = sharedDisks.map((disk) => placed(disk, folder));
@@ -37,8 +34,6 @@ export async function describeLaunch(
     taps: tapLinks(networks, pid),
     disks: await findDisks(qmp, vm.drives, new Set(shared), wishes),
     namesByKeptDisks: wishes.disks === 'auto',
-    cpu,
     ramBlocks,
-    settings,
   };
 }

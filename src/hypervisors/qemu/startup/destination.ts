@@ -5,7 +5,6 @@ import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-c
 import type { OwnRam } from '../direct/own-ram.ts';
 import { refuseStaleTwin } from '../disks/images/stale.ts';
 import { folderOf } from '../find-process.ts';
-import type { QemuGuest } from '../guest.ts';
 import { readDefinition } from '../inventory.ts';
 import {
   checkDefinition,
@@ -15,6 +14,7 @@ import {
 import { withEmptyScripts } from '../launch/tap-links.ts';
 import { launchQemu } from '../launch.ts';
 import { monitorWords } from '../monitors.ts';
+import type { RealQemuGuest } from '../real/guest.ts';
 import { killAll, manage } from './managed.ts';
 
 /** An incoming QEMU may not start programs, whatever its source asked for. */
@@ -47,7 +47,7 @@ export class DestinationQemu {
   }
 
   /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started QEMU differs from the source's VM. */
-  async start(): Promise<QemuGuest> {
+  async start(): Promise<RealQemuGuest> {
     const { dataDir, description, terms, runDirectory } = this.#parts;
     const { name } = description;
     const guest = await this.#launch();
@@ -72,7 +72,7 @@ export class DestinationQemu {
     return this.start();
   }
 
-  async #launch(): Promise<QemuGuest> {
+  async #launch(): Promise<RealQemuGuest> {
     const { qemu, directUnderKvm, runDirectory, description, terms, ram } = this.#parts;
     const { args, folder, monitors, sharedDisks } = terms;
     const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];

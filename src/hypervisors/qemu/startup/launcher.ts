@@ -7,10 +7,10 @@ import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../page-rounds.ts';
 import { readStartTicks } from '../../process-fence.ts';
 import { lacksRoom } from '../../room.ts';
-import { QemuGuest } from '../guest.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { ramParts } from '../ram-words.ts';
-import { markUnrestored } from '../restore/restorer.ts';
+import { markUnrestored } from '../real/files.ts';
+import { RealQemuGuest } from '../real/guest.ts';
 import {
   findRecord,
   isReleased,
@@ -46,7 +46,7 @@ export class RealLauncher implements QemuLauncher {
           writeRecord(found.runDirectory, { ...found.record, restoresSettings: true });
         });
       }
-      return new QemuGuest({ reference, ...found, qmp: null, qemu, directUnderKvm });
+      return new RealQemuGuest({ reference, ...found, qmp: null, qemu, directUnderKvm });
     }, done);
   }
 

@@ -4,12 +4,12 @@ import { promised } from '../../../util/promised.ts';
 import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
 import { processesWith } from '../find-process.ts';
-import { QemuGuest } from '../guest.ts';
 import { endedBy, openQmp, qmpArgument } from '../launch.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
+import { notePauseCause } from '../process.ts';
+import { RealQemuGuest } from '../real/guest.ts';
 import { writeRecord } from '../run-directory.ts';
-import { noteStanding } from '../standing.ts';
 
 export interface Managed {
   readonly qemu: QemuBinary;
@@ -24,7 +24,7 @@ export interface Managed {
 }
 
 /** Connects to QEMU and writes the guest's record, because a restarted agent cannot query a frozen QEMU. */
-export async function manage(managed: Managed): Promise<QemuGuest> {
+export async function manage(managed: Managed): Promise<RealQemuGuest> {
   const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
   const listener = { onEvent: () => {}, onClose: () => {} };
   const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
@@ -44,12 +44,12 @@ export async function manage(managed: Managed): Promise<QemuGuest> {
     restoresSettings: true,
   };
   writeRecord(runDirectory, record);
-  noteStanding(runDirectory, 'own');
+  notePauseCause(runDirectory, 'own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
   const { directUnderKvm, qemu } = managed;
-  const guest = new QemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
+  const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
   // A plan may be made before the first poll has answered.
-  await guest.lookAtNeeds();
+  await promised<void>((done) => guest.lookAtNeeds(done));
   return guest;
 }
 

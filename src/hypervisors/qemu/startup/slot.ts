@@ -16,7 +16,7 @@ import type {
 } from '../../../ports/qemu/launch.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { complete, promised } from '../../../util/promised.ts';
 import { holdRoom, roomBytes, smallPagesBytes } from '../../room.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { OwnRam } from '../direct/own-ram.ts';
@@ -69,9 +69,9 @@ export class RealSlot implements DestinationSlot {
       const release = holdRoom(smallPagesBytes(ramParts(terms.args, null)));
       const guest = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
-      const qmp = await guest.process.qmp();
+      const qmp = await guest.qmp();
       const ram = await findRam(qmp, pid);
-      await guest.restorer.begin(qmp, terms.settings);
+      await promised<void>((saved) => guest.settings.begin(terms.settings, saved));
       this.#current = { pid, files: 'files' in ram ? ram.files : [] };
       return {
         guest,

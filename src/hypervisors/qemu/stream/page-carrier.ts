@@ -12,13 +12,14 @@ import {
   type QemuSourceEvent,
 } from '../../../native.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
+import type { Carried, Carrier, CarrierOptions } from '../../../ports/qemu/carrier.ts';
 import type { ByteSender, PageSender, SendEvent } from '../../../ports/transport.ts';
 import { Load } from '../../../protocols/qemu/load.ts';
 import { ReturnFrames } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { holdRoom } from '../../room.ts';
-import { type Carried, type Carrier, type CarrierOptions, WINDOW_BYTES } from '../carrier.ts';
+import { WINDOW_BYTES } from '../carrier.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** The backlog's limit. The backlog drains after each round, so that no old pages add to the downtime. */

@@ -1,22 +1,27 @@
 /** The source's side of the comparison for a VM that migrates by QEMU's stream. */
 import type { DigestKey } from '../../../ports/memory.ts';
+import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
 import { digestOfZeros, digestsIn, NEVER } from '../digests/landed-digests.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { presentPages } from '../direct/touched-pages.ts';
-import type { QemuGuest } from '../guest.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
 
-export class SourceDigests {
-  /** Guest memory that the comparison leaves out, or null. */
+interface Ram {
+  readonly pid: number;
+  readonly memoryBytes: number;
+}
+
+export class SourceDigests implements MemoryDigests {
   readonly uncompared: string | null;
-  readonly #guest: QemuGuest;
+  readonly #guest: Ram;
   readonly #key: DigestKey;
   readonly #excusesDiscards: boolean;
   #ram: RamDigests | null = null;
 
-  /** Asks QEMU now, because it is frozen when the digests are read. */
-  static async of(guest: QemuGuest, qmp: Qmp, key: DigestKey): Promise<SourceDigests> {
+  static async of(guest: Ram, qmp: Qmp, key: DigestKey): Promise<SourceDigests> {
     const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
       'query-memory-size-summary',
     );
@@ -31,7 +36,7 @@ export class SourceDigests {
   }
 
   private constructor(
-    guest: QemuGuest,
+    guest: Ram,
     key: DigestKey,
     vm: { readonly hasBalloon: boolean; readonly hasModules: boolean },
   ) {
@@ -42,13 +47,17 @@ export class SourceDigests {
     this.#excusesDiscards = vm.hasBalloon && key !== null;
   }
 
+  read(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    complete(async () => this.#read(firstPage, pageCount), done);
+  }
+
   /**
    * QEMU discards a page that the guest gives to its balloon, and does not send it again. The guest expects nothing of
    * such a page, so it is marked as one that equals any other.
    */
-  read(firstPage: number, pageCount: number): Uint8Array {
-    const { pid } = this.#guest.reference;
-    this.#ram ??= openRamDigests(pid, this.#guest.description.memoryBytes);
+  #read(firstPage: number, pageCount: number): Uint8Array {
+    const { pid, memoryBytes } = this.#guest;
+    this.#ram ??= openRamDigests(pid, memoryBytes);
     if (!this.#excusesDiscards) return this.#ram.read(firstPage, pageCount, this.#key);
     const present = presentPages(
       pid,

@@ -1,0 +1,31 @@
+/** Runs a dialogue against a QEMU, real or simulated. */
+import type { QemuProcess } from '../../ports/qemu/process.ts';
+import type { Dialogue } from '../../protocols/qemu/dialogue.ts';
+import type { Completion, Outcome } from '../../util/errors.ts';
+import { attempt, call, type Steps } from '../steps.ts';
+
+type Monitor = Pick<QemuProcess, 'execute'>;
+
+/** A malformed answer that makes the dialogue throw becomes `ERR_DWCP_GUEST_FAILED`. */
+export function converse<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completion<T>): void {
+  const resume = (answers: readonly Outcome<unknown>[]): void => {
+    const next = attempt(() => dialogue.next(answers));
+    if (!next.ok) return done(next);
+    if (next.value.done) return done({ ok: true, value: next.value.value });
+    const outcomes: Outcome<unknown>[] = [];
+    let pending = next.value.value.length;
+    for (const [index, { command, args }] of next.value.value.entries()) {
+      qemu.execute(command, args, (outcome) => {
+        outcomes[index] = outcome;
+        pending -= 1;
+        if (pending === 0) resume(outcomes);
+      });
+    }
+  };
+  resume([]);
+}
+
+/** `converse` as a step. */
+export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
+  return call((done) => converse(qemu, dialogue, done));
+}

@@ -1,0 +1,71 @@
+/** Describes a QEMU VM for a migration, and remembers what was last found out about its data path. */
+import type { GuestDescription, MemoryRoad, MoveWishes } from '../../../ports/hypervisor.ts';
+import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
+import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
+import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, type Steps } from '../../steps.ts';
+import type { FoundDataPath } from '../source/open.ts';
+import type { QemuGuestParts } from './parts.ts';
+import type { Restorer } from './restorer.ts';
+
+const NO_OBSTACLE: FoundDataPath = { copiesDisks: false, obstacle: null, isFlagOn: () => true };
+
+export class Describer {
+  readonly #parts: QemuGuestParts;
+  readonly #settings: Restorer;
+  #found: FoundDataPath | null = null;
+  /** Overlapping polls share the first probe, so that no late answer replaces a newer one. */
+  readonly #awaitingProbe: Completion<RamProbe>[] = [];
+
+  constructor(parts: QemuGuestParts, settings: Restorer) {
+    this.#parts = parts;
+    this.#settings = settings;
+  }
+
+  get found(): FoundDataPath {
+    return this.#found ?? NO_OBSTACLE;
+  }
+
+  /** The data path of a migration without options. Null before the first probe. */
+  get memory(): MemoryRoad | null {
+    if (this.#found === null) return null;
+    const plain = { mayThrottle: false, mayPostcopy: false, prepared: null };
+    return chooseDataPath({ ...this.#found, ...plain }).memory;
+  }
+
+  *probeOnce(): Steps<void> {
+    if (this.#found !== null) return;
+    const { obstacle } = yield* call<RamProbe>((done) => {
+      if (this.#awaitingProbe.push(done) > 1) return;
+      this.#parts.inspector.probeRam((outcome) => {
+        for (const waiting of this.#awaitingProbe.splice(0)) waiting(outcome);
+      });
+    });
+    this.#found ??= { ...NO_OBSTACLE, obstacle };
+  }
+
+  *describe(wishes: MoveWishes): Steps<GuestDescription> {
+    const { inspector, description } = this.#parts;
+    const { mayThrottle, mayPostcopy = false, mayGoDirect } = wishes;
+    const settings = yield* call<MigrationSettings>((done) => this.#settings.original(done));
+    const { launch, disks } = yield* call<DescribedLaunch>((done) =>
+      inspector.describeLaunch(wishes, done),
+    );
+    const copiesDisks = disks.length > 0;
+    const ram = copiesDisks ? null : yield* call<RamProbe>((done) => inspector.probeRam(done));
+    // The flag is evaluated once, and its value is kept for the migration that follows.
+    let flag: boolean | undefined;
+    const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
+    const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };
+    const { road } = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared: null }).memory;
+    this.#found = { ...found, isFlagOn: () => flag ?? true };
+    return {
+      ...description,
+      // Memory modules count only on the direct path, where they travel like all other RAM.
+      ...(road === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
+      launch: { ...launch, settings, memory: road },
+      ...(copiesDisks ? { disks } : {}),
+    };
+  }
+}

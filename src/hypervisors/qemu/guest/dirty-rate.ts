@@ -1,0 +1,29 @@
+/** How fast a guest writes its memory, from pages that QEMU samples for one second. */
+import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type Steps, sleep } from '../../steps.ts';
+import { talk } from '../converse.ts';
+import type { QemuGuestParts } from './parts.ts';
+
+const POLL_MS = 100;
+const POLLS_MAX = 50;
+
+interface DirtyRate {
+  readonly status: string;
+  readonly 'dirty-rate'?: number;
+}
+
+/** Returns bytes per second. */
+export function* measureDirtyRate({ process, clock }: QemuGuestParts): Steps<number> {
+  yield* talk(process, ask('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 }));
+  for (let polls = 0; polls < POLLS_MAX; polls += 1) {
+    yield* sleep(clock, POLL_MS);
+    const answer = yield* talk(process, ask<DirtyRate>('query-dirty-rate'));
+    if (answer.status !== 'measured') continue;
+    // QEMU samples no RAM below 128 MiB, and then says -1.
+    const mibPerSec = answer['dirty-rate'] ?? -1;
+    if (mibPerSec < 0) break;
+    return mibPerSec * 2 ** 20;
+  }
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'QEMU does not tell how fast its guest writes');
+}

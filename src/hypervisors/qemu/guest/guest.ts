@@ -1,0 +1,268 @@
+/** A QEMU VM that an agent manages: the shell of the run-state machine. The process outlives the agent. */
+import type {
+  Guest,
+  GuestDescription,
+  GuestNeeds,
+  GuestReference,
+  GuestState,
+  MemoryRoad,
+  MoveWishes,
+  OutgoingMigration,
+  OutgoingOptions,
+  PreflightOptions,
+  WorkloadReport,
+} from '../../../ports/hypervisor.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { ask } from '../../../protocols/qemu/dialogue.ts';
+import {
+  RunState,
+  type RunStateEffect,
+  type RunStateInput,
+  type RunStateTag,
+} from '../../../protocols/qemu/source/run-state.ts';
+import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
+import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { talk } from '../converse.ts';
+import { MachineRunner } from '../machine-runner.ts';
+import { openOutgoing } from '../source/open.ts';
+import { Describer } from './describer.ts';
+import { measureDirtyRate } from './dirty-rate.ts';
+import type { QemuGuestParts } from './parts.ts';
+import { Restorer } from './restorer.ts';
+
+export class QemuGuest implements Guest {
+  readonly reference: GuestReference;
+  readonly description: GuestDescription;
+  readonly process: QemuProcess;
+  readonly settings: Restorer;
+  needs: GuestNeeds = { cpu: null, blocker: null };
+  readonly #parts: QemuGuestParts;
+  readonly #describer: Describer;
+  readonly #runState: RunState;
+  readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
+  readonly #reclaims: Completion<void>[] = [];
+  #onExit: (error: DwcpError | null) => void = () => {};
+
+  constructor(parts: QemuGuestParts) {
+    const { process, clock } = parts;
+    this.reference = process.reference;
+    this.description = parts.description;
+    this.process = process;
+    this.settings = new Restorer(parts);
+    this.#parts = parts;
+    this.#describer = new Describer(parts, this.settings);
+    this.#runState = new RunState(this.reference.name, process.pauseCause());
+    const perform = (effect: RunStateEffect): void => this.#perform(effect);
+    this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
+    this.#runner.listen();
+  }
+
+  get memory(): MemoryRoad | null {
+    return this.#describer.memory;
+  }
+
+  describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
+    this.#run(this.#describer.describe(wishes), done);
+  }
+
+  /** Blockers come and go with hot-plugged devices, and no event tells. Never fails: the preflight asks again. */
+  lookAtNeeds(done: Completion<void>): void {
+    this.#parts.inspector.readNeeds(this.needs, (needs) => {
+      if (needs.ok) this.needs = needs.value;
+      done(succeeded(undefined));
+    });
+  }
+
+  onExit(listener: (error: DwcpError | null) => void): void {
+    this.#onExit = listener;
+  }
+
+  state(done: Completion<GuestState>): void {
+    this.#run(this.#state(), done);
+  }
+
+  /** Always null: dwcp cannot see the workload inside a VM. */
+  workload(done: Completion<WorkloadReport | null>): void {
+    this.#parts.memory.host.later(() => done(succeeded(null)));
+  }
+
+  dirtyRate(done: Completion<number>): void {
+    this.#run(measureDirtyRate(this.#parts), done);
+  }
+
+  preflight(options: PreflightOptions, done: Completion<void>): void {
+    const { inspector, disks } = this.#parts;
+    const isDirect = options.allowPostcopy !== true && this.#offersDirect(options.launchJson);
+    inspector.checkSource(options, isDirect, (checked) => {
+      if (!checked.ok || (options.disks ?? []).length === 0) return done(checked);
+      this.settings.whileIdle((tried) => disks.tryServer(tried), done);
+    });
+  }
+
+  unfence(done: Completion<void>): void {
+    this.#run(this.#unfence(), done);
+  }
+
+  arriveHeld(done: Completion<Guest>): void {
+    this.#run(this.#arrivePaused(), done);
+  }
+
+  /** Records that the VM lives here, so that dwcp undoes no later pause or shutdown. Throws when it cannot. */
+  settle(): void {
+    this.settings.end();
+    this.#restoreSoon();
+    this.#noteOwn(() => {
+      this.#parts.disks.settle();
+      this.#parts.files.placeMonitors();
+    });
+  }
+
+  checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
+    this.#parts.inspector.checkUnchanged(launch, done);
+  }
+
+  openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
+    this.#run(this.#openOutgoing(options), done);
+  }
+
+  hasLeft(done: Completion<boolean>): void {
+    this.process.execute('query-migrate', {}, (query) =>
+      done(query.ok ? succeeded(migrationInfo(query.value).status === 'completed') : query),
+    );
+  }
+
+  powerOff(done: Completion<void>): void {
+    this.process.execute('system_powerdown', {}, (pressed) =>
+      done(pressed.ok ? succeeded(undefined) : pressed),
+    );
+  }
+
+  kill(done: Completion<void>): void {
+    this.#runner.send({ type: 'killing' });
+    this.process.kill(done);
+  }
+
+  detach(): void {
+    this.process.detach();
+    this.#runner.send({ type: 'detached' });
+  }
+
+  release(done: Completion<void>): void {
+    this.#run(this.#release(), done);
+  }
+
+  *#state(): Steps<GuestState> {
+    const { process } = this;
+    const exit = process.exitError();
+    if (exit !== null) throw exit;
+    if (process.isFrozen()) return 'fenced';
+    yield* this.#describer.probeOnce();
+    // During a migration the queries could add to the downtime.
+    if (!this.settings.isMigrating) yield* call<void>((done) => this.lookAtNeeds(done));
+    const { running } = yield* talk(process, ask<{ readonly running: unknown }>('query-status'));
+    const runs = running === true;
+    this.#runner.send({ type: 'polled', runs, cause: runs ? 'own' : process.pauseCause() });
+    return runs ? 'running' : 'paused';
+  }
+
+  *#unfence(): Steps<void> {
+    yield* this.#reclaim(() => this.settle());
+    // A failure is harmless: the VM runs, and the next migration cleans up.
+    yield* outcomeOf<void>((done) => this.#parts.disks.stopServer(done));
+  }
+
+  /** Resumes a VM that a migration paused. The settings are restored afterwards, so they add nothing to the downtime. */
+  *#reclaim(note: () => void): Steps<void> {
+    try {
+      yield* call<void>((done) => {
+        this.#reclaims.push(done);
+        this.#runner.send({ type: 'reclaim', cause: this.process.pauseCause() });
+      });
+    } finally {
+      this.settings.end();
+    }
+    const noted = attempt(note);
+    yield* this.settings.restore();
+    if (!noted.ok) throw noted.error;
+  }
+
+  *#arrivePaused(): Steps<Guest> {
+    // Discs can be changed only on active disks. QEMU before 10 lacks the command, and activates them when it resumes.
+    yield* outcomeOf((done) => this.process.execute('blockdev-set-active', { active: true }, done));
+    this.settle();
+    yield* this.settings.restore();
+    return this;
+  }
+
+  *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
+    if (this.#runState.isReclaiming) {
+      const what = `"${this.reference.name}" is still being resumed after its last migration`;
+      const hint = 'Its QEMU is slow to answer. Try again once the VM runs.';
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
+    }
+    this.#runner.send({ type: 'beginOutgoing' });
+    const vm = {
+      ...this.#parts,
+      reclaim: (done: Completion<void>) =>
+        this.#run(
+          this.#reclaim(() => this.#noteOwn()),
+          done,
+        ),
+      kill: (done: Completion<void>) => this.kill(done),
+    };
+    try {
+      yield* call<void>((done) => this.settings.begin(null, done));
+      return yield* openOutgoing(vm, this.#describer.found, options);
+    } catch (error) {
+      this.#runner.send({ type: 'noted', isDone: true });
+      this.settings.end();
+      yield* this.settings.restore();
+      throw error;
+    }
+  }
+
+  *#release(): Steps<void> {
+    yield* this.settings.restore();
+    this.#parts.files.release();
+    this.detach();
+  }
+
+  #offersDirect(launchJson = '{}'): boolean {
+    const { memory = this.memory?.road } = JSON.parse(launchJson) as { readonly memory?: unknown };
+    return memory === 'direct';
+  }
+
+  #noteOwn(noteMore: () => void = () => {}): void {
+    const noted = attempt(() => {
+      this.process.notePauseCause('own');
+      noteMore();
+    });
+    this.#runner.send({ type: 'noted', isDone: noted.ok });
+    if (!noted.ok) throw noted.error;
+  }
+
+  #perform(effect: RunStateEffect): void {
+    switch (effect.type) {
+      case 'reclaimed':
+        for (const done of this.#reclaims.splice(0)) done(effect.outcome);
+        return;
+      case 'settle':
+        return void attempt(() => this.settle());
+      case 'restoreSettings':
+        return this.#restoreSoon();
+      case 'lookForExit':
+        return void this.process.exitError();
+      case 'reportExit':
+        return this.#onExit(effect.error);
+    }
+  }
+
+  #restoreSoon(): void {
+    if (this.settings.isDue) this.#run(this.settings.restore(), () => {});
+  }
+
+  #run<T>(steps: Steps<T>, done: Completion<T>): void {
+    runSteps(this.#parts.clock, steps, done);
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * Leaves QEMU as a migration found it. The settings to go back to are saved in the run directory before the first one
+ * changes, so that a restarted agent restores them too.
+ */
+import { Phases, type Transitions } from '../../../protocols/phases.ts';
+import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { type MigrationSettings, readSettings } from '../../../protocols/qemu/settings.ts';
+import {
+  originalSettings,
+  restoreSettings,
+  settingsToSave,
+} from '../../../protocols/qemu/source/saved-settings.ts';
+import { isOver, migrationInfo } from '../../../protocols/qemu/status.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { talk } from '../converse.ts';
+import type { QemuGuestParts } from './parts.ts';
+
+/** `due`: a migration has ended for dwcp, and QEMU is still to be restored. */
+type Phase = 'idle' | 'migrating' | 'due';
+
+const TRANSITIONS: Transitions<Phase> = {
+  idle: ['migrating'],
+  migrating: ['migrating', 'due'],
+  due: ['migrating', 'idle'],
+};
+
+export class Restorer {
+  readonly #parts: QemuGuestParts;
+  readonly #phases: Phases<Phase>;
+  /** An agent died during a migration, and may have left its NBD server and dirty bitmaps. */
+  #isInherited: boolean;
+  /** Saving and restoring take turns, so that dwcp's own values are never saved as the operator's. */
+  readonly #turns: (() => void)[] = [];
+
+  constructor(parts: QemuGuestParts) {
+    this.#parts = parts;
+    this.#isInherited = parts.files.savedSettings() !== null;
+    this.#phases = new Phases("QEMU's settings", TRANSITIONS, this.#isInherited ? 'due' : 'idle');
+  }
+
+  get isMigrating(): boolean {
+    return this.#phases.is('migrating');
+  }
+
+  get isDue(): boolean {
+    return this.#phases.is('due');
+  }
+
+  /** The operator's settings, even while dwcp's own are in force. */
+  original(done: Completion<MigrationSettings>): void {
+    this.#inTurn(this.#original(), done);
+  }
+
+  /** Must precede the first change. A destination passes the source's settings, which it will be left with. */
+  begin(source: MigrationSettings | null, done: Completion<void>): void {
+    this.#phases.enter('migrating');
+    this.#inTurn(this.#save(source), done);
+  }
+
+  /** The migration has ended, and the VM is this host's. */
+  end(): void {
+    if (this.isMigrating) this.#phases.enter('due');
+  }
+
+  /** Restores QEMU if that is due and QEMU's own migration is over. Never fails: after an error it stays due. */
+  *restore(): Steps<void> {
+    if (this.isDue) yield* outcomeOf<void>((done) => this.#inTurn(this.#restore(), done));
+  }
+
+  /** Runs a trial that changes QEMU and changes it back, unless a migration is under way. */
+  whileIdle(trial: (done: Completion<void>) => void, done: Completion<void>): void {
+    this.#inTurn(this.#try(trial), done);
+  }
+
+  *#original(): Steps<MigrationSettings> {
+    const { process, files } = this.#parts;
+    return originalSettings(yield* talk(process, readSettings()), files.savedSettings());
+  }
+
+  *#save(source: MigrationSettings | null): Steps<void> {
+    const { process, files } = this.#parts;
+    const found = yield* talk(process, readSettings());
+    files.saveSettings(settingsToSave(found, files.savedSettings(), source));
+  }
+
+  *#restore(): Steps<void> {
+    const { process, files, disks } = this.#parts;
+    if (!this.isDue) return;
+    // In post-copy the VM runs long before QEMU's migration ends, and QEMU would accept the change.
+    const info = migrationInfo(yield* talk(process, ask('query-migrate')));
+    if (!isOver(info) || !this.isDue) return;
+    yield* talk(process, restoreSettings(files.savedSettings()));
+    if (this.#isInherited) yield* call<void>((done) => disks.removeLeftovers(done));
+    this.#isInherited = false;
+    files.forgetSettings();
+    if (this.isDue) this.#phases.enter('idle');
+  }
+
+  *#try(trial: (done: Completion<void>) => void): Steps<void> {
+    if (!this.isMigrating) yield* call(trial);
+  }
+
+  #inTurn<T>(steps: Steps<T>, done: Completion<T>): void {
+    const turn = (): void =>
+      runSteps(this.#parts.clock, steps, (outcome) => {
+        this.#turns.shift();
+        this.#turns[0]?.();
+        done(outcome);
+      });
+    if (this.#turns.push(turn) === 1) turn();
+  }
+}

@@ -1,0 +1,47 @@
+/** The `GuestFiles` port over a VM's run directory. */
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
+import { placeMonitors } from '../monitors.ts';
+import { type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
+import { settingsSchema } from '../settings-schema.ts';
+
+const SETTINGS_FILE = 'settings.json';
+
+export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles {
+  return {
+    streamSocket: (transferId) => {
+      const path = join(runDirectory, `out-${transferId.toString(36)}`);
+      // An agent that died before QEMU connected has left its socket.
+      rmSync(path, { force: true });
+      return path;
+    },
+    savedSettings: () => savedSettings(runDirectory),
+    saveSettings: (settings) => save(runDirectory, settings),
+    forgetSettings: () => rmSync(join(runDirectory, SETTINGS_FILE), { force: true }),
+    placeMonitors: () => placeMonitors(record.monitors ?? [], runDirectory),
+    release: () => releaseRunDirectory(runDirectory),
+  };
+}
+
+/** Marks a QEMU that an earlier release managed. Its migrations left their capabilities on. */
+export function markUnrestored(runDirectory: string): void {
+  if (savedSettings(runDirectory) === null) save(runDirectory, 'unknown');
+}
+
+function savedSettings(runDirectory: string): SavedSettings | null {
+  const path = join(runDirectory, SETTINGS_FILE);
+  if (!existsSync(path)) return null;
+  try {
+    return settingsSchema.parse(JSON.parse(readFileSync(path, 'utf8')));
+  } catch {
+    return 'unknown';
+  }
+}
+
+/** No `fsync`: the file only has to outlive the agent, and QEMU does not outlive the host. */
+function save(runDirectory: string, saved: SavedSettings): void {
+  const path = join(runDirectory, SETTINGS_FILE);
+  writeFileSync(`${path}.new`, JSON.stringify(saved), { mode: 0o600 });
+  renameSync(`${path}.new`, path);
+}

@@ -1,0 +1,109 @@
+/** The `QemuInspector` port over QMP and `/proc`. */
+import type {
+  DiskWishes,
+  GuestDescription,
+  GuestNeeds,
+  PreflightOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DescribedLaunch, QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
+import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import { acceleratorOf } from '../accelerator.ts';
+import { checkSource } from '../checks/source.ts';
+import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
+import { cpuNeeds } from '../cpu/host-cpu.ts';
+import { asDefinition, differenceBetween } from '../definition.ts';
+import { findRam, sizeOfAll } from '../direct/ram-files.ts';
+import { directObstacle } from '../direct/road.ts';
+import { toldDisk } from '../disks/disk-terms.ts';
+import { commandLine, folderOf } from '../find-process.ts';
+import { placed, readDevices, readDrives } from '../inventory.ts';
+import { describeLaunch } from '../launch/launch-terms.ts';
+import type { RealQemuProcess } from '../process.ts';
+import { type QemuRecord, readRecord } from '../run-directory.ts';
+
+export class RealInspector implements QemuInspector {
+  readonly #process: RealQemuProcess;
+  readonly #pid: number;
+  readonly #record: QemuRecord;
+  readonly #directUnderKvm: boolean;
+  #cpu: GuestCpu | null = null;
+
+  constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
+    this.#process = process;
+    this.#pid = process.reference.pid;
+    this.#record = record;
+    this.#directUnderKvm = directUnderKvm;
+  }
+
+  /** Asked once, because a process keeps its CPU. Null for a guest that is not x86. */
+  async cpu(): Promise<GuestCpu | null> {
+    this.#cpu ??= await readGuestCpu(await this.#process.qmp());
+    return this.#cpu;
+  }
+
+  readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void {
+    complete(async () => {
+      const qmp = await this.#process.qmp();
+      const { blocker } = migrationInfo(await qmp.ask('query-migrate'));
+      const cpu = known.cpu === null ? await this.cpu() : null;
+      return { blocker, cpu: cpu === null ? known.cpu : cpuNeeds(cpu, await acceleratorOf(qmp)) };
+    }, done);
+  }
+
+  probeRam(done: Completion<RamProbe>): void {
+    complete(async () => {
+      const qmp = await this.#process.qmp();
+      const ram = await findRam(qmp, this.#pid);
+      const obstacle = await directObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
+      return { obstacle, sharedBytes: 'files' in ram ? sizeOfAll(ram.files) : 0 };
+    }, done);
+  }
+
+  describeLaunch(wishes: DiskWishes, done: Completion<DescribedLaunch>): void {
+    complete(async () => {
+      const qmp = await this.#process.qmp();
+      const [launch, cpu] = await Promise.all([
+        describeLaunch(qmp, this.#pid, this.#recordNow(), wishes),
+        this.cpu(),
+      ]);
+      return { launch: { ...launch, cpu }, disks: launch.disks.copied.map(toldDisk) };
+    }, done);
+  }
+
+  checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
+    complete(async () => {
+      const { reference, runDirectory } = this.#process;
+      const qmp = await this.#process.qmp();
+      const { memoryBytes, sharedDisks: declared } = this.#recordNow();
+      const sharedDisks = declared.map((disk) => placed(disk, folderOf(this.#pid)));
+      const vm = { qmp, reference, runDirectory, memoryBytes, sharedDisks, isDirect };
+      await checkSource(vm, options);
+    }, done);
+  }
+
+  /** Discs are changed and snapshots taken at any time. QEMU forbids plugging only while its own stream runs. */
+  checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
+    complete(async () => {
+      const vm = asDefinition(launch?.['vm']);
+      if (vm === null) return;
+      const qmp = await this.#process.qmp();
+      const folder = folderOf(this.#pid);
+      const [drives, devices] = await Promise.all([readDrives(qmp, folder), readDevices(qmp)]);
+      const difference = differenceBetween({ ...vm, drives, devices }, vm);
+      if (difference === null) return;
+      const what = `"${this.#process.reference.name}" changed while it moved: ${difference}`;
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move it again, as it is now.' });
+    }, done);
+  }
+
+  commandLine(): readonly string[] {
+    return commandLine(this.#pid);
+  }
+
+  /** The record is reread, because the shared disks may have been declared again. */
+  #recordNow(): QemuRecord {
+    return readRecord(this.#process.runDirectory) ?? this.#record;
+  }
+}

@@ -1,0 +1,59 @@
+/** The `SourceMemory` port over the addon and the kernel's tracking of writes. */
+import type { SourceMemory, TrackedRam } from '../../../ports/qemu/guest.ts';
+import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import { nativePageHost } from '../../memory/page-host.ts';
+import { holdRoom, roomBytes } from '../../room.ts';
+import { readRamBlocks } from '../checks/ram-blocks.ts';
+import { findRam, holesOf, trackRam } from '../direct/ram-files.ts';
+import { readDiskTerms, readOffers } from '../disks/disk-terms.ts';
+import { KeptDisks } from '../disks/kept-disks.ts';
+import type { RealQemuProcess } from '../process.ts';
+import type { Qmp } from '../qmp.ts';
+import { PageCarrier } from '../stream/page-carrier.ts';
+import { SourceDigests } from '../stream/source-digests.ts';
+
+export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
+  const { pid } = process.reference;
+  return {
+    host: nativePageHost,
+    trackRam: (done) => complete(async () => track(await process.qmp(), pid), done),
+    openDigests: (key, done) =>
+      complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
+    hasRoomToStage: () => roomBytes() > memoryBytes,
+    reserveStaging: () => holdRoom(memoryBytes),
+    openPageCarrier: (options, key) => new PageCarrier(options, memoryBytes, key),
+    shareKeptDisks: (options, done) =>
+      complete(async () => {
+        readOffers(options.endpoint, readDiskTerms(options));
+        const kept = await KeptDisks.index(options, memoryBytes);
+        return () => kept.close();
+      }, done),
+  };
+}
+
+async function track(qmp: Qmp, pid: number): Promise<TrackedRam> {
+  const ram = await findRam(qmp, pid);
+  if ('reason' in ram) throw new DwcpError('ERR_DWCP_GUEST_STATE', ram.reason);
+  const { region, tracker } = trackRam(pid, ram.files);
+  const sharedBytes = region.sizeBytes;
+  return {
+    region,
+    tracker,
+    holes: () => holesOf(ram.files),
+    checkLeftOut: (done) => complete(() => checkLeftOut(qmp, sharedBytes), done),
+  };
+}
+
+async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
+  const { totalBytes } = migrationInfo(await qmp.ask('query-migrate'));
+  if (totalBytes < sharedBytes) return;
+  // Video memory may be larger than the RAM. The margin is for ACPI tables, which the list of blocks leaves out.
+  const sizes = Object.values(await readRamBlocks(qmp));
+  const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedBytes);
+  if (totalBytes < otherBytes + sharedBytes / 2) return;
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'this QEMU sends shared memory all the same', {
+    hint: "Please report its version. A VM with private memory migrates by QEMU's stream.",
+  });
+}

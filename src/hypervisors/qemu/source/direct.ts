@@ -1,0 +1,135 @@
+/** The shell of the source on the direct path. It connects the machine with the page rounds and the devices' stream. */
+import type {
+  OutgoingMigration,
+  RoundReport,
+  TransferProgress,
+} from '../../../ports/hypervisor.ts';
+import type { Carrier } from '../../../ports/qemu/carrier.ts';
+import type { TrackedRam } from '../../../ports/qemu/guest.ts';
+import {
+  type DirectEffect,
+  type DirectInput,
+  DirectSource,
+  type DirectTag,
+} from '../../../protocols/qemu/source/direct.ts';
+import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { PageRounds } from '../../page-rounds.ts';
+import { passThrough } from '../carrier.ts';
+import { type SourceParts, SourceRunner } from './runner.ts';
+
+export class DirectOutgoing implements OutgoingMigration {
+  readonly #parts: SourceParts;
+  readonly #ram: TrackedRam;
+  readonly #rounds: PageRounds;
+  readonly #devices: Carrier;
+  readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
+
+  /** Closes `ram` in the end, also when it throws. With `isPeerEmpty`, untouched pages are not sent. */
+  constructor(parts: SourceParts, ram: TrackedRam, isPeerEmpty: boolean) {
+    const { vm, options, socketPath, isPausedByOperator } = parts;
+    const { transferId, epoch, digestKey, link, profile } = options;
+    const { host } = vm.memory;
+    const guestName = vm.description.name;
+    this.#parts = parts;
+    this.#ram = ram;
+    const onFailure = (error: DwcpError): void =>
+      this.#runner.send({ type: 'carrierFailed', error });
+    const transfer = { link, epoch, profile, onFailure };
+    this.#rounds = new PageRounds(
+      { ...ram, guestName, host, isPeerEmpty, settle: (done) => this.#drainDisks(done) },
+      { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
+    );
+    try {
+      const devices = { ...transfer, transferId, listenPath: socketPath, onWritten: () => {} };
+      this.#devices = passThrough(devices, (run) => host.later(run));
+    } catch (error) {
+      this.#rounds.close();
+      throw error;
+    }
+    const machine = new DirectSource(guestName, isPausedByOperator, socketPath);
+    this.#runner = new SourceRunner(parts, machine, (effect) => this.#perform(effect));
+  }
+
+  get holdKey(): Uint8Array {
+    return this.#rounds.holdKey;
+  }
+
+  held(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
+    this.#rounds.held(firstPage, hashes, done);
+  }
+
+  round(done: Completion<RoundReport>): void {
+    this.#rounds.round(this.#unlessLost(done));
+  }
+
+  throttle(_percent: number, done: Completion<void>): void {
+    const what = 'a VM on the direct path cannot be throttled';
+    const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what);
+    this.#parts.vm.memory.host.later(() => done(failed(error)));
+  }
+
+  progress(): TransferProgress {
+    const pages = this.#rounds.progress();
+    return { ...pages, wireBytes: pages.wireBytes + this.#devices.counters().wireBytes };
+  }
+
+  stopAndCopy(done: Completion<RoundReport>): void {
+    this.#parts.stopNaming();
+    this.#runner.request({ type: 'stopAndCopy' }, done);
+  }
+
+  /** The device state must be at the destination already: a frozen QEMU cannot send it. */
+  fence(done: Completion<void>): void {
+    this.#runner.request({ type: 'fence' }, done);
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    this.#rounds.digests(firstPage, pageCount, done);
+  }
+
+  abort(done: Completion<void>): void {
+    this.detach();
+    this.#parts.vm.reclaim(done);
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.detach();
+    this.#parts.vm.kill(done);
+  }
+
+  detach(): void {
+    if (this.#runner.isClosed) return;
+    this.#runner.close();
+    this.#rounds.close();
+    this.#devices.close();
+  }
+
+  writeReturn(bytes: Uint8Array): void {
+    if (!this.#runner.isClosed) this.#devices.writeReturn(bytes);
+  }
+
+  #perform({ type, tag }: DirectEffect): void {
+    const answer = this.#runner.answer(tag);
+    if (type === 'lastRound') this.#rounds.lastRound(this.#unlessLost(answer));
+    else this.#ram.checkLeftOut(answer);
+  }
+
+  /** QEMU drains all of its disks for a transaction, even an empty transaction. */
+  #drainDisks(done: Completion<void>): void {
+    this.#parts.vm.process.execute('transaction', { actions: [] }, (outcome) =>
+      done(outcome.ok ? succeeded(undefined) : outcome),
+    );
+  }
+
+  /** A round that read a lost file has sent zeros in the place of the guest's memory. */
+  #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
+    return (outcome) => {
+      if (!this.#ram.region.isLost) return done(outcome);
+      const what = `a RAM file of "${this.#parts.vm.description.name}" was truncated, or its file system is full`;
+      const hint =
+        'Check the size of mem-path, and the free space there with df. The VM stays here.';
+      done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
+    };
+  }
+}

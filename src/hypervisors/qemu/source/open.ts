@@ -1,0 +1,102 @@
+/** Opens the outgoing migration of a QEMU VM on the data path that `chooseDataPath` picks. */
+import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
+import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
+import {
+  awaitsSwitchover,
+  chooseDataPath,
+  type DataPath,
+  type DataPathFacts,
+} from '../../../protocols/qemu/source/data-path.ts';
+import {
+  prepareDirect,
+  prepareStream,
+  surveySource,
+} from '../../../protocols/qemu/source/prepare.ts';
+import { causeWhileMigrating } from '../../../protocols/qemu/source/requests.ts';
+import { isLive, statusOf } from '../../../protocols/qemu/status.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, runSteps, type Steps } from '../../steps.ts';
+import { talk } from '../converse.ts';
+import { DirectOutgoing } from './direct.ts';
+import type { SourceParts, SourceVm } from './runner.ts';
+import { StreamOutgoing } from './stream.ts';
+
+/** What the VM's last description found. */
+export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'isFlagOn'>;
+
+type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;
+
+export function openOutgoing(
+  vm: SourceVm,
+  found: FoundDataPath,
+  options: OutgoingOptions,
+): Steps<OutgoingMigration> {
+  const copiesDisks = (options.disks ?? []).length > 0;
+  const memory = openMemory(vm, { ...found, copiesDisks }, options);
+  if (!copiesDisks) return memory;
+  const open = (done: Completion<OutgoingMigration>): void => runSteps(vm.clock, memory, done);
+  return call((done) => vm.disks.openOutgoing(options, open, done));
+}
+
+function* openMemory(
+  vm: SourceVm,
+  found: FoundDataPath,
+  options: OutgoingOptions,
+): Steps<OutgoingMigration> {
+  const { mayThrottle = false, mayPostcopy = false, comparesAfter = false } = options;
+  const { name, memoryBytes, machine } = vm.description;
+  const offer = readEndpoint(options.endpoint).memory;
+  const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
+  try {
+    const capabilities = yield* talk(vm.process, surveySource(name));
+    const args = vm.inspector.commandLine();
+    const prepared = {
+      offer,
+      memoryBytes,
+      comparesAfter,
+      isRaw: options.link.codecPolicy().kind === 'raw',
+      hasRoom: vm.memory.hasRoomToStage(),
+      awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
+    };
+    const path = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared });
+    const opening = { vm, options, stopNaming };
+    if (path.memory.road === 'stream') return yield* openStream(opening, path, found.copiesDisks);
+    return yield* openDirect(opening, offer.path === 'direct' && offer.isEmpty);
+  } catch (error) {
+    stopNaming();
+    throw error;
+  }
+}
+
+function* openStream(opening: Opening, path: DataPath, hasDisks: boolean): Steps<StreamOutgoing> {
+  const { process, memory } = opening.vm;
+  const { mayThrottle = false, mayPostcopy = false, digestKey } = opening.options;
+  const { byPages } = path;
+  const unreserve = byPages ? memory.reserveStaging() : null;
+  try {
+    yield* talk(process, prepareStream({ byPages, mayThrottle, mayPostcopy, hasDisks }));
+    const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
+    return new StreamOutgoing(yield* takeControl(opening), path, digests);
+  } finally {
+    unreserve?.();
+  }
+}
+
+function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
+  const { process, memory } = opening.vm;
+  yield* talk(process, prepareDirect());
+  const parts = yield* takeControl(opening);
+  const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
+  return new DirectOutgoing(parts, ram, isPeerEmpty);
+}
+
+/** Notes whether a later pause is the migration's, so that a restarted agent resumes only such a VM. */
+function* takeControl(opening: Opening): Steps<SourceParts> {
+  const { process, files } = opening.vm;
+  const isPausedByOperator = !isLive(statusOf(yield* talk(process, ask('query-status'))));
+  process.notePauseCause(causeWhileMigrating(isPausedByOperator));
+  const socketPath = files.streamSocket(opening.options.transferId);
+  return { ...opening, socketPath, isPausedByOperator };
+}

@@ -1,0 +1,129 @@
+/** Runs the source machine of either data path, and hands its answers to the session's completions. */
+import type { Clock } from '../../../ports/clock.ts';
+import type { GuestDescription, OutgoingOptions, RoundReport } from '../../../ports/hypervisor.ts';
+import type {
+  GuestFiles,
+  QemuInspector,
+  SourceDisks,
+  SourceMemory,
+} from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/qemu/machine.ts';
+import type { Request, SourceEffect } from '../../../protocols/qemu/source/requests.ts';
+import { assert } from '../../../util/assert.ts';
+import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { MachineRunner } from '../machine-runner.ts';
+
+/** The VM as its outgoing migration sees it. */
+export interface SourceVm {
+  readonly process: QemuProcess;
+  readonly clock: Clock;
+  readonly description: GuestDescription;
+  readonly files: GuestFiles;
+  readonly inspector: QemuInspector;
+  readonly memory: SourceMemory;
+  readonly disks: SourceDisks;
+  /** Thaws QEMU, ends its migration, and resumes a VM that the migration paused. */
+  readonly reclaim: (done: Completion<void>) => void;
+  readonly kill: (done: Completion<void>) => void;
+}
+
+export interface SourceParts {
+  readonly vm: SourceVm;
+  readonly options: OutgoingOptions;
+  readonly socketPath: string;
+  readonly isPausedByOperator: boolean;
+  /** Called before the VM pauses, because a refused name would add a round trip to the downtime. Idempotent. */
+  readonly stopNaming: () => void;
+}
+
+type Close = { readonly type: 'close' };
+type Answer = Outcome<RoundReport | undefined>;
+
+const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>([
+  ...(['done', 'fail', 'note', 'checkUnchanged'] as const),
+]);
+
+export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
+  readonly #parts: SourceParts;
+  readonly #runner: MachineRunner<Tag, Input | Close, Effect | SourceEffect<Tag>>;
+  readonly #pending = new Map<Request, (answer: Answer) => void>();
+  #isClosed = false;
+
+  constructor(
+    parts: SourceParts,
+    machine: Machine<
+      Input | Close | ProcessInput<Tag>,
+      Effect | SourceEffect<Tag> | ProcessEffect<Tag>
+    >,
+    performOwn: (effect: Effect) => void,
+  ) {
+    const { process, clock } = parts.vm;
+    const perform = (effect: Effect | SourceEffect<Tag>): void =>
+      isCommon<Tag>(effect) ? this.#perform(effect) : performOwn(effect);
+    this.#parts = parts;
+    this.#runner = new MachineRunner({ machine, process, clock, perform });
+    this.#runner.listen();
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  send(input: Input): void {
+    this.#runner.send(input);
+  }
+
+  /** `input.type` names the request. */
+  request<T>(input: Input & { readonly type: Request }, done: Completion<T>): void {
+    assert(!this.#pending.has(input.type), `one ${input.type} at a time`);
+    this.#pending.set(input.type, done as Completion<unknown>);
+    if (this.#isClosed) this.#cancelPending();
+    else this.#runner.send(input);
+  }
+
+  /** The completion that answers an effect of the machine. */
+  answer(tag: Tag): Completion<unknown> {
+    return (outcome) => this.#runner.send({ type: 'answer', tag, outcome });
+  }
+
+  /** Pending requests fail, and the machine sends QEMU no further command. */
+  close(): void {
+    this.#isClosed = true;
+    this.#runner.send({ type: 'close' });
+    this.#runner.stopListening();
+    this.#parts.stopNaming();
+    this.#cancelPending();
+  }
+
+  #cancelPending(): void {
+    const { memory, description } = this.#parts.vm;
+    const what = `the migration of "${description.name}" was aborted`;
+    for (const done of this.#pending.values()) {
+      memory.host.later(() => done(failed(new DwcpError('ERR_DWCP_CANCELLED', what))));
+    }
+    this.#pending.clear();
+  }
+
+  #perform(effect: SourceEffect<Tag>): void {
+    const { vm, options } = this.#parts;
+    switch (effect.type) {
+      case 'done': {
+        const done = this.#pending.get(effect.request);
+        this.#pending.delete(effect.request);
+        return done?.(effect.outcome);
+      }
+      case 'fail':
+        return options.onFailure(effect.error);
+      case 'note':
+        return this.answer(effect.tag)(attempt(() => vm.process.notePauseCause(effect.cause)));
+      case 'checkUnchanged':
+        return vm.inspector.checkUnchanged(options.launch, this.answer(effect.tag));
+    }
+  }
+}
+
+function isCommon<Tag>(effect: { readonly type: string }): effect is SourceEffect<Tag> {
+  return COMMON_EFFECTS.has(effect.type);
+}

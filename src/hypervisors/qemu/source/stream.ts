@@ -1,0 +1,153 @@
+/** The shell of the source of a migration by QEMU's stream. It connects the machine with the carrier. */
+import type {
+  MemoryRoad,
+  OutgoingMigration,
+  RoundReport,
+  TransferProgress,
+} from '../../../ports/hypervisor.ts';
+import type { Carrier } from '../../../ports/qemu/carrier.ts';
+import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
+import { throttleMigration } from '../../../protocols/qemu/settings.ts';
+import type { DataPath } from '../../../protocols/qemu/source/data-path.ts';
+import {
+  type StreamInput,
+  StreamSource,
+  type StreamTag,
+} from '../../../protocols/qemu/source/stream.ts';
+import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
+import { POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
+import { converse } from '../converse.ts';
+import { type SourceParts, SourceRunner } from './runner.ts';
+
+export class StreamOutgoing implements OutgoingMigration {
+  readonly memory: MemoryRoad;
+  readonly comparesBefore: boolean;
+  readonly uncompared: string | null;
+  readonly #parts: SourceParts;
+  readonly #digests: MemoryDigests;
+  readonly #carrier: Carrier;
+  readonly #machine: StreamSource;
+  readonly #runner: SourceRunner<StreamTag, StreamInput, CarrierEffect>;
+
+  constructor(parts: SourceParts, { memory, byPages }: DataPath, digests: MemoryDigests) {
+    const { vm, options, socketPath, isPausedByOperator } = parts;
+    this.memory = memory;
+    this.comparesBefore = !byPages;
+    this.uncompared = digests.uncompared;
+    this.#parts = parts;
+    this.#digests = digests;
+    this.#carrier = this.#openCarrier(byPages);
+    const rounds = { socketPath, byPages, maxDowntimeMs: options.maxDowntimeMs };
+    this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
+    this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
+    this.#runner.send({ type: 'opened' });
+  }
+
+  round(done: Completion<RoundReport>): void {
+    this.#runner.request({ type: 'round', nowUs: this.#parts.vm.clock.nowUs() }, done);
+  }
+
+  throttle(percent: number, done: Completion<void>): void {
+    const { vm, options } = this.#parts;
+    if (options.mayThrottle) return converse(vm.process, throttleMigration(percent), done);
+    const what = 'cannot throttle: the migration was started without --throttle';
+    vm.memory.host.later(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
+  }
+
+  progress(): TransferProgress {
+    const { info } = this.#machine;
+    const { pageBytes } = this.#parts.vm.description;
+    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
+    const asQemuSays = {
+      zeroPages: info.zeroPages,
+      duplicatePages: 0,
+      deltaPages: 0,
+      compressedPages: 0,
+      rawPages: info.normalPages,
+      rawBytes: info.normalPages * pageBytes,
+    };
+    return {
+      ...(pages ?? asQemuSays),
+      wireBytes,
+      ackedBytes,
+      remainingBytes: info.remainingBytes + waitingBytes,
+      dirtyBytesPerSec: info.dirtyPagesPerSec * pageBytes,
+    };
+  }
+
+  /** QEMU sends the remainder by itself. The destination's `loaded` confirms the arrival. */
+  stopAndCopy(done: Completion<RoundReport>): void {
+    this.#parts.stopNaming();
+    this.#runner.request({ type: 'stopAndCopy', nowUs: this.#parts.vm.clock.nowUs() }, done);
+  }
+
+  fence(done: Completion<void>): void {
+    this.#runner.request({ type: 'fence' }, done);
+  }
+
+  stopForPostcopy(done: Completion<void>): void {
+    this.#runner.request({ type: 'stopForPostcopy' }, done);
+  }
+
+  postcopy(done: Completion<void>): void {
+    this.#runner.request({ type: 'postcopy' }, done);
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    this.#digests.read(firstPage, pageCount, done);
+  }
+
+  abort(done: Completion<void>): void {
+    this.detach();
+    this.#parts.vm.reclaim(done);
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.detach();
+    this.#parts.vm.kill(done);
+  }
+
+  detach(): void {
+    if (this.#runner.isClosed) return;
+    this.#runner.close();
+    this.#carrier.close();
+    this.#digests.close();
+  }
+
+  writeReturn(bytes: Uint8Array): void {
+    if (!this.#runner.isClosed) this.#carrier.writeReturn(bytes);
+  }
+
+  #openCarrier(byPages: boolean): Carrier {
+    const { vm, options, socketPath: listenPath } = this.#parts;
+    const { link, transferId, epoch, profile, onWritten } = options;
+    const onFailure = (error: DwcpError): void =>
+      this.#runner.send({ type: 'carrierFailed', error });
+    const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
+    if (byPages) return vm.memory.openPageCarrier(carried, options.digestKey);
+    const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
+    return passThrough({ ...carried, ...window }, (run) => vm.memory.host.later(run));
+  }
+
+  #perform(effect: CarrierEffect): void {
+    const carrier = this.#carrier;
+    switch (effect.type) {
+      case 'setReading':
+        return carrier.setReading(effect.isReading);
+      case 'drain':
+        return carrier.whenCarried(() => this.#runner.send({ type: 'carried' }));
+      case 'measure': {
+        carrier.roundEnded(effect.pageCount);
+        const { waitingBytes } = carrier.counters();
+        const nowUs = this.#parts.vm.clock.nowUs();
+        const measurement = { nowUs, waitingBytes, loadMs: carrier.loadMs() };
+        return this.#runner.send({ type: 'measured', measurement });
+      }
+      case 'awaitLoad':
+        return carrier.whenLoadIsKnown(() =>
+          this.#runner.send({ type: 'loadKnown', loadMs: carrier.loadMs() }),
+        );
+    }
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * A sequence of port calls, written as a generator. It reads like `await`, but each step runs inside the completion of
+ * the step before, so the simulator can run it.
+ */
+import type { Clock } from '../ports/clock.ts';
+import { AssertionError } from '../util/assert.ts';
+import { type Completion, failed, type Outcome, succeeded } from '../util/errors.ts';
+import { guestError } from '../util/promised.ts';
+
+export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
+
+/** Returns the outcome of a port call. */
+export function* outcomeOf<T>(ask: (done: Completion<T>) => void): Steps<Outcome<T>> {
+  return (yield ask) as Outcome<T>;
+}
+
+/** Returns the value of a port call, or throws its error. */
+export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
+  const outcome = yield* outcomeOf(ask);
+  if (!outcome.ok) throw outcome.error;
+  return outcome.value;
+}
+
+export function sleep(clock: Clock, ms: number): Steps<void> {
+  return call((done) => {
+    clock.setTimer(clock.nowUs() + ms * 1000, () => done(succeeded(undefined)));
+  });
+}
+
+/** `done` is never called inside this call. */
+export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>): void {
+  let isStarting = true;
+  const finish = (outcome: Outcome<T>): void => {
+    if (isStarting) clock.setTimer(clock.nowUs(), () => done(outcome));
+    else done(outcome);
+  };
+  const resume = (outcome: Outcome<unknown>): void => {
+    const next = attempt(() => steps.next(outcome));
+    if (!next.ok) finish(next);
+    else if (next.value.done) finish(succeeded(next.value.value));
+    else next.value.value(resume);
+  };
+  resume(succeeded(undefined));
+  isStarting = false;
+}
+
+/** The outcome of a call that throws when the guest is gone or a file cannot be written. A failed assertion passes. */
+export function attempt<T>(run: () => T): Outcome<T> {
+  try {
+    return succeeded(run());
+  } catch (error) {
+    if (error instanceof AssertionError) throw error;
+    return failed(guestError(error));
+  }
+}

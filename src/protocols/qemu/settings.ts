@@ -1,0 +1,141 @@
+/** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
+import type { QmpArguments } from '../../ports/qemu/process.ts';
+import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './dialogue.ts';
+
+type Parameter = string | number | boolean;
+
+export interface MigrationSettings {
+  readonly capabilities: Readonly<Record<string, boolean>>;
+  /** Only numbers, switches and texts. dwcp never changes the parameters that are lists. */
+  readonly parameters: Readonly<Record<string, Parameter>>;
+}
+
+/** The arguments of `announce-self`: five announcements, with growing pauses in milliseconds. */
+export const ANNOUNCE: QmpArguments = { initial: 50, max: 550, rounds: 5, step: 100 };
+
+/** The capabilities that a migration by dwcp may turn on. */
+export const OWN_CAPABILITIES = [
+  'return-path',
+  'events',
+  'late-block-activate',
+  'pause-before-switchover',
+  'x-ignore-shared',
+  'postcopy-ram',
+  'auto-converge',
+  'switchover-ack',
+] as const;
+
+/** An operator's values of these parameters would change the stream or the time of the switchover. */
+const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
+
+/** Every parameter that a migration by dwcp may set. Only these are restored. */
+export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
+  ...Object.keys(NEUTRAL_PARAMETERS),
+  ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
+  ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
+]);
+
+/** Each is false by default. */
+export interface MigrationFeatures {
+  /** Pages are staged outside QEMU's stream. */
+  readonly byPages?: boolean;
+  /** QEMU may slow the guest down once we ask for it. */
+  readonly mayThrottle?: boolean;
+  /** Disks are copied, so QEMU must keep them until we say so. */
+  readonly hasDisks?: boolean;
+  /** For a destination that has the RAM in shared files. A source sets the capability at its switchover. */
+  readonly isDirect?: boolean;
+  /** Post-copy changes the stream's format from the first byte, and only QEMU can parse that format. */
+  readonly mayPostcopy?: boolean;
+}
+
+export function* readSettings(): Dialogue<MigrationSettings> {
+  const [capabilities, parameters] = (yield* askAll(
+    command('query-migrate-capabilities'),
+    command('query-migrate-parameters'),
+  )) as [readonly { capability: string; state: boolean }[], Record<string, Parameter>];
+  return {
+    capabilities: Object.fromEntries(capabilities.map((each) => [each.capability, each.state])),
+    parameters: filtered(parameters, (_, value) => typeof value !== 'object'),
+  };
+}
+
+export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpCommand {
+  const capabilities = Object.entries(wanted).map(([capability, state]) => ({ capability, state }));
+  return command('migrate-set-capabilities', { capabilities });
+}
+
+/** Sets every capability, because the operator may have set any. Save the operator's values first: see `Restorer`. */
+export function* prepareMigration(
+  side: 'source' | 'destination',
+  features: MigrationFeatures = {},
+): Dialogue<void> {
+  const { byPages = false, hasDisks = false } = features;
+  const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
+    'return-path': true,
+    events: true,
+    // The destination takes its disks only when it runs, so an abort leaves them to the source.
+    'late-block-activate': side === 'destination',
+    'pause-before-switchover': hasDisks,
+    'x-ignore-shared': features.isDirect,
+    'postcopy-ram': features.mayPostcopy,
+    'auto-converge': features.mayThrottle,
+    // QEMU 8.1 and later never pause the VM while this acknowledgement is missing, and dwcp never sends it. QEMU ends
+    // the wait once dwcp pauses the VM.
+    'switchover-ack': byPages || hasDisks,
+  };
+  const found = yield* readSettings();
+  const states: Readonly<Record<string, boolean | undefined>> = {
+    ...wanted,
+    // The operator's backup bitmaps may go along, but dwcp's own bitmaps of copied disks must not.
+    'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
+  };
+  const names = Object.keys(found.capabilities);
+  yield* askAll(
+    setCapabilities(Object.fromEntries(names.map((name) => [name, states[name] ?? false]))),
+  );
+  const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
+  const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
+  if (Object.keys(neutral).length > 0) yield* ask('migrate-set-parameters', neutral);
+}
+
+/**
+ * Tunes QEMU's auto-converge to throttle by `percent`. For 0 the trigger is set to its maximum and the throttle to its
+ * minimum of 1%. QEMU lifts the throttle when the migration ends.
+ */
+export function* throttleMigration(percent: number): Dialogue<void> {
+  yield* ask('migrate-set-parameters', {
+    'throttle-trigger-threshold': percent === 0 ? 100 : 1,
+    'cpu-throttle-initial': Math.max(1, percent),
+    'cpu-throttle-increment': Math.max(1, percent),
+    'max-cpu-throttle': Math.max(1, percent),
+  });
+}
+
+/**
+ * Sets everything that this QEMU accepts. Settings from another host may ask for what this QEMU was built without, and
+ * one such setting must not keep dwcp's own values in place.
+ */
+export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
+  const [hasCapabilities, hasParameters] = yield* offer(
+    setCapabilities(capabilities),
+    command('migrate-set-parameters', parameters),
+  );
+  for (const [name, value] of hasParameters ? [] : Object.entries(parameters)) {
+    yield* offer(command('migrate-set-parameters', { [name]: value }));
+  }
+  if (hasCapabilities) return;
+  const names = Object.keys(capabilities);
+  yield* askAll(setCapabilities(Object.fromEntries(names.map((name) => [name, false]))));
+  // QEMU lists a capability before those that depend on it.
+  for (const name of names.filter((each) => capabilities[each])) {
+    yield* offer(setCapabilities({ [name]: true }));
+  }
+}
+
+export function filtered<T>(
+  values: Readonly<Record<string, T>>,
+  isKept: (name: string, value: T) => boolean,
+): Record<string, T> {
+  return Object.fromEntries(Object.entries(values).filter(([name, value]) => isKept(name, value)));
+}

@@ -1,0 +1,83 @@
+/** The source's choice of the data path for a VM's memory. */
+import type { MemoryRoad } from '../../../ports/hypervisor.ts';
+import type { QemuEndpoint } from '../endpoint.ts';
+import { stagingBytes } from '../staging.ts';
+
+export interface DataPathFacts {
+  readonly copiesDisks: boolean;
+  /** What keeps this QEMU's RAM off the direct path, with the remedy if there is any. Null when nothing does. */
+  readonly obstacle: string | null;
+  /** The flag `direct-memory`. It is evaluated only when nothing else rules out the direct path. */
+  readonly isFlagOn: () => boolean;
+  readonly mayThrottle: boolean;
+  readonly mayPostcopy: boolean;
+  /** Null until the destination has prepared. */
+  readonly prepared: PreparedFacts | null;
+}
+
+export interface PreparedFacts {
+  /** The destination offers the direct path only when the source asked for it. */
+  readonly offer: QemuEndpoint['memory'];
+  readonly memoryBytes: number;
+  /** The link sends pages unencoded. */
+  readonly isRaw: boolean;
+  /** Memory is compared after the VM has resumed. */
+  readonly comparesAfter: boolean;
+  /** This host has room for a second copy of the VM's memory. */
+  readonly hasRoom: boolean;
+  /** See {@link awaitsSwitchover}. */
+  readonly awaitsSwitchover: boolean;
+}
+
+export interface DataPath {
+  readonly memory: MemoryRoad;
+  /** Pages are taken out of QEMU's stream, and staged on both hosts. */
+  readonly byPages: boolean;
+}
+
+const DIRECT: DataPath = { memory: { road: 'direct', reason: null }, byPages: false };
+const NOT_OFFERED =
+  'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
+
+export function chooseDataPath(facts: DataPathFacts): DataPath {
+  const { obstacle, prepared } = facts;
+  const stream = (reason: string): DataPath => ({
+    memory: { road: 'stream', reason },
+    byPages: prepared !== null && !facts.mayPostcopy && stagesPages(prepared),
+  });
+  if (prepared?.offer.path === 'direct') return DIRECT;
+  if (facts.copiesDisks) return stream('its local disks go along');
+  if (obstacle !== null) return stream(obstacle);
+  if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
+  if (facts.mayThrottle) return stream("throttling was allowed, which needs QEMU's own stream");
+  if (!facts.isFlagOn()) return stream('the flag direct-memory is off');
+  return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
+}
+
+/** Raw pages stay in the stream, which saves a copy, unless they are compared later: only staged pages get digests. */
+function stagesPages(prepared: PreparedFacts): boolean {
+  const pays = prepared.comparesAfter || !prepared.isRaw;
+  const { offer, memoryBytes } = prepared;
+  const isOffered = offer.path === 'stream' && offer.stagingBytes === stagingBytes(memoryBytes);
+  return pays && isOffered && prepared.hasRoom && prepared.awaitsSwitchover;
+}
+
+/** From this machine version on, QEMU awaits the switchover ack only if a device asks or `AS_BEFORE` is set. */
+const NEW_SWITCHOVER = [11, 1] as const;
+const AS_BEFORE = 'migration.switchover-ack-legacy=on';
+
+/**
+ * True when QEMU lets dwcp decide when the VM pauses. Only then may pages queue outside the stream. QEMU cannot see
+ * that queue, and by itself would pause the VM too early.
+ */
+export function awaitsSwitchover(
+  capabilities: readonly string[],
+  machine: string,
+  args: readonly string[],
+): boolean {
+  if (!capabilities.includes('switchover-ack')) return false;
+  const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
+  const isNew =
+    major > NEW_SWITCHOVER[0] || (major === NEW_SWITCHOVER[0] && minor >= NEW_SWITCHOVER[1]);
+  return !isNew || args.includes(AS_BEFORE);
+}

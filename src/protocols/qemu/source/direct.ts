@@ -1,0 +1,232 @@
+/**
+ * The source's switchover on the direct path. dwcp's engine copies the shared RAM, and QEMU's stream carries only the
+ * devices. Any other order than this one loses writes:
+ *
+ *   rounds -> QEMU pauses the VM, drains its disks and waits -> last scan, last pages -> devices -> freeze
+ */
+import type { RoundReport } from '../../../ports/hypervisor.ts';
+import type { QmpArguments, QmpEvent } from '../../../ports/qemu/process.ts';
+import { unreachable } from '../../../util/assert.ts';
+import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { setCapabilities } from '../settings.ts';
+import { isLive, isPausedByMigration, mayBeRunning, statusOf } from '../status.ts';
+import {
+  causeWhileMigrating,
+  endedEarly,
+  granted,
+  migrationStatus,
+  refused,
+  type SourceEffect,
+  stillRuns,
+} from './requests.ts';
+
+const WATCH_EVERY_MS = 5_000;
+/** Set as late as possible, because a `savevm` would leave the shared RAM out as well. */
+const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true, 'pause-before-switchover': true });
+
+/** A phase that waits for an answer is also the tag of that answer. */
+type Phase =
+  | 'copying'
+  /** An operator may have paused the VM during the rounds, or plugged a device in. */
+  | 'checking'
+  | 'notingCause'
+  | 'leavingRamOut'
+  /** QEMU's migration has been started, and has not reached `pre-switchover` yet. */
+  | 'pausing'
+  | 'lastRound'
+  | 'continuing'
+  | 'sendingDevices'
+  | 'confirming'
+  | 'freezing'
+  | 'frozen'
+  | 'failed'
+  | 'closed';
+
+const ENDS = ['failed', 'closed'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  copying: ['checking', 'closed'],
+  checking: ['notingCause', 'leavingRamOut', ...ENDS],
+  notingCause: ['leavingRamOut', ...ENDS],
+  leavingRamOut: ['pausing', ...ENDS],
+  pausing: ['lastRound', ...ENDS],
+  lastRound: ['continuing', ...ENDS],
+  continuing: ['sendingDevices', ...ENDS],
+  sendingDevices: ['confirming', 'closed'],
+  confirming: ['freezing', ...ENDS],
+  freezing: ['frozen', ...ENDS],
+  frozen: ['closed'],
+  failed: ['closed'],
+  closed: [],
+};
+
+export type DirectTag = Phase | 'migrate' | 'sideCheck' | 'watch' | 'whyEnded';
+
+export type DirectInput =
+  | { readonly type: 'stopAndCopy' | 'fence' | 'close' }
+  | { readonly type: 'carrierFailed'; readonly error: DwcpError };
+
+export type DirectEffect =
+  /** Scans and sends the last pages. Answered with their `RoundReport`. */
+  | { readonly type: 'lastRound'; readonly tag: DirectTag }
+  /** Answered with an error when QEMU is about to send the shared RAM after all. */
+  | { readonly type: 'checkRamLeftOut'; readonly tag: DirectTag };
+
+type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
+
+const WATCH = { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS } as const;
+const UNWATCH = { type: 'cancelTimer', tag: 'watch' } as const;
+
+export class DirectSource {
+  readonly #vm: string;
+  readonly #socketPath: string;
+  readonly #phases: Phases<Phase>;
+  #isPausedByOperator: boolean;
+  #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
+  /** The outcome of the check that runs beside a phase, to spare downtime. Null while it is pending. */
+  #sideCheck: Outcome<unknown> | null = succeeded(undefined);
+  /** The current phase has its answer, and waits only for the side check. */
+  #awaitsSideCheck = false;
+  #endedAs = '';
+
+  constructor(vm: string, isPausedByOperator: boolean, socketPath: string) {
+    this.#vm = vm;
+    this.#socketPath = socketPath;
+    this.#isPausedByOperator = isPausedByOperator;
+    this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
+  }
+
+  step(input: DirectInput | ProcessInput<DirectTag>): Effects {
+    // After an abort no answer may lead to a further command, which could pause the VM again.
+    if (this.#phases.is('closed')) return [];
+    switch (input.type) {
+      case 'stopAndCopy':
+        return [...this.#ask('checking', 'query-status'), this.#checkBeside('checkUnchanged')];
+      case 'fence':
+        return this.#ask('confirming', 'query-status');
+      case 'answer':
+        return this.#answered(input.tag, input.outcome);
+      case 'timer':
+        // A QEMU that hangs sends no event, and only a command's time-out shows the hang.
+        return [WATCH, execute('watch', 'query-status')];
+      case 'event':
+        return this.#happened(input.event);
+      case 'carrierFailed':
+        return this.#interrupt(input.error);
+      case 'exited':
+        return [];
+      case 'close':
+        this.#phases.enter('closed');
+        return [UNWATCH];
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #answered(tag: DirectTag, outcome: Outcome<unknown>): Effects {
+    switch (tag) {
+      case 'migrate':
+        return outcome.ok ? [] : this.#interrupt(outcome.error);
+      case 'watch':
+        return outcome.ok || !this.#isPausing ? [] : this.#fail(outcome.error);
+      case 'whyEnded':
+        return this.#interrupt(endedEarly(this.#endedAs, outcome));
+      case 'sideCheck':
+        this.#sideCheck = outcome;
+        return this.#awaitsSideCheck ? this.#afterSideCheck() : [];
+      default:
+        if (!this.#phases.is(tag)) return [];
+        return outcome.ok ? this.#advance(outcome.value) : this.#fail(outcome.error);
+    }
+  }
+
+  #advance(answer: unknown): Effects {
+    switch (this.#phases.current) {
+      case 'checking':
+        if (isPausedByMigration(statusOf(answer))) return this.#afterSideCheck();
+        this.#isPausedByOperator = !isLive(statusOf(answer));
+        this.#phases.enter('notingCause');
+        return [
+          {
+            type: 'note',
+            tag: 'notingCause',
+            cause: causeWhileMigrating(this.#isPausedByOperator),
+          },
+        ];
+      case 'leavingRamOut':
+        this.#phases.enter('pausing');
+        return [execute('migrate', 'migrate', { uri: `unix:${this.#socketPath}` })];
+      case 'lastRound':
+        this.#lastRound = answer as RoundReport;
+        return this.#afterSideCheck();
+      case 'continuing':
+        this.#phases.enter('sendingDevices');
+        return [
+          // QEMU lets go of its disks now, so nobody changes them after this check.
+          this.#checkBeside('checkUnchanged'),
+          granted('stopAndCopy', { ...this.#lastRound, isHeld: this.#isPausedByOperator }),
+        ];
+      case 'confirming':
+        return mayBeRunning(answer) ? this.#fail(stillRuns(this.#vm)) : this.#afterSideCheck();
+      case 'freezing':
+        this.#phases.enter('frozen');
+        return [granted('fence')];
+      default:
+        return this.#afterSideCheck();
+    }
+  }
+
+  #afterSideCheck(): Effects {
+    const check = this.#sideCheck;
+    this.#awaitsSideCheck = check === null;
+    if (check === null) return [];
+    if (!check.ok) return this.#fail(check.error);
+    if (this.#phases.is('checking', 'notingCause')) {
+      return [WATCH, ...this.#ask('leavingRamOut', LEAVE_RAM_OUT.command, LEAVE_RAM_OUT.args)];
+    }
+    if (this.#phases.is('lastRound')) {
+      return this.#ask('continuing', 'migrate-continue', { state: 'pre-switchover' });
+    }
+    this.#phases.enter('freezing');
+    return [{ type: 'freeze', tag: 'freezing' }];
+  }
+
+  #happened(event: QmpEvent): Effects {
+    const status = migrationStatus(event);
+    if (status === 'pre-switchover' && this.#phases.is('pausing')) {
+      this.#phases.enter('lastRound');
+      const check = this.#checkBeside('checkRamLeftOut');
+      return [UNWATCH, check, { type: 'lastRound', tag: 'lastRound' }];
+    }
+    if (status !== 'failed' && status !== 'cancelled') return [];
+    this.#endedAs = status;
+    return [execute('whyEnded', 'query-migrate')];
+  }
+
+  get #isPausing(): boolean {
+    return this.#phases.is('leavingRamOut', 'pausing');
+  }
+
+  #checkBeside(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
+    this.#sideCheck = null;
+    return { type, tag: 'sideCheck' };
+  }
+
+  #ask(phase: Phase, command: string, args: QmpArguments = {}): Effects {
+    this.#phases.enter(phase);
+    return [execute(phase, command, args)];
+  }
+
+  /** Only the wait for QEMU's pause has no answer of its own that would end it. */
+  #interrupt(error: DwcpError): Effects {
+    return this.#isPausing ? this.#fail(error) : [{ type: 'fail', error }];
+  }
+
+  #fail(error: DwcpError): Effects {
+    const request = this.#phases.is('confirming', 'freezing') ? 'fence' : 'stopAndCopy';
+    this.#phases.enter('failed');
+    this.#awaitsSideCheck = false;
+    return [UNWATCH, refused(request, error)];
+  }
+}

@@ -1,0 +1,56 @@
+/** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type ProcessEffect } from '../machine.ts';
+import { migrationInfo } from '../status.ts';
+import { granted, refused, type SourceEffect } from './requests.ts';
+
+type Phase = 'unstarted' | 'starting' | 'serving' | 'left' | 'broken';
+
+const TRANSITIONS: Transitions<Phase> = {
+  unstarted: ['starting'],
+  starting: ['serving', 'left', 'broken'],
+  serving: ['left', 'broken'],
+  left: [],
+  broken: [],
+};
+
+export type PostcopyTag = 'startPostcopy' | 'postcopyStatus';
+type Effects = readonly (ProcessEffect<PostcopyTag> | SourceEffect<never>)[];
+
+export class SourcePostcopy {
+  readonly #phases = new Phases<Phase>('post-copy at the source', TRANSITIONS, 'unstarted');
+
+  get isUnderWay(): boolean {
+    return this.#phases.is('starting', 'serving');
+  }
+
+  start(): Effects {
+    this.#phases.enter('starting');
+    return [execute('startPostcopy', 'migrate-start-postcopy')];
+  }
+
+  answered(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
+    if (!this.isUnderWay) return [];
+    if (!outcome.ok) return this.fail(outcome.error);
+    if (tag === 'postcopyStatus') return this.statusChanged(migrationInfo(outcome.value).status);
+    this.#phases.enter('serving');
+    // QEMU may have finished the migration before it was asked, and then sends no further event.
+    return [execute('postcopyStatus', 'query-migrate')];
+  }
+
+  statusChanged(status: string): Effects {
+    if (status === 'completed') {
+      this.#phases.enter('left');
+      return [granted('postcopy')];
+    }
+    if (status !== 'postcopy-paused' && status !== 'failed') return [];
+    const what = `QEMU's post-copy is ${status}: the stream to the destination QEMU is gone`;
+    return this.fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+  }
+
+  fail(error: DwcpError): Effects {
+    this.#phases.enter('broken');
+    return [refused('postcopy', error)];
+  }
+}

@@ -1,0 +1,51 @@
+/** What the source machines of both data paths have in common: the session's requests, and how they end. */
+import type { RoundReport } from '../../../ports/hypervisor.ts';
+import type { PauseCause, QmpEvent } from '../../../ports/qemu/process.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { migrationInfo } from '../status.ts';
+
+/** The methods of `OutgoingMigration` that a machine answers. */
+export type Request = 'round' | 'stopAndCopy' | 'fence' | 'stopForPostcopy' | 'postcopy';
+
+export type SourceEffect<Tag> =
+  | {
+      readonly type: 'done';
+      readonly request: Request;
+      readonly outcome: Outcome<RoundReport | undefined>;
+    }
+  /** A failure that no pending request reports. */
+  | { readonly type: 'fail'; readonly error: DwcpError }
+  /** Writes the pause cause into the run directory. Answered like a command. */
+  | { readonly type: 'note'; readonly tag: Tag; readonly cause: PauseCause }
+  /** Answered with an error when the VM differs from the one that the destination QEMU was made from. */
+  | { readonly type: 'checkUnchanged'; readonly tag: Tag };
+
+export function granted(request: Request, report?: RoundReport): SourceEffect<never> {
+  return { type: 'done', request, outcome: succeeded(report) };
+}
+
+export function refused(request: Request, error: DwcpError): SourceEffect<never> {
+  return { type: 'done', request, outcome: failed(error) };
+}
+
+/** The note for a migrating VM that dwcp has not paused. */
+export function causeWhileMigrating(isPausedByOperator: boolean): PauseCause {
+  return isPausedByOperator ? 'own' : 'moving';
+}
+
+/** The new status of QEMU's migration. Null for any other event. */
+export function migrationStatus({ name, data }: QmpEvent): string | null {
+  return name === 'MIGRATION' ? String(data['status']) : null;
+}
+
+/** `query` is the outcome of a `query-migrate` after QEMU's migration has failed or was cancelled. */
+export function endedEarly(status: string, query: Outcome<unknown>): DwcpError {
+  const why = query.ok ? (migrationInfo(query.value).errorText ?? 'no reason given') : '';
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration ${status}: ${why}`, {
+    hint: 'The VM keeps running here. The log of the destination may say more.',
+  });
+}
+
+export function stillRuns(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" still runs after it was paused`);
+}

@@ -1,0 +1,189 @@
+/**
+ * Whether a QEMU's VM runs on this host outside a switchover. The machine resumes a VM that a migration paused, however
+ * long QEMU is silent, and never one that its operator or its guest paused.
+ */
+import type { PauseCause } from '../../../ports/qemu/process.ts';
+import { unreachable } from '../../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { isOver, isPausedByUs, migrationInfo, statusOf } from '../status.ts';
+
+const POLL_MS = 10;
+/** A migration that has not ended after this many polls is cancelled again. */
+const POLLS_MAX = 1_000;
+const RETRY_MS = 1_000;
+
+/** The steps of taking a VM back. Each is also the tag of the answer or timer that it waits for. */
+export type RunStateTag = 'querying' | 'cancelling' | 'waiting' | 'deciding' | 'resuming';
+
+type Phase =
+  /** The VM lives here, and the run directory says so. */
+  | 'settled'
+  /** The run directory does not say so yet, because an agent died or the disk was full. */
+  | 'unsettled'
+  /** An outgoing migration controls the VM. */
+  | 'outgoing'
+  | RunStateTag
+  /** The process has exited, or this agent has let go of it. */
+  | 'gone';
+
+const AT_REST = ['settled', 'unsettled', 'outgoing', 'querying', 'gone'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  settled: AT_REST,
+  unsettled: AT_REST,
+  outgoing: AT_REST,
+  querying: ['cancelling', 'waiting', 'deciding', 'unsettled', 'gone'],
+  cancelling: ['waiting', 'unsettled', 'gone'],
+  waiting: ['querying', 'gone'],
+  deciding: ['resuming', 'waiting', 'unsettled', 'gone'],
+  resuming: ['waiting', 'unsettled', 'gone'],
+  gone: [],
+};
+
+export type RunStateInput =
+  /** No other host may run the VM. `cause` is the run directory's note. */
+  | { readonly type: 'reclaim'; readonly cause: PauseCause }
+  | { readonly type: 'beginOutgoing' }
+  /** An attempt to note that the VM lives here has ended. */
+  | { readonly type: 'noted'; readonly isDone: boolean }
+  /** A poll has read the run state. */
+  | { readonly type: 'polled'; readonly runs: boolean; readonly cause: PauseCause }
+  | { readonly type: 'killing' | 'detached' };
+
+export type RunStateEffect =
+  /** Answers every pending `reclaim`. */
+  | { readonly type: 'reclaimed'; readonly outcome: Outcome<void> }
+  /** Note that the VM lives here, and answer with `noted`. */
+  | { readonly type: 'settle' }
+  | { readonly type: 'restoreSettings' }
+  /** An exit that happens while nobody is connected is found only by looking. */
+  | { readonly type: 'lookForExit' }
+  /** The error is null when dwcp killed the process. */
+  | { readonly type: 'reportExit'; readonly error: DwcpError | null };
+
+type Effects = readonly (RunStateEffect | ProcessEffect<RunStateTag>)[];
+
+export class RunState {
+  readonly #vm: string;
+  readonly #phases: Phases<Phase>;
+  #cause: PauseCause;
+  /** Polls of QEMU's migration since it was last cancelled. */
+  #polls = 0;
+  #isKilled = false;
+  /** Why the phase is `gone`. */
+  #end: DwcpError | null = null;
+
+  constructor(vm: string, cause: PauseCause) {
+    this.#vm = vm;
+    this.#cause = cause;
+    const first = cause === 'stopped' ? 'unsettled' : 'settled';
+    this.#phases = new Phases(`the run state of "${vm}"`, TRANSITIONS, first);
+  }
+
+  /** While this holds, a new migration would be cancelled, and its pause undone. */
+  get isReclaiming(): boolean {
+    return this.#phases.is('querying', 'cancelling', 'waiting', 'deciding', 'resuming');
+  }
+
+  step(input: RunStateInput | ProcessInput<RunStateTag>): Effects {
+    switch (input.type) {
+      case 'reclaim':
+        return this.#reclaim(input.cause);
+      case 'answer':
+        return this.#phases.is(input.tag) ? this.#answered(input.tag, input.outcome) : [];
+      case 'timer':
+        return this.#phases.is('waiting') ? this.#ask('querying', 'query-migrate') : [];
+      case 'beginOutgoing':
+        return this.#rest('outgoing');
+      case 'noted':
+        return this.#rest(input.isDone ? 'settled' : 'unsettled');
+      case 'polled':
+        if (input.runs && this.#phases.is('unsettled')) return [{ type: 'settle' }];
+        // A VM that its migration paused is restored once the log has said where it runs.
+        return input.runs || input.cause === 'own' ? [{ type: 'restoreSettings' }] : [];
+      case 'event': {
+        // Post-copy ends long after the VM has arrived.
+        const isDue = input.event.name === 'MIGRATION' && this.#phases.is('settled');
+        return isDue ? [{ type: 'restoreSettings' }] : [];
+      }
+      case 'killing':
+        this.#isKilled = true;
+        return [];
+      case 'detached':
+        return this.#leave(
+          new DwcpError('ERR_DWCP_CLOSED', `this agent has let go of "${this.#vm}"`),
+        );
+      case 'exited':
+        return [
+          { type: 'reportExit', error: this.#isKilled ? null : input.error },
+          ...this.#leave(input.error),
+        ];
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #reclaim(cause: PauseCause): Effects {
+    if (this.#end !== null) return [{ type: 'reclaimed', outcome: failed(this.#end) }];
+    if (this.isReclaiming) return [];
+    this.#cause = cause;
+    this.#polls = 0;
+    return [{ type: 'thaw' }, ...this.#ask('querying', 'query-migrate')];
+  }
+
+  #answered(tag: RunStateTag, outcome: Outcome<unknown>): Effects {
+    if (!outcome.ok) return isRefusal(outcome.error) ? this.#finish(outcome) : this.#retry();
+    switch (tag) {
+      case 'querying':
+        // QEMU refuses to run a VM until its migration has ended.
+        if (isOver(migrationInfo(outcome.value))) return this.#ask('deciding', 'query-status');
+        if (this.#polls++ % POLLS_MAX > 0) return this.#wait(POLL_MS);
+        return this.#ask('cancelling', 'migrate_cancel');
+      case 'cancelling':
+        return this.#wait(POLL_MS);
+      case 'deciding':
+        if (isPausedByUs(statusOf(outcome.value), this.#cause))
+          return this.#ask('resuming', 'cont');
+        return this.#finish(succeeded(undefined));
+      default:
+        return this.#finish(succeeded(undefined));
+    }
+  }
+
+  /** A time-out is not a refusal: a QEMU with a lost destination or slow disks may be silent for minutes. */
+  #retry(): Effects {
+    this.#polls = 0;
+    return [...this.#wait(RETRY_MS), { type: 'lookForExit' }];
+  }
+
+  #ask(step: RunStateTag, command: string): Effects {
+    this.#phases.enter(step);
+    return [execute(step, command)];
+  }
+
+  #wait(afterMs: number): Effects {
+    this.#phases.enter('waiting');
+    return [{ type: 'setTimer', tag: 'waiting', afterMs }];
+  }
+
+  #finish(outcome: Outcome<void>): Effects {
+    this.#phases.enter('unsettled');
+    return [{ type: 'reclaimed', outcome }];
+  }
+
+  #rest(phase: 'settled' | 'unsettled' | 'outgoing'): Effects {
+    if (!this.isReclaiming && !this.#phases.is('gone')) this.#phases.enter(phase);
+    return [];
+  }
+
+  #leave(error: DwcpError): Effects {
+    if (this.#phases.is('gone')) return [];
+    this.#phases.enter('gone');
+    this.#end = error;
+    return [
+      { type: 'cancelTimer', tag: 'waiting' },
+      { type: 'reclaimed', outcome: failed(error) },
+    ];
+  }
+}

@@ -1,0 +1,59 @@
+/** Which of QEMU's migration settings are saved before a migration, and put back after it. */
+import type { SavedSettings } from '../../../ports/qemu/guest.ts';
+import { command, type Dialogue } from '../dialogue.ts';
+import {
+  ANNOUNCE,
+  applySettings,
+  filtered,
+  type MigrationSettings,
+  OWN_CAPABILITIES,
+  OWN_PARAMETERS,
+  readSettings,
+} from '../settings.ts';
+
+/** The operator's settings, given those in force and those that a migration saved. */
+export function originalSettings(
+  found: MigrationSettings,
+  saved: SavedSettings | null,
+): MigrationSettings {
+  return overlaid(found, saved === 'unknown' ? withoutLeftovers(found) : saved);
+}
+
+/** A destination passes the settings of the VM's `source`, which it will be left with. */
+export function settingsToSave(
+  found: MigrationSettings,
+  saved: SavedSettings | null,
+  source: MigrationSettings | null,
+): MigrationSettings {
+  const { capabilities, parameters } = overlaid(originalSettings(found, saved), source);
+  const isChanged = (name: string, value: unknown): boolean =>
+    OWN_PARAMETERS.has(name) || value !== found.parameters[name];
+  return { capabilities, parameters: filtered(parameters, isChanged) };
+}
+
+export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
+  const settings = saved === 'unknown' ? withoutLeftovers(yield* readSettings()) : saved;
+  // A destination QEMU announces the VM as soon as it has loaded, even if the migration is then aborted. A VM without a
+  // network has nobody to tell, so the answer is ignored.
+  yield [command('announce-self', ANNOUNCE)];
+  if (settings !== null) yield* applySettings(settings);
+}
+
+/** `base` with the values of `top`. Names that `base` lacks are unknown to this QEMU, and are dropped. */
+function overlaid(base: MigrationSettings, top: MigrationSettings | null): MigrationSettings {
+  const over = <T>(own: Readonly<Record<string, T>>, other: typeof own = {}): typeof own => ({
+    ...own,
+    ...filtered(other, (name) => Object.hasOwn(own, name)),
+  });
+  return {
+    capabilities: over(base.capabilities, top?.capabilities),
+    parameters: over(base.parameters, top?.parameters),
+  };
+}
+
+/** Every migration by dwcp turns on `return-path` and `events`. Without both, the capabilities are the operator's. */
+function withoutLeftovers({ capabilities }: MigrationSettings): MigrationSettings {
+  const isLeft = capabilities['return-path'] === true && capabilities['events'] === true;
+  const names = isLeft ? OWN_CAPABILITIES.filter((name) => name in capabilities) : [];
+  return { capabilities: Object.fromEntries(names.map((name) => [name, false])), parameters: {} };
+}

@@ -1,0 +1,165 @@
+/**
+ * The switchover of a migration by QEMU's stream: pause the VM, let QEMU send the rest, and freeze QEMU before anybody
+ * may believe that the VM is elsewhere. For post-copy the VM is only paused, because QEMU must serve its pages.
+ */
+import type { QmpArguments } from '../../../ports/qemu/process.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type ProcessEffect } from '../machine.ts';
+import { isLive, isPausedByMigration, isPausedByUs, mayBeRunning, statusOf } from '../status.ts';
+import { causeWhileMigrating, granted, refused, type SourceEffect, stillRuns } from './requests.ts';
+
+/** QEMU's maximum, so that nothing delays the last pass of a paused VM. */
+const UNLIMITED_DOWNTIME_MS = 2_000_000;
+
+/** A phase that waits for an answer is also the tag of that answer. */
+export type SwitchoverPhase =
+  | 'copying'
+  /** Has QEMU paused the VM already? */
+  | 'checking'
+  | 'notingPause'
+  | 'pausing'
+  /** Did our `stop` pause the VM, or did the guest shut down at that moment? */
+  | 'attributing'
+  | 'notingOwn'
+  | 'liftingLimit'
+  | 'confirming'
+  /** QEMU sends the rest by itself. */
+  | 'paused'
+  | 'reconfirming'
+  | 'comparing'
+  | 'freezing'
+  | 'frozen'
+  | 'readyForPostcopy'
+  | 'failed';
+
+const AFTER_PAUSE = ['liftingLimit', 'reconfirming'] as const;
+const TRANSITIONS: Transitions<SwitchoverPhase> = {
+  copying: ['checking', ...AFTER_PAUSE],
+  checking: ['notingPause', ...AFTER_PAUSE, 'failed'],
+  notingPause: ['pausing', 'failed'],
+  pausing: ['attributing', 'failed'],
+  attributing: ['notingOwn', ...AFTER_PAUSE, 'failed'],
+  notingOwn: [...AFTER_PAUSE, 'failed'],
+  liftingLimit: ['confirming', 'failed'],
+  confirming: ['paused', 'failed'],
+  paused: ['reconfirming'],
+  reconfirming: ['comparing', 'failed'],
+  comparing: ['freezing', 'readyForPostcopy', 'failed'],
+  freezing: ['frozen', 'failed'],
+  frozen: [],
+  readyForPostcopy: [],
+  failed: [],
+};
+
+/** `lastCounts` is asked once the VM is paused. The report that answers `stopAndCopy` is made from it. */
+export type SwitchoverTag = SwitchoverPhase | 'lastCounts' | 'cause';
+type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverTag>)[];
+
+export class StreamSwitchover {
+  readonly #vm: string;
+  readonly #phases: Phases<SwitchoverPhase>;
+  #request: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
+  #isPausedByOperator: boolean;
+
+  constructor(vm: string, isPausedByOperator: boolean) {
+    this.#vm = vm;
+    this.#phases = new Phases(`the switchover of "${vm}"`, TRANSITIONS, 'copying');
+    this.#isPausedByOperator = isPausedByOperator;
+  }
+
+  get phase(): SwitchoverPhase {
+    return this.#phases.current;
+  }
+
+  /** The VM was paused or shut down outside the migration, and must arrive so. */
+  get isPausedByOperator(): boolean {
+    return this.#isPausedByOperator;
+  }
+
+  /** Takes note of a run state that no migration caused. */
+  observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
+    this.#isPausedByOperator = !isLive(status);
+    return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
+  }
+
+  /** For post-copy our `stop` precedes QEMU's own, so QEMU never resumes the VM by itself. */
+  pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
+    this.#request = request;
+    return this.#isPausedByOperator ? this.#afterPause() : this.#ask('checking', 'query-status');
+  }
+
+  fence(): Effects {
+    this.#request = 'fence';
+    return this.#ask('reconfirming', 'query-status');
+  }
+
+  /** Takes the answer that the current phase waits for. */
+  answered(outcome: Outcome<unknown>): Effects {
+    if (!outcome.ok) return this.#fail(outcome.error);
+    const status = statusOf(outcome.value);
+    switch (this.phase) {
+      case 'checking':
+        if (isPausedByMigration(status)) return this.#afterPause();
+        // The note comes first, so that an agent that dies now leaves a VM that its successor resumes.
+        this.#phases.enter('notingPause');
+        return [{ type: 'note', tag: 'notingPause', cause: 'stopped' }];
+      case 'notingPause':
+        return this.#ask('pausing', 'stop');
+      case 'pausing':
+        return this.#ask('attributing', 'query-status');
+      case 'attributing':
+        if (isPausedByUs(status, 'stopped')) return this.#afterPause();
+        this.#phases.enter('notingOwn');
+        return this.observe(status, 'notingOwn');
+      case 'notingOwn':
+        return this.#afterPause();
+      case 'liftingLimit':
+        return this.#ask('confirming', 'query-status');
+      case 'confirming':
+        if (mayBeRunning(outcome.value)) return this.#fail(stillRuns(this.#vm));
+        this.#phases.enter('paused');
+        return [execute('lastCounts', 'query-migrate')];
+      case 'reconfirming':
+        if (mayBeRunning(outcome.value)) return this.#fail(stillRuns(this.#vm));
+        this.#phases.enter('comparing');
+        return [{ type: 'checkUnchanged', tag: 'comparing' }];
+      case 'comparing':
+        return this.#request === 'fence' ? this.#freeze() : this.#readyForPostcopy();
+      default:
+        this.#phases.enter('frozen');
+        return [granted('fence')];
+    }
+  }
+
+  #afterPause(): Effects {
+    if (this.#request === 'stopForPostcopy') return this.#ask('reconfirming', 'query-status');
+    const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
+    return this.#ask('liftingLimit', 'migrate-set-parameters', limit);
+  }
+
+  #freeze(): Effects {
+    this.#phases.enter('freezing');
+    return [{ type: 'freeze', tag: 'freezing' }];
+  }
+
+  #readyForPostcopy(): Effects {
+    if (this.#isPausedByOperator) {
+      const what = `"${this.#vm}" was stopped by somebody else`;
+      const hint = 'A paused VM needs no post-copy: migrate it again.';
+      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
+    }
+    this.#phases.enter('readyForPostcopy');
+    return [granted('stopForPostcopy')];
+  }
+
+  #ask(phase: SwitchoverPhase, command: string, args: QmpArguments = {}): Effects {
+    this.#phases.enter(phase);
+    return [execute(phase, command, args)];
+  }
+
+  #fail(error: DwcpError): Effects {
+    this.#phases.enter('failed');
+    return [refused(this.#request, error)];
+  }
+}

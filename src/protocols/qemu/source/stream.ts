@@ -1,0 +1,171 @@
+/**
+ * The source of a migration by QEMU's stream. QEMU finds its own dirty pages and writes them into a socket of ours.
+ * This machine watches QEMU, and passes each input to the rounds, the switchover or post-copy.
+ */
+import type { QmpEvent } from '../../../ports/qemu/process.ts';
+import { assert, unreachable } from '../../../util/assert.ts';
+import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { isPausedByMigration, type MigrationInfo, migrationInfo, statusOf } from '../status.ts';
+import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
+import { endedEarly, granted, migrationStatus, refused, type SourceEffect } from './requests.ts';
+import {
+  type CarrierEffect,
+  type Measurement,
+  type RoundsOptions,
+  type RoundsTag,
+  StreamRounds,
+} from './stream-rounds.ts';
+import { StreamSwitchover, type SwitchoverTag } from './stream-switchover.ts';
+
+const SAMPLE_INTERVAL_MS = 100;
+
+export type StreamTag =
+  | RoundsTag
+  | SwitchoverTag
+  | PostcopyTag
+  | 'sample'
+  | 'runState'
+  | 'whyEnded';
+
+export type StreamInput =
+  | { readonly type: 'round' | 'stopAndCopy'; readonly nowUs: number }
+  | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
+  | { readonly type: 'measured'; readonly measurement: Measurement }
+  | { readonly type: 'loadKnown'; readonly loadMs: number }
+  | { readonly type: 'carrierFailed'; readonly error: DwcpError };
+
+type Effects = readonly (ProcessEffect<StreamTag> | SourceEffect<StreamTag> | CarrierEffect)[];
+
+const NEXT_SAMPLE = { type: 'setTimer', tag: 'sample', afterMs: SAMPLE_INTERVAL_MS } as const;
+const NO_MORE_SAMPLES = { type: 'cancelTimer', tag: 'sample' } as const;
+
+export class StreamSource {
+  readonly #rounds: StreamRounds;
+  readonly #switchover: StreamSwitchover;
+  readonly #postcopy = new SourcePostcopy();
+  #pauseAskedUs = 0;
+  #isSampling = false;
+  #endedAs = '';
+  #isClosed = false;
+
+  constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
+    this.#rounds = new StreamRounds(options);
+    this.#switchover = new StreamSwitchover(vm, isPausedByOperator);
+  }
+
+  /** The latest answer to `query-migrate`. */
+  get info(): MigrationInfo {
+    return this.#rounds.info;
+  }
+
+  step(input: StreamInput | ProcessInput<StreamTag>): Effects {
+    // After an abort no answer may lead to a further command, which could pause the VM again.
+    if (this.#isClosed) return [];
+    switch (input.type) {
+      case 'opened':
+        return [NEXT_SAMPLE];
+      case 'round':
+        return this.#rounds.begin(input.nowUs);
+      case 'carried':
+        return this.#rounds.carried();
+      case 'measured':
+        return this.#measured(input.measurement);
+      case 'loadKnown':
+        return this.#rounds.loadKnown(input.loadMs);
+      case 'stopAndCopy':
+        this.#pauseAskedUs = input.nowUs;
+        return [{ type: 'setReading', isReading: true }, ...this.#switchover.pause(input.type)];
+      case 'stopForPostcopy':
+        return this.#switchover.pause(input.type);
+      case 'fence':
+        return [NO_MORE_SAMPLES, ...this.#switchover.fence()];
+      case 'postcopy':
+        assert(this.#switchover.phase === 'readyForPostcopy', 'post-copy follows the pause');
+        return this.#postcopy.start();
+      case 'answer':
+        return this.#answered(input.tag, input.outcome);
+      case 'timer':
+        return input.tag === 'feed' ? [{ type: 'setReading', isReading: true }] : this.#sample();
+      case 'event':
+        return this.#happened(input.event);
+      case 'carrierFailed':
+        return this.#fail(input.error);
+      case 'exited':
+        return [NO_MORE_SAMPLES];
+      case 'close':
+        this.#isClosed = true;
+        return [NO_MORE_SAMPLES, { type: 'cancelTimer', tag: 'feed' }];
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #answered(tag: StreamTag, outcome: Outcome<unknown>): Effects {
+    switch (tag) {
+      case 'migrate':
+        return outcome.ok ? [] : this.#fail(outcome.error);
+      case 'sample':
+        this.#isSampling = false;
+        if (outcome.ok) this.#rounds.info = migrationInfo(outcome.value);
+        return [];
+      case 'runState':
+        return outcome.ok ? this.#runStateRead(statusOf(outcome.value)) : [];
+      case 'roundCounts':
+        return this.#rounds.counted(outcome);
+      case 'lastCounts':
+        if (!outcome.ok) return [refused('stopAndCopy', outcome.error)];
+        return this.#rounds.measure(outcome.value);
+      case 'whyEnded':
+        return this.#fail(endedEarly(this.#endedAs, outcome));
+      case 'startPostcopy':
+      case 'postcopyStatus':
+        return this.#postcopy.answered(tag, outcome);
+      default:
+        return tag === this.#switchover.phase ? this.#switchover.answered(outcome) : [];
+    }
+  }
+
+  #measured(measurement: Measurement): Effects {
+    const { phase, isPausedByOperator: isHeld } = this.#switchover;
+    if (phase !== 'paused') return this.#rounds.measured(measurement);
+    const report = this.#rounds.reportOf(this.#pauseAskedUs, measurement);
+    return [granted('stopAndCopy', { ...report, stopped: true, isHeld })];
+  }
+
+  #happened(event: QmpEvent): Effects {
+    const { name, data } = event;
+    if (name === 'MIGRATION_PASS') return this.#rounds.passed(Number(data['pass']) || 0);
+    if (name === 'STOP' || name === 'RESUME') return this.#readRunState();
+    const status = migrationStatus(event);
+    if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.statusChanged(status);
+    if (status !== 'failed' && status !== 'cancelled') return [];
+    this.#endedAs = status;
+    return [execute('whyEnded', 'query-migrate')];
+  }
+
+  /** Only one sample is pending at a time: a silent QEMU would otherwise fill the QMP queue and block a cancel. */
+  #sample(): Effects {
+    if (this.#isSampling) return [NEXT_SAMPLE];
+    this.#isSampling = true;
+    // QEMU sends no STOP event for a VM that is already paused, so its state is polled.
+    const isPolled = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
+    const poll = isPolled ? this.#readRunState() : [];
+    return [NEXT_SAMPLE, execute('sample', 'query-migrate'), ...poll];
+  }
+
+  #readRunState(): Effects {
+    return this.#switchover.phase === 'copying' ? [execute('runState', 'query-status')] : [];
+  }
+
+  /** A pause by QEMU's migration ends the round. An operator's pause does not, and the passes continue. */
+  #runStateRead(status: string): Effects {
+    if (isPausedByMigration(status)) return this.#rounds.qemuPaused();
+    return this.#switchover.phase === 'copying' ? this.#switchover.observe(status) : [];
+  }
+
+  #fail(error: DwcpError): Effects {
+    if (this.#postcopy.isUnderWay) return this.#postcopy.fail(error);
+    return this.#rounds.isInRound ? this.#rounds.fail(error) : [{ type: 'fail', error }];
+  }
+}
