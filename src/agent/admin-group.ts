@@ -3,6 +3,7 @@ import type { dwcp } from '#wire';
 import { recordFromWire, recordToWire } from '../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember } from '../api.ts';
 import type { GroupConsensus } from '../ports/group/group.ts';
+import type { ClusterView } from '../ports/group/ownership.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export function membersToWire(members: readonly GroupMember[]): {
@@ -42,6 +43,26 @@ export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChan
   throw new DwcpError('ERR_DWCP_USAGE', `a group knows no change "${type}"`, {
     hint: 'Use add, remove, replace, consensus, withdraw or vouch.',
   });
+}
+
+export function clusterToWire(cluster: ClusterView): dwcp.IAdminCluster {
+  return {
+    identity: cluster.identity ?? '',
+    upgradeWaitsFor: [...cluster.upgradeWaitsFor],
+    disagreeing: [...cluster.disagreeing],
+    isOutvoted: cluster.isOutvoted,
+    problem: cluster.problem ?? '',
+  };
+}
+
+export function clusterFromWire(wire: dwcp.IAdminCluster): ClusterView {
+  return {
+    identity: wire.identity || null,
+    upgradeWaitsFor: wire.upgradeWaitsFor ?? [],
+    disagreeing: wire.disagreeing ?? [],
+    isOutvoted: wire.isOutvoted === true,
+    problem: wire.problem || null,
+  };
 }
 
 export function consensusToWire(consensus: GroupConsensus): dwcp.IAdminConsensus {

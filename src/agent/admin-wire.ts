@@ -21,7 +21,12 @@ import type { DirtyTrackingBackend } from '../ports/memory.ts';
 import type { BulkRdmaCounters } from '../ports/rdma.ts';
 import type { PageClasses } from '../ports/transport.ts';
 import { verdictOf } from '../protocols/migration/verdict.ts';
-import { consensusFromWire, consensusToWire } from './admin-group.ts';
+import {
+  clusterFromWire,
+  clusterToWire,
+  consensusFromWire,
+  consensusToWire,
+} from './admin-group.ts';
 
 /** The response of the `Status` call. */
 export interface AgentStatus {
@@ -63,6 +68,7 @@ export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties 
       leader: group.leader ?? '',
       problem: group.problem ?? '',
       consensus: group.consensus ? consensusToWire(group.consensus) : null,
+      cluster: group.cluster ? clusterToWire(group.cluster) : null,
     },
     owners: owners.map((owner) => ({ ...owner, movingTo: owner.movingTo ?? '' })),
   };
@@ -112,6 +118,7 @@ function groupFromWire(wire: dwcp.AdminGroup.$Properties): GroupView {
     appliedIndex: wire.appliedIndex ?? 0,
     problem: wire.problem || null,
     ...(wire.consensus && { consensus: consensusFromWire(wire.consensus) }),
+    ...(wire.cluster && { cluster: clusterFromWire(wire.cluster) }),
   };
 }
 

@@ -1,5 +1,6 @@
 /** How the group agrees, in lines for people. */
 import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
+import type { ClusterView } from '../ports/group/ownership.ts';
 
 /** No lines for an older agent, which does not say. */
 export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
@@ -19,6 +20,21 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
   ];
   // Other hosts wrote some of these words, and may not steer the terminal.
   return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
+}
+
+/** No lines for an older agent, which does not say. */
+export function describeCluster(cluster: ClusterView | undefined): readonly string[] {
+  if (cluster === undefined) return [];
+  const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;
+  const waiting =
+    upgradeWaitsFor.length === 0
+      ? 'the upgrade to data format 3 waits for a quorum'
+      : `the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: start each with this release, or remove it`;
+  return [
+    identity === null ? `cluster without an identity: ${waiting}` : `cluster ${identity}`,
+    ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),
+    ...(problem === null ? [] : [`  ${problem}`]),
+  ];
 }
 
 function describeRepute({

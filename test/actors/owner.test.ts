@@ -229,6 +229,13 @@ describe('the owner', () => {
       commitIndex: 1,
       appliedIndex: 1,
       problem: null,
+      cluster: {
+        identity: null,
+        upgradeWaitsFor: ['b', 'c'],
+        disagreeing: [],
+        isOutvoted: false,
+        problem: null,
+      },
     });
     await stop(owner);
   });

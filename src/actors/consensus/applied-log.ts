@@ -3,7 +3,8 @@
  * while. The follower's state serves until the new replica catches up, so reads never go back.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
-import type { Application } from '../../protocols/consensus/application.ts';
+import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { LogPoint, StateDigest } from '../../protocols/consensus/digests.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
 import type { ReplicaStatus } from './messages.ts';
@@ -59,6 +60,10 @@ export class AppliedLog {
   isLeaving = false;
   /** The last work of a removed host. */
   beforeLeaving: (done: () => void) => void = (done) => done();
+  /** The hosts whose state differs from this one at the same index. */
+  disagreeing: readonly string[] = [];
+  /** Where most voters held another state, and the VMs that the listeners knew by then. */
+  #outvoted: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
   #beginning: Beginning;
   readonly #onNews: (status: ReplicaStatus | null) => void;
@@ -72,6 +77,28 @@ export class AppliedLog {
 
   get machine(): OwnershipMachine {
     return this.#now.machine;
+  }
+
+  /** The entry after which the machine has its present state. */
+  get point(): LogPoint {
+    return { era: this.machine.charter.era.number, index: this.#now.appliedIndex };
+  }
+
+  /** Encodes the whole state. */
+  stateDigest(digest: SnapshotDigest): StateDigest {
+    return { ...this.point, digest: digest(this.machine.encode()) };
+  }
+
+  /** Null unless this host's state is known to be wrong. Nothing may be decided from such a state. */
+  get outvotedAt(): LogPoint | null {
+    return this.#outvoted?.at ?? null;
+  }
+
+  /** The listeners hear of no VM while the state is wrong, and of all VMs once it is right again. */
+  setOutvoted(at: LogPoint | null): void {
+    const before = this.#outvoted;
+    this.#outvoted = at === null ? null : { at, vms: this.machine.list() };
+    if (before !== null) this.#tellAll(before.vms);
   }
 
   get #now(): Reading {
@@ -96,7 +123,7 @@ export class AppliedLog {
       if (before === next || next.appliedIndex < before.appliedIndex) return;
       if (!mayTakeOver(next.machine)) return;
       this.#reading = next;
-      this.#tellAll(before.machine);
+      this.#tellAll(before.machine.list());
       onTakeOver();
     });
   }
@@ -107,7 +134,7 @@ export class AppliedLog {
     this.#beginning = beginning;
     this.#reading = this.#begin(beginning.founders);
     this.#hostsVersion = -1;
-    this.#tellAll(before);
+    this.#tellAll(before.list());
     this.hooks().onApplied(0);
   }
 
@@ -168,13 +195,14 @@ export class AppliedLog {
     };
   }
 
-  #tellAll(before: OwnershipMachine): void {
+  #tellAll(before: readonly VmOwnership[]): void {
     const { machine } = this.#now;
-    for (const { vm } of before.list()) if (machine.get(vm) === null) this.#tell(vm, null);
+    for (const { vm } of before) if (machine.get(vm) === null) this.#tell(vm, null);
     for (const vm of machine.list()) this.#tell(vm.vm, vm);
   }
 
   #tell(vm: string, now: VmOwnership | null): void {
+    if (this.#outvoted !== null) return;
     for (const listener of this.listeners) listener(vm, now);
   }
 }

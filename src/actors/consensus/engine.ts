@@ -24,6 +24,8 @@ export type Engine<Own> = (
 export interface OpenedEngine {
   /** Whether `machine` means an earlier host, with another data directory, where it names this one. */
   readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
+  /** The number under which this host has a replica from the start; null if it has none. */
+  readonly number: number | null;
   /** Null where this host has no part in the era. */
   readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
 }
@@ -53,6 +55,8 @@ export interface EngineWiring {
   /** Actors that are spawned here stop with the era. */
   readonly actors: Pick<ActorHost, 'spawn' | 'stop'>;
   readonly log: AppliedLog;
+  /** Of this start of the agent. */
+  readonly nonce: string;
   readonly electionMs: number;
   /** Reaches the peer's engine of the same era only. */
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
@@ -72,7 +76,10 @@ export interface Conviction {
 /** The length of the digest in a group's name. */
 const GROUP_DIGITS = 16;
 
-/** A group is named by its founders: two lists that differ are two groups, whose members do not hear each other. */
+/**
+ * The name in consensus messages and in the log's files. It comes from the initial voters' names, so a second bootstrap
+ * repeats it: `protocols/consensus/introduction.ts` keeps such clusters apart.
+ */
 export function groupOf(founders: readonly string[], digest: SnapshotDigest): string {
   const name = digest(new TextEncoder().encode(founders.join('\n')));
   return `owners-${name.slice(0, GROUP_DIGITS)}`;

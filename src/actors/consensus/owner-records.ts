@@ -3,9 +3,16 @@
  * seat, and the present life of its data directory.
  */
 import type { Random } from '../../ports/random.ts';
-import type { Storage, StoredRecord } from '../../ports/storage.ts';
-import { UPGRADED_MARK } from '../../protocols/ownership/types.ts';
+import type { Storage } from '../../ports/storage.ts';
+import { DIRECTORY_ID_BYTES, NONCE_BYTES, nonceOf } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import {
+  type ClusterMemory,
+  keepDirectory,
+  readClusterMemory,
+  withStart,
+} from './cluster-records.ts';
+import { damaged, encode, Records } from './record-fields.ts';
 
 /** One start of the agent; see `begin` in `protocols/ownership/types.ts`. */
 export interface OwnerLife {
@@ -16,10 +23,13 @@ export interface OwnerLife {
 export interface OwnerPlace {
   /** Null from a host that has not heard of its group yet. */
   readonly founders: readonly string[] | null;
+  /** This directory took part in the bootstrap. A host that joined later may bear an initial voter's name. */
+  readonly isFounder: boolean;
   /** A founder, or the log has it as a host of the group. */
   readonly isJoined: boolean;
   /** The seat of a host that got its vote later. The replica's log is kept under its number. */
   readonly seat: OwnerSeat | null;
+  readonly cluster: ClusterMemory;
 }
 
 export interface OwnerSeat {
@@ -35,7 +45,8 @@ const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
 const LIFE_KEY = 'owner/life';
-const NONCE_BYTES = 16;
+/** Stands where older releases expect the initial voters. */
+const FORMAT_3 = 'data format 3';
 
 export interface OwnerRecordsOptions {
   readonly storage: Storage;
@@ -53,21 +64,24 @@ export function beginLife(
   const { storage, random, host, voters } = options;
   storage.list('owner/', (listed) => {
     if (!listed.ok) return done(listed);
-    const remembered = read(listed.value);
+    const remembered = read(new Records(listed.value), options);
     if (!remembered.ok) return done(remembered);
     const { life, isDismissed, ...place } = remembered.value;
     if (isDismissed) return done(failed(dismissed(host)));
     if (place.founders === null && voters !== null) {
-      return keepFounders(storage, voters, (kept) => {
+      return storage.put(FOUNDERS_KEY, encode({ voters }), (kept) => {
         if (kept.ok) beginLife(options, done);
         else done(kept);
       });
     }
-    const isJoined = place.isJoined || place.founders?.includes(host) === true;
-    const nonce = UPGRADED_MARK + hex(random.bytes(NONCE_BYTES)).slice(UPGRADED_MARK.length);
+    const nonce = nonceOf(place.cluster.known.directoryId, hex(random.bytes(NONCE_BYTES)));
     const next = { life: life + 1, nonce };
-    keepLife(storage, next, (kept) => {
-      done(kept.ok ? succeeded({ ...next, ...place, isJoined }) : kept);
+    const cluster = withStart(place.cluster, next);
+    keepDirectory(storage, cluster, (noted) => {
+      if (!noted.ok) return done(noted);
+      keepLife(storage, next, (kept) => {
+        done(kept.ok ? succeeded({ ...next, ...place, cluster }) : kept);
+      });
     });
   });
 }
@@ -84,12 +98,24 @@ export function takeBackLife(
   keepLife(storage, { life: life - 1, nonce }, done);
 }
 
+/** For a host that joins, and hears who the initial voters were. */
 export function keepFounders(
   storage: Storage,
   voters: readonly string[],
   done: Completion<void>,
 ): void {
-  storage.put(FOUNDERS_KEY, encode({ voters }), done);
+  storage.put(FOUNDERS_KEY, encode({ voters, isHeard: true }), done);
+}
+
+/** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
+export function barOlderReleases(storage: Storage, done: Completion<void>): void {
+  storage.list(FOUNDERS_KEY, (listed) => {
+    if (!listed.ok) return done(listed);
+    // The record was read at the start, or written since.
+    const { voters, ...rest } = new Records(listed.value).fields(FOUNDERS_KEY) ?? {};
+    if (voters === FORMAT_3) return done(succeeded(undefined));
+    storage.put(FOUNDERS_KEY, encode({ ...rest, voters: FORMAT_3, founders: voters }), done);
+  });
 }
 
 export function keepJoined(storage: Storage, done: Completion<void>): void {
@@ -113,21 +139,26 @@ interface Remembered extends OwnerPlace {
   readonly isDismissed: boolean;
 }
 
-function read(records: readonly StoredRecord[]): Outcome<Remembered> {
-  const fieldsOf = (wanted: string): Readonly<Record<string, unknown>> | null => {
-    const record = records.find(({ key }) => key === wanted);
-    return record === undefined ? null : decode(record);
-  };
+function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<Remembered> {
   try {
-    const founders = fieldsOf(FOUNDERS_KEY)?.['voters'] ?? null;
-    const life = fieldsOf(LIFE_KEY)?.['life'] ?? 0;
-    const seat = fieldsOf(SEAT_KEY);
+    const { voters, founders: moved, isHeard } = records.fields(FOUNDERS_KEY) ?? {};
+    const founders = (voters === FORMAT_3 ? moved : voters) ?? null;
+    const life = records.fields(LIFE_KEY)?.['life'] ?? 0;
+    const seat = records.fields(SEAT_KEY);
     if (founders !== null && !isNames(founders)) throw damaged(FOUNDERS_KEY);
     if (!Number.isSafeInteger(life) || Number(life) < 0) throw damaged(LIFE_KEY);
     if (seat !== null && !isSeat(seat)) throw damaged(SEAT_KEY);
-    const isJoined = fieldsOf(JOINED_KEY) !== null;
-    const isDismissed = fieldsOf(DISMISSED_KEY) !== null;
-    return succeeded({ founders, life: Number(life), seat, isJoined, isDismissed });
+    const hasJoined = records.fields(JOINED_KEY) !== null;
+    const isFounder = founders?.includes(host) === true && !hasJoined && isHeard !== true;
+    return succeeded({
+      founders,
+      life: Number(life),
+      seat,
+      isFounder,
+      isJoined: isFounder || hasJoined,
+      isDismissed: records.fields(DISMISSED_KEY) !== null,
+      cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
+    });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);
     throw error;
@@ -141,29 +172,8 @@ function isSeat(fields: object): fields is OwnerSeat {
   return Number.isSafeInteger(number) && Array.isArray(hosts) && hosts.every(isNumbered);
 }
 
-function decode({ key, value }: StoredRecord): Readonly<Record<string, unknown>> {
-  let fields: unknown;
-  try {
-    fields = JSON.parse(new TextDecoder().decode(value));
-  } catch {
-    throw damaged(key);
-  }
-  if (typeof fields !== 'object' || fields === null) throw damaged(key);
-  return fields as Readonly<Record<string, unknown>>;
-}
-
-function encode(fields: object): Uint8Array {
-  return new TextEncoder().encode(JSON.stringify(fields));
-}
-
 function isNames(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.every((name) => typeof name === 'string');
-}
-
-function damaged(key: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CORRUPT', `the record "${key}" cannot be read`, {
-    hint: 'It was written by another version or by hand; nothing starts over it.',
-  });
 }
 
 export function dismissed(host: string): DwcpError {

@@ -1,10 +1,13 @@
 /**
  * The owner: this host's word in the replicated log of who may run which VM. Begins its life there
  * before it proposes anything else, so that a copy of its data directory is found out first.
+ *
+ *   beginning -> (awaitingUpgrade) -> begun        any -> over
  */
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
+import { identityFrom } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
@@ -20,6 +23,8 @@ export interface OwnerOptions {
   readonly replica: ActorRef<ReplicaCommand>;
   /** The log has accepted this life. Called before any other proposal of this life is sent. */
   readonly onBegun: () => void;
+  /** The upgrade entry is about to be written. Proposals wait for it, so that a new cluster's VMs get its rules. */
+  readonly expectsUpgrade: () => boolean;
   /** The log refuses this life, because the host was removed. Its vote may still be needed. */
   readonly onDismissed: () => void;
   /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
@@ -45,6 +50,12 @@ export type OwnerMessage =
   | { readonly type: 'expired'; readonly proposal: Proposal }
   /** The log has a later life of this host than this one. */
   | { readonly type: 'superseded' }
+  /** A peer knows of a start that this data directory does not. */
+  | { readonly type: 'outdated'; readonly error: DwcpError }
+  /** Every host has started with this release. */
+  | { readonly type: 'upgradeDue'; readonly done: () => void }
+  /** The upgrade entry was applied, or was waited for long enough. */
+  | { readonly type: 'upgradeOver' }
   | { readonly type: 'keptJoined'; readonly outcome: Outcome<void> }
   | { readonly type: 'tookBack'; readonly error: DwcpError };
 
@@ -59,6 +70,7 @@ type Context = ActorContext<OwnerMessage>;
 
 const NEXT_ERA_US = 50_000;
 const UPGRADE_US = 500_000;
+const AWAIT_UPGRADE_US = 2_000_000;
 const MAILBOX_LIMIT = 4096;
 /** Proposals of this host that nobody answered yet. */
 const PROPOSALS_MAX = 1024;
@@ -80,7 +92,7 @@ class Owner {
   readonly #begin: Proposal;
   /** Goes before it when the log does not know this host yet. */
   readonly #join: Proposal;
-  #phase: 'beginning' | 'begun' | 'over' = 'beginning';
+  #phase: 'beginning' | 'awaitingUpgrade' | 'begun' | 'over' = 'beginning';
   /** Why it is over. */
   #error: DwcpError | null = null;
   readonly #waiting = new Map<number, Proposal>();
@@ -111,6 +123,13 @@ class Owner {
         return this.#expired(message.proposal, context);
       case 'superseded':
         return this.#end(cloned(this.#options), context);
+      case 'outdated':
+        if (this.#phase === 'beginning') return this.#takeBack(message.error, context);
+        return this.#end(message.error, context);
+      case 'upgradeDue':
+        return this.#upgrade(message.done, context);
+      case 'upgradeOver':
+        return this.#phase === 'awaitingUpgrade' ? this.#open(context) : undefined;
       case 'keptJoined':
         if (message.outcome.ok) return this.#send(this.#begin, context);
         return this.#end(message.outcome.error, context);
@@ -205,18 +224,37 @@ class Owner {
   #begun(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
     if (!answer.value.ok) return this.#refused(answer.value.code, context);
-    this.#phase = 'begun';
+    if (this.#phase === 'over') return;
+    this.#phase = 'awaitingUpgrade';
     this.#options.onBegun();
+    if (!this.#options.expectsUpgrade()) return this.#open(context);
+    context.setTimer('upgrade', context.nowUs() + AWAIT_UPGRADE_US, { type: 'upgradeOver' });
+  }
+
+  #open(context: Context): void {
+    this.#phase = 'begun';
+    context.cancelTimer('upgrade');
     for (const proposal of this.#takeWaiting(context)) this.#send(proposal, context);
   }
 
+  #upgrade(done: () => void, context: Context): void {
+    const { host, life } = this.#options;
+    const command = { type: 'upgrade', host, identity: identityFrom(life.nonce) } as const;
+    this.#proposals += 1;
+    this.#send({ id: this.#proposals, command, deadlineUs: null, done }, context);
+  }
+
   #refused(code: string, context: Context): void {
-    const { storage, life } = this.#options;
     if (code === 'unknownHost') {
       this.#fail(dismissed(this.#options.host), context);
       return context.effect(() => this.#options.onDismissed());
     }
     const error = code === 'clonedDirectory' ? cloned(this.#options) : noPlace(this.#options);
+    this.#takeBack(error, context);
+  }
+
+  #takeBack(error: DwcpError, context: Context): void {
+    const { storage, life } = this.#options;
     const tookBack = context.completion<void>(() => ({ type: 'tookBack', error }));
     context.effect(() => takeBackLife(storage, life, tookBack));
   }

@@ -1,26 +1,17 @@
 /** The ownership log of one host: its machine, the replica that feeds it, and the owner before both. */
-import type { GroupView, Ownership } from '../../ports/group/ownership.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type {
-  OwnershipAnswer,
-  OwnershipCommand,
-  VmOwnership,
-} from '../../protocols/ownership/types.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
-import {
-  AppliedLog,
-  type Beginning,
-  type OwnershipListener,
-  type ReplicaHooks,
-} from './applied-log.ts';
-import { pbftIsOff } from './change-errors.ts';
+import { AppliedLog, type Beginning, type ReplicaHooks } from './applied-log.ts';
 import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
 import type { EngineParts } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
+import { type ClusterGate, OwnerPort } from './owner-port.ts';
 import { dismissed, type OwnerLife } from './owner-records.ts';
+import { UpgradeWatch } from './upgrade-watch.ts';
 
 export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly host: string;
@@ -35,6 +26,8 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   /** An old log tells of a namesake, too: this host before it left and came back with an empty data directory. */
   readonly isOfNamesake?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
+  /** Absent where hosts have no links. */
+  readonly gate?: ClusterGate;
   readonly spawnReplica: (hooks: ReplicaHooks, log: AppliedLog) => ActorRef<ReplicaCommand>;
   /** This host must not go on: see the owner, and its log can not be written any more. */
   readonly onHalt: (error: DwcpError) => void;
@@ -44,6 +37,7 @@ export interface SpawnedOwner {
   readonly ownership: Ownership;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly log: AppliedLog;
+  readonly actor: ActorRef<OwnerMessage>;
 }
 
 export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): SpawnedOwner {
@@ -59,7 +53,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const facts: DepartureOptions['facts'] = () => {
     const { machine, status } = log;
     const isOwn = isJoined && options.isOfNamesake?.(machine) !== true;
-    const isDismissed = isOwn && machine.hosts.wasDismissed(host);
+    const isDismissed = isOwn && log.outvotedAt === null && machine.hosts.wasDismissed(host);
     return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
   };
   const lookForDeparture = (): void => {
@@ -76,70 +70,22 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     // Asked again after the next entry, should the owner be too busy to hear it.
     if (known !== null && known.life > life.life) owner?.tell({ type: 'superseded' });
     lookForDeparture();
+    upgrade.look();
   });
+  const upgrade = new UpgradeWatch({ ...options, log, tell: (news) => owner?.tell(news) });
   departing = spawner.spawn(departureActor({ host, log, storage, facts, onHalt }));
   const replica = options.spawnReplica(log.hooks(), log);
   const onBegun = (): void => {
     log.hasCaughtUp = true;
+    upgrade.look();
   };
   // A log that does not remember the removal may be another cluster's, so nothing is killed or stored on its word.
   const onDismissed = (): void =>
     facts().isDismissed ? lookForDeparture() : onHalt(dismissed(host));
   const parts = { host, dataDir, life, isJoined, storage, replica, onBegun, onDismissed, onHalt };
-  const actor = spawner.spawn(ownerActor(parts));
+  const actor = spawner.spawn(ownerActor({ ...parts, expectsUpgrade: () => upgrade.isExpected }));
   owner = actor;
-  return { ownership: new OwnerPort(log, actor, options.flags), replica, log };
-}
-
-class OwnerPort implements Ownership {
-  readonly #log: AppliedLog;
-  readonly #owner: ActorRef<OwnerMessage>;
-  readonly #flags: EngineParts['flags'];
-
-  constructor(log: AppliedLog, owner: ActorRef<OwnerMessage>, flags: EngineParts['flags']) {
-    this.#flags = flags;
-    this.#log = log;
-    this.#owner = owner;
-  }
-
-  propose(
-    command: OwnershipCommand,
-    patienceMs: number | null,
-    done: Completion<OwnershipAnswer>,
-  ): void {
-    const leavesRaft =
-      command.type === 'consent' && this.#log.machine.charter.era.engine === 'raft';
-    if (leavesRaft && this.#flags?.isOn('pbft') === false)
-      return done(failed(pbftIsOff(command.host)));
-    const told = this.#owner.tell({ type: 'propose', command, patienceMs, done });
-    if (told === 'accepted') return;
-    const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
-    done(failed(new DwcpError(code, `the owner of this host is ${told}`)));
-  }
-
-  get(vm: string): VmOwnership | null {
-    return this.#log.machine.get(vm);
-  }
-
-  list(): readonly VmOwnership[] {
-    return this.#log.machine.list();
-  }
-
-  onChange(listener: OwnershipListener): void {
-    this.#log.listeners.push(listener);
-  }
-
-  hasCaughtUp(): boolean {
-    return this.#log.hasCaughtUp;
-  }
-
-  highestEpochGone(): number {
-    return this.#log.machine.highestEpochGone;
-  }
-
-  group(): GroupView {
-    return this.#log.group();
-  }
+  return { ownership: new OwnerPort({ ...options, log, owner: actor }), replica, log, actor };
 }
 
 /** A host without its log settles nothing any more: a guest that it fenced would stand for ever. */

@@ -1,5 +1,6 @@
 /** Opens what a host remembers of its group: its life, its era, and the log of that era's engine. */
 import type { Regime } from '../../protocols/consensus/hand-over.ts';
+import { founderNumbers } from '../../protocols/ownership/hosts.ts';
 import type { EngineName } from '../../protocols/ownership/types.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { type Beginning, firstState } from '../consensus/applied-log.ts';
@@ -60,7 +61,11 @@ export function openGroup(
         founders: founders ?? [],
         voters: founders ?? voters,
       };
-      openEra(parts, record.value, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
+      // A host that joined under the name of a removed initial voter must not take that voter's seat.
+      const isNamesake = regime.era === 1 && !life.value.isFounder;
+      const namesake = isNamesake ? founderNumbers(regime.founders).get(parts.host) : undefined;
+      const own = { ...record.value, namesake: namesake ?? record.value.namesake };
+      openEra(parts, own, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
         done(era.ok ? succeeded({ life: life.value, era: era.value }) : era);
       });
     });

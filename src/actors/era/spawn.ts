@@ -1,9 +1,14 @@
 /** This host in its group: the owner before the engine of the present era, and the actors that change eras. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
+import { auditorActor, DIGEST_PATH } from '../consensus/auditor.ts';
+import { outdatedDirectory } from '../consensus/cluster-errors.ts';
+import { IntroductionKeeper } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
+import { Gatekeeper, INTRODUCTION_PATH } from '../consensus/gatekeeper.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
+import type { LinkGuard } from '../link/spawn.ts';
 import type { PeerNews } from '../router.ts';
 import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { EraParts, OpenedGroup } from './open.ts';
@@ -25,14 +30,33 @@ export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
+  readonly guard: LinkGuard;
   /** For the router, by prefix. Each of these protocols sends again what is lost. */
   readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
   const { host, life, era, electionMs, send, report, onHalt } = options;
+  const { known, history, outvotedAt } = life.cluster;
+  const keeper = new IntroductionKeeper(options.storage, ({ code, message }) =>
+    report({ code }, message),
+  );
+  const gate: Gatekeeper = new Gatekeeper({
+    host,
+    send,
+    known,
+    start: { directoryId: known.directoryId, life: life.life, history },
+    keep: (news) => keeper.keep(news),
+    seat: () => engines.seat,
+    onOutdated: (witness) => {
+      const error = outdatedDirectory(host, options.dataDir, witness);
+      owner.actor.tell({ type: 'outdated', error });
+    },
+  });
   const engines: EngineSwitch = new EngineSwitch(era, {
     actors,
+    nonce: life.nonce,
+    mayVote: () => gate.mayVote,
     electionMs,
     send,
     report,
@@ -42,6 +66,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   });
   const owner = spawnOwner(actors, {
     ...options,
+    gate,
     voters: era.regime.founders,
     beginning: era.beginning,
     isJoined: life.isJoined,
@@ -49,6 +74,9 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     spawnReplica: (_, log) => engines.start(log),
   });
   const { log } = owner;
+  log.setOutvoted(outvotedAt);
+  gate.watch(log);
+  const auditor = actors.spawn(auditorActor({ ...options, log }));
   const ownership = new WaryOwnership(
     host,
     owner.ownership,
@@ -64,6 +92,13 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     ownership,
     log,
     steward,
-    routes: { replica: engines, [ERA_PATH]: successor, [KEYS_PATH]: keys },
+    guard: gate,
+    routes: {
+      replica: engines,
+      [ERA_PATH]: successor,
+      [KEYS_PATH]: keys,
+      [INTRODUCTION_PATH]: gate,
+      [DIGEST_PATH]: auditor,
+    },
   };
 }

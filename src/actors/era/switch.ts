@@ -2,6 +2,8 @@
  * The switch stands where the owner and the router expect a replica, and passes everything to the
  * engine of the present era. The switch is no actor, so a commit pays for no further hop.
  */
+import type { dwcp } from '#wire';
+import type { OwnSeat } from '../../protocols/consensus/start-verdict.ts';
 import { encodeAnswer } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
@@ -14,17 +16,22 @@ import type { OpenedEra } from './open.ts';
 /** The owner proposes such a command again. The command may have run, but every command is idempotent. */
 const ERA_OVER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
 
+export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
+  /** False cuts the engine off from its peers. */
+  readonly mayVote: () => boolean;
+}
+
 export class EngineSwitch implements ActorRef<ReplicaCommand> {
   readonly path = '/engine';
   readonly incarnation = 0;
   readonly links: Set<string> = new Set();
-  readonly #wiring: Omit<EngineWiring, 'log'>;
+  readonly #wiring: SwitchWiring;
   readonly #unanswered = new Set<Completion<Uint8Array>>();
   readonly #stops: (() => void)[] = [];
   #era: OpenedEra;
   #running: { readonly log: AppliedLog; readonly engine: ActorRef<ReplicaCommand> } | null = null;
 
-  constructor(era: OpenedEra, wiring: Omit<EngineWiring, 'log'>) {
+  constructor(era: OpenedEra, wiring: SwitchWiring) {
     this.#era = era;
     this.#wiring = wiring;
   }
@@ -33,22 +40,27 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     return this.#era;
   }
 
+  get seat(): OwnSeat | null {
+    const { engine, regime } = this.#era;
+    return engine.number === null ? null : { ...regime, number: engine.number };
+  }
+
   isOfNamesake(machine: OwnershipMachine): boolean {
     return this.#era.engine.isOfNamesake(machine);
   }
 
   start(log: AppliedLog): this {
     const { era } = this.#era.regime;
-    const { send } = this.#wiring;
+    const { send, mayVote } = this.#wiring;
     const engine = this.#era.engine.spawn({
       ...this.#wiring,
       log,
       actors: this.#actorsOf(era),
-      // Paths of the first era name none, as hosts that know no eras write them.
-      send:
-        era === 1
-          ? send
-          : (peer, envelope) => send(peer, { ...envelope, to: `${envelope.to}/${era}` }),
+      send: (peer, envelope) => {
+        if (!mayVote() || (log.outvotedAt !== null && carriesState(envelope))) return;
+        // Paths of the first era name none, as hosts that know no eras write them.
+        send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
+      },
     });
     this.#running = engine === null ? null : { log, engine };
     for (const peer of this.links) engine?.tell({ type: 'linkUp', peer });
@@ -69,7 +81,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     if (message.type === 'linkDown') this.links.delete(message.peer);
     if (message.type === 'envelope') {
       const era = Number(message.envelope.to?.split('/')[2] ?? 1);
-      if (era !== this.#era.regime.era) return 'dead';
+      if (era !== this.#era.regime.era || !this.#wiring.mayVote()) return 'dead';
     }
     return this.#running?.engine.tell(message) ?? 'dead';
   }
@@ -100,4 +112,9 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       },
     };
   }
+}
+
+/** Under Raft a host takes a peer's state on trust, so a state that is known to be wrong must not travel. */
+function carriesState({ raftMessage, raftFollowed }: dwcp.IEnvelope): boolean {
+  return Boolean(raftMessage?.snapshotOffer ?? raftMessage?.snapshotChunk ?? raftFollowed);
 }

@@ -15,7 +15,7 @@ import type { dwcp } from '#wire';
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys, BulkLink, ControlChannel, ControlEvent } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
-import { equalBytes, LinkHandshake } from '../../protocols/link/handshake.ts';
+import { equalBytes, LinkHandshake, refusal } from '../../protocols/link/handshake.ts';
 import { KEY_RANDOM_BYTES, wipe } from '../../protocols/link/link-keys.ts';
 import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
@@ -84,6 +84,7 @@ class Link {
   #kept: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
   #reportedFailure: string | null = null;
   #reportedTrouble: string | null = null;
+  #loggedObjection: string | null = null;
   #maxBandwidth = 0;
   /** Migrations that encode harder than the mode would have them. */
   readonly #pressing = new Set<string>();
@@ -124,8 +125,8 @@ class Link {
   receive(message: LinkMessage, context: LinkContext): void {
     switch (message.type) {
       case 'send':
-        if (this.#session?.isUp === true) this.#send(this.#session, message.envelope, context);
-        return;
+        if (this.#session?.isUp !== true || this.#refuses(this.#session, context)) return;
+        return this.#send(this.#session, message.envelope, context);
       case 'probe':
         if (this.#session?.isUp !== true) return;
         this.#session.probes.push(message.onHeard);
@@ -240,6 +241,11 @@ class Link {
       requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
       bulkListen: { host: links.bulkListen.host, port: bulkPort },
+      introduction: links.guard?.introduction(),
+      objectionTo: (introduction) => {
+        links.guard?.met(this.#peer, introduction);
+        return this.#objection();
+      },
     });
     const session = new LinkSession(this.#sessions, { channel, handshake }, context.nowUs());
     this.#session = session;
@@ -265,6 +271,25 @@ class Link {
       else if (effect.type === 'refused') this.#fail(effect.error, context);
       else this.#establish(session, effect.agreement, context);
     }
+  }
+
+  /** Logged once, however often the peer dials. */
+  #objection(): DwcpError | null {
+    const { guard, log } = this.#options.links;
+    const error = guard?.refusalOf(this.#peer) ?? null;
+    if (error !== null && error.code !== this.#loggedObjection) {
+      const { code, message, hint } = error;
+      log?.({ peer: this.#peer, code, hint }, `a link is refused: ${message}`);
+    }
+    this.#loggedObjection = error?.code ?? null;
+    return error;
+  }
+
+  /** Ends an established session with a peer that has turned out not to belong to this cluster. */
+  #refuses(session: LinkSession, context: LinkContext): boolean {
+    const error = this.#objection();
+    if (error !== null) this.#shakeHands(session, refusal(error), context);
+    return error !== null;
   }
 
   #establish(session: LinkSession, agreement: LinkAgreement, context: LinkContext): void {
@@ -406,6 +431,7 @@ class Link {
   }
 
   #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
+    if (this.#refuses(session, context)) return;
     const waiting = session.isUp ? this.#reports.waiting : session.early.length;
     if (waiting >= MAX_WAITING_REPORTS) {
       this.#fail(lost(this.#peer, 'this node takes no more messages'), context);
@@ -429,8 +455,8 @@ class Link {
     if (nowUs - session.heardUs >= silenceMs * 1000) {
       return this.#fail(lost(this.#peer, `nothing was heard for ${silenceMs / 1e3} s`), context);
     }
-    if (session.established === null || !session.isPingDue(nowUs)) return;
-    if (!session.ping(nowUs)) this.#fail(deaf(this.#peer), context);
+    if (session.established === null || this.#refuses(session, context)) return;
+    if (session.isPingDue(nowUs) && !session.ping(nowUs)) this.#fail(deaf(this.#peer), context);
   }
 
   #climb(context: LinkContext): void {

@@ -8,7 +8,7 @@ import type {
 import type { ModeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { ModeThresholds } from '../../protocols/link/mode-judge.ts';
 import type { SealingWish } from '../../protocols/link/sealing.ts';
-import type { Outcome } from '../../util/errors.ts';
+import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
 import type { RdmaPlan } from './rdma.ts';
 import type { LinkReport } from './reports.ts';
@@ -42,8 +42,19 @@ export interface LinksOptions {
   readonly isNameTaken?: (peer: string) => boolean;
   /** A host without a link has dialled: the link that it is to get, or null. */
   readonly onDial?: (peer: string) => PeerOptions | null;
+  /** Absent: every peer of our CA gets a link. */
+  readonly guard?: LinkGuard;
   /** Called once: with the ports that were opened, or with why that failed. */
   readonly onListening: (outcome: Outcome<ListeningPorts>) => void;
+}
+
+/** Keeps links within one cluster. */
+export interface LinkGuard {
+  /** This host's, for its hello. */
+  introduction(): Uint8Array;
+  met(peer: string, introduction: Uint8Array): void;
+  /** Asked for every message, because either host may learn its cluster's identity while the link is up. */
+  refusalOf(peer: string): DwcpError | null;
 }
 
 /** The thresholds and rate limits for mode changes under `auto`. */

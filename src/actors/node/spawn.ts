@@ -17,6 +17,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
@@ -94,6 +95,8 @@ export interface SpawnedNode {
   readonly ownership: Ownership;
   readonly placement: SpawnedPlacement;
   readonly changes: ActorRef<ChangesMessage>;
+  /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
+  readonly stateDigest: () => StateDigest;
   readonly members: () => readonly GroupMember[];
   readonly peers: PeerBook;
   readonly ports: ListeningPorts;
@@ -164,7 +167,13 @@ function spawnActors(
   const links = new PeerLinks();
   const { life } = opened.group.life;
   const wired = { ...parts, flags: view.flags };
-  const { ownership, routes, steward, log } = joinGroup(host, options, wired, opened.group, links);
+  const { ownership, routes, steward, log, guard } = joinGroup(
+    host,
+    options,
+    wired,
+    opened.group,
+    links,
+  );
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
   const { actor, adoption } = spawnActor(
     host,
@@ -246,7 +255,13 @@ function spawnActors(
     if (!ports.ok) return done(ports);
     peers.linksAre(transport, { host: options.listen.host, port: ports.value.controlPort });
     residence.look();
-    done(succeeded({ ...spawned, ports: ports.value }));
+    done(
+      succeeded({
+        ...spawned,
+        stateDigest: () => log.stateDigest(parts.digest),
+        ports: ports.value,
+      }),
+    );
   };
   const onCall = (peer: string, address: HostPort): void => {
     const { charter, hosts } = log.machine;
@@ -256,6 +271,7 @@ function spawnActors(
   const transport = spawnLinks(host, {
     ...linksOptions(options, parts, peers),
     report,
+    guard,
     onListening,
     onCall,
     isNameTaken: (peer) => reach.isNameTaken(peer),

@@ -43,6 +43,7 @@ function inside(
 ): OpenedEngine {
   const { era } = first.charter;
   return {
+    number: first.hosts.numberOf(host),
     isOfNamesake: () => false,
     spawn: ({
       actors,
@@ -92,6 +93,7 @@ function outside(
     haltedBy: null,
   });
   return {
+    number: null,
     isOfNamesake: ({ hosts }) => namesake !== null || !hosts.wasDismissed(host),
     spawn: ({ log }) => {
       log.hooks().onStatus(status);

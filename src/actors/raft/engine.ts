@@ -44,6 +44,7 @@ export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
     if (seat !== null && !hasVote(log.restored, seat.number))
       return done(succeeded(following(parts, place, log)));
     const voting: OpenedEngine = {
+      number: own.number,
       isOfNamesake: ({ hosts }) => hosts.numberOf(parts.host) !== own.number,
       spawn: (wiring) =>
         spawnOwnReplica({ ...parts, ...place, ...wiring }, founders, seat, log, wiring.log.hooks()),
@@ -54,6 +55,7 @@ export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
 
 function following(parts: RaftParts, place: EraPlace, log: OpenedRaftLog | null): OpenedEngine {
   return {
+    number: place.seat?.number ?? null,
     isOfNamesake: ({ hosts }) =>
       place.namesake !== null && hosts.numberOf(parts.host) === place.namesake,
     spawn: (wiring) => new Following({ ...parts, ...place, ...wiring }, log).member,
@@ -144,10 +146,13 @@ class Following {
   }
 
   #lookForSeat(): void {
-    const { hosts } = this.#options.log.machine;
+    const { machine } = this.#options.log;
+    const { hosts } = machine;
     const own = hosts.get(this.#options.host);
     if (this.#hasReplica || own === null || own.seat === 'none') return;
     if (own.number === this.#options.namesake) return;
+    // Until the log accepts this start, the seat may be that of a directory that was emptied.
+    if (machine.lifeOf(own.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;
     const { number } = own;

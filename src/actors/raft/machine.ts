@@ -3,6 +3,7 @@
  * snapshots to cut. A restore waits for the disk, and all later work waits too.
  */
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
 import { SessionMachine } from '../../protocols/raft/sessions/machine.ts';
 import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
@@ -76,7 +77,17 @@ export class ReplicaMachine {
     }
   }
 
+  /** Hosts apply entries in different batches, and all of them stop where their digests are compared. */
   #apply(entries: readonly Entry[]): void {
+    let from = 0;
+    for (const [at, { index }] of entries.entries()) {
+      if (index % DIGEST_EVERY_ENTRIES !== 0 && at < entries.length - 1) continue;
+      this.#applyAtOnce(entries.slice(from, at + 1));
+      from = at + 1;
+    }
+  }
+
+  #applyAtOnce(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.kind !== 'command') continue;
       const requestId = this.#proposals.requestOf(entry.data);

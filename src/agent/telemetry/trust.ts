@@ -1,4 +1,4 @@
-/** Series of a group whose hosts may lie. Only a host under suspicion or conviction has series of its own. */
+/** Series of a cluster whose hosts may lie or differ. Only a host under suspicion or conviction has series of its own. */
 import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
@@ -19,6 +19,17 @@ export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>
     const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
     return convicted.filter(({ host }) => voters.includes(host)).length;
   });
+  ofGroup('dwcp_group_upgraded', '1 once the cluster has its identity.', ({ cluster }) =>
+    Number(Boolean(cluster?.identity)),
+  );
+  ofGroup(
+    'dwcp_group_state_mismatches',
+    'Hosts whose replicated state differs from that of this host.',
+    ({ cluster }) => cluster?.disagreeing.length ?? 0,
+  );
+  ofGroup('dwcp_group_outvoted', '1 while most voters hold another state.', ({ cluster }) =>
+    Number(cluster?.isOutvoted === true),
+  );
   const perHost = (name: string, help: string, value: (repute: HostRepute) => number) =>
     gauge(registry, name, help, ['host'], (series) => {
       for (const repute of node.group().consensus?.reputes ?? []) {

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeConsensus } from '../consensus-display.ts';
+import { describeCluster, describeConsensus } from '../consensus-display.ts';
 import { describeSlowRoads } from '../memory-roads.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -66,7 +66,7 @@ function describeGroup(group: GroupView): readonly string[] {
   const { voters, leader, term, commitIndex, appliedIndex, problem } = group;
   const line = `group ${voters.join(', ')}: leader ${leader ?? '-'}, term ${term}, commit ${commitIndex}, applied ${appliedIndex}`;
   const lines = problem === null ? [line] : [line, `  ${problem}`];
-  return [...lines, ...describeConsensus(group.consensus)];
+  return [...lines, ...describeConsensus(group.consensus), ...describeCluster(group.cluster)];
 }
 
 function describeFallback({ id, transportFallback, rdma }: PeerStatus): readonly string[] {

@@ -56,4 +56,20 @@ export interface GroupView {
   readonly problem: string | null;
   /** Absent from an older agent. */
   readonly consensus?: GroupConsensus;
+  /** Absent from an older agent. */
+  readonly cluster?: ClusterView;
+}
+
+/** Which cluster this host is in, and whether it holds the same state as the others. */
+export interface ClusterView {
+  /** Null until every host has started with a release that knows data format 3. */
+  readonly identity: string | null;
+  /** The hosts that have not. */
+  readonly upgradeWaitsFor: readonly string[];
+  /** The hosts whose state differs from this host's at the same index. */
+  readonly disagreeing: readonly string[];
+  /** Most voters hold another state, so this host decides nothing about VMs. */
+  readonly isOutvoted: boolean;
+  /** Why this host starts no VM, and what to do, for people; else null. */
+  readonly problem: string | null;
 }

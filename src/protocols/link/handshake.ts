@@ -22,6 +22,10 @@ export interface HandshakeOptions {
   readonly bulkListen: HostPort;
   /** 32 fresh bytes, for this handshake alone. */
   readonly keyRandom: Uint8Array;
+  /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
+  readonly introduction?: Uint8Array | undefined;
+  /** Judges the peer's introduction, once the rest of its hello is in order. */
+  readonly objectionTo?: (introduction: Uint8Array) => DwcpError | null;
 }
 
 export type HandshakeInput =
@@ -81,19 +85,14 @@ export class LinkHandshake {
       bulkHost: bulkListen.host,
       bulkPort: bulkListen.port,
       keyRandom,
+      introduction: this.#options.introduction ?? null,
     };
   }
 
   #judge(hello: dwcp.ILinkHello): readonly HandshakeEffect[] {
     const error = this.#settled ? secondHello(this.#options.peer) : this.#objection(hello);
     this.#settled = true;
-    if (error !== null) {
-      const linkRefused = { code: error.code, message: error.message };
-      return [
-        { type: 'send', envelope: { from: 'link', to: 'link', linkRefused } },
-        { type: 'refused', error },
-      ];
-    }
+    if (error !== null) return refusal(error);
     const peerIncarnation = Uint8Array.from(hello.incarnation ?? []);
     const last = this.#options.lastPeerIncarnation;
     const known = new Set(this.#options.features);
@@ -160,8 +159,17 @@ export class LinkHandshake {
         `the hello of ${peer} has no ${wanted} for its keys`,
       );
     }
-    return null;
+    return this.#options.objectionTo?.(hello.introduction ?? new Uint8Array()) ?? null;
   }
+}
+
+/** Tells the peer why, and ends the channel. */
+export function refusal(error: DwcpError): readonly HandshakeEffect[] {
+  const linkRefused = { code: error.code, message: error.message };
+  return [
+    { type: 'send', envelope: { from: 'link', to: 'link', linkRefused } },
+    { type: 'refused', error },
+  ];
 }
 
 function secondHello(peer: string): DwcpError {
@@ -169,10 +177,10 @@ function secondHello(peer: string): DwcpError {
 }
 
 /** Codes of ours keep their meaning; a code from a newer peer becomes a protocol error. */
-function refusalError(peer: string, refusal: dwcp.ILinkRefused): DwcpError {
+function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
   const known = ['ERR_DWCP_VERSION', 'ERR_DWCP_FEATURE', 'ERR_DWCP_IDENTITY'] as const;
-  const code = known.find((name) => name === refusal.code) ?? 'ERR_DWCP_PROTOCOL';
-  return new DwcpError(code, `refused by ${peer}: ${refusal.message ?? 'no reason given'}`);
+  const code = known.find((name) => name === refused.code) ?? 'ERR_DWCP_PROTOCOL';
+  return new DwcpError(code, `refused by ${peer}: ${refused.message ?? 'no reason given'}`);
 }
 
 /** Takes as long for a wrong byte at the start as for one at the end. */

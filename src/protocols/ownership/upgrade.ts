@@ -11,7 +11,7 @@ import { UPGRADED_MARK } from './types.ts';
 /** Nonces of format 2 continue with hexadecimal digits after their mark. */
 const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
 export const DIRECTORY_ID_BYTES = 8;
-export const IDENTITY_BYTES = 16;
+export const NONCE_BYTES = 8;
 const IDENTITY = /^[0-9a-f]{32}$/;
 
 /** The nonce of one start of an agent. `directoryId` is random, and the same for all starts on one data directory. */
@@ -23,6 +23,11 @@ export function nonceOf(directoryId: string, random: string): string {
 export function directoryIdOf(nonce: string): string | null {
   const end = nonce.indexOf('.');
   return nonce.startsWith(FORMAT_3_MARK) && end > 0 ? nonce.slice(FORMAT_3_MARK.length, end) : null;
+}
+
+/** The identity that a start proposes: the 128 random bits of its nonce. */
+export function identityFrom(nonce: string): string {
+  return nonce.slice(FORMAT_3_MARK.length).replace('.', '');
 }
 
 export function isIdentity(text: string): boolean {

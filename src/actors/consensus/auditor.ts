@@ -1,0 +1,156 @@
+/**
+ * The auditor is the shell of `protocols/consensus/digests.ts`. A digest costs one encoding of the whole state, so it is
+ * taken only when the log has come to rest, and at fixed indexes while it has not.
+ */
+import type { Storage } from '../../ports/storage.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import {
+  DIGEST_EVERY_ENTRIES,
+  DigestComparison,
+  type DigestEffect,
+  type LogPoint,
+  order,
+  type StateDigest,
+} from '../../protocols/consensus/digests.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { PeerNews } from '../router.ts';
+import { outvoted } from './cluster-errors.ts';
+import { keepOutvoted } from './cluster-records.ts';
+import { decodeDigest, encodeDigest } from './cluster-wire.ts';
+import type { EngineWiring } from './engine.ts';
+
+export const DIGEST_PATH = 'digest';
+
+export interface AuditorOptions extends Pick<EngineWiring, 'log' | 'send' | 'report'> {
+  readonly host: string;
+  readonly storage: Storage;
+  readonly digest: SnapshotDigest;
+}
+
+type AuditorMessage =
+  | PeerNews
+  | { readonly type: 'computed'; readonly state: StateDigest }
+  | { readonly type: 'applied' }
+  | { readonly type: 'rested'; readonly since: LogPoint };
+
+type Context = ActorContext<AuditorMessage>;
+
+const REST_US = 1_000_000;
+
+export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, AuditorMessage> {
+  return {
+    name: 'auditor',
+    mailboxLimit: 8192,
+    initialState: (context) => new Auditor(options, context),
+    behavior: (auditor, message, context) => {
+      auditor.receive(message, context);
+      return auditor;
+    },
+  };
+}
+
+class Auditor {
+  readonly #options: AuditorOptions;
+  readonly #core: DigestComparison;
+  readonly #linked = new Set<string>();
+  /** The actor knows that the log has moved. Later entries need not wake it. */
+  #isAwake = false;
+
+  constructor(options: AuditorOptions, context: Context) {
+    this.#options = options;
+    const { host, log, digest } = options;
+    this.#core = new DigestComparison(host, log.outvotedAt);
+    const tell = context.listener<AuditorMessage>((message) => message);
+    const onEntries = (): void => {
+      if (!log.machine.isUpgraded) return;
+      // The state moves on before this actor's next turn.
+      if (log.point.index % DIGEST_EVERY_ENTRIES === 0) {
+        tell({ type: 'computed', state: log.stateDigest(digest) });
+      }
+      if (!this.#isAwake) this.#isAwake = tell({ type: 'applied' }) === 'accepted';
+    };
+    log.entryListeners.push(onEntries);
+    context.effect(onEntries);
+  }
+
+  receive(message: AuditorMessage, context: Context): void {
+    switch (message.type) {
+      case 'applied':
+        return this.#awaitRest(context);
+      case 'rested':
+        return this.#rested(message.since, context);
+      case 'computed':
+        return this.#computed(message.state);
+      case 'envelope':
+        return this.#heard(message.peer, message.envelope.body ?? new Uint8Array());
+      case 'linkUp':
+        this.#linked.add(message.peer);
+        return this.#sendLatest(message.peer);
+      case 'linkDown':
+        return void this.#linked.delete(message.peer);
+    }
+  }
+
+  #awaitRest(context: Context): void {
+    const since = this.#options.log.point;
+    context.setTimer('rest', context.nowUs() + REST_US, { type: 'rested', since });
+  }
+
+  #rested(since: LogPoint, context: Context): void {
+    const { log, digest } = this.#options;
+    if (order(log.point, since) !== 0) return this.#awaitRest(context);
+    this.#isAwake = false;
+    this.#computed(log.stateDigest(digest));
+  }
+
+  #computed(state: StateDigest): void {
+    const { hosts } = this.#options.log.machine;
+    this.#core.keepOnly((host) => hosts.has(host));
+    this.#perform(this.#core.step({ type: 'computed', state, voters: this.#voters() }));
+    for (const peer of this.#linked) this.#sendLatest(peer);
+  }
+
+  #heard(peer: string, body: Uint8Array): void {
+    const state = decodeDigest(body);
+    if (state === null) return;
+    this.#perform(this.#core.step({ type: 'reported', peer, state, voters: this.#voters() }));
+  }
+
+  #voters(): readonly string[] {
+    return this.#options.log.group().voters;
+  }
+
+  #sendLatest(peer: string): void {
+    const { latest } = this.#core;
+    if (latest === null) return;
+    this.#options.send(peer, { from: DIGEST_PATH, to: DIGEST_PATH, body: encodeDigest(latest) });
+  }
+
+  #perform(effects: readonly DigestEffect[]): void {
+    const { host, log, report } = this.#options;
+    log.disagreeing = this.#core.disagreeing;
+    for (const effect of effects) {
+      // `what: 'different'` is logged as an error.
+      if (effect.type === 'mismatch') {
+        const fields = { what: 'different', peer: effect.peer, ...effect.at };
+        report(fields, `the replicated state of "${effect.peer}" differs from this host's`);
+      } else if (effect.type === 'outvoted') {
+        const { code, message, hint } = outvoted(host, effect.at);
+        report({ what: 'different', code, hint }, message);
+        this.#setOutvoted(effect.at);
+      } else {
+        report({}, 'the replicated state of this host equals that of most voters again');
+        this.#setOutvoted(null);
+      }
+    }
+  }
+
+  /** Stored, so that a restart does not act on the same state before it is compared again. */
+  #setOutvoted(at: LogPoint | null): void {
+    const { log, storage, report } = this.#options;
+    log.setOutvoted(at);
+    keepOutvoted(storage, at, (kept) => {
+      if (!kept.ok) report({ code: kept.error.code }, kept.error.message);
+    });
+  }
+}

@@ -1,0 +1,84 @@
+/** A host's records of which data directory it is on, and of which cluster that directory belongs to. */
+import type { Storage } from '../../ports/storage.ts';
+import type { LogPoint } from '../../protocols/consensus/digests.ts';
+import type { Introduction } from '../../protocols/consensus/introduction.ts';
+import type { PastStart } from '../../protocols/consensus/start-verdict.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
+import { damaged, encode, type Records } from './record-fields.ts';
+
+export interface ClusterMemory {
+  readonly known: Introduction;
+  readonly history: readonly PastStart[];
+  readonly outvotedAt: LogPoint | null;
+}
+
+const DIRECTORY_KEY = 'owner/directory';
+const CLUSTER_KEY = 'owner/cluster';
+const OUTVOTED_KEY = 'owner/outvoted';
+/** A restored directory that starts more often than this without meeting a peer is taken for the original. */
+const HISTORY_MAX = 256;
+
+/** Throws `ERR_DWCP_CORRUPT`. A directory without an id gets `newId`. */
+export function readClusterMemory(records: Records, newId: () => string): ClusterMemory {
+  const { id = newId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
+  if (typeof id !== 'string' || !isHistory(history)) throw damaged(DIRECTORY_KEY);
+  const bytes = records.bytes(CLUSTER_KEY);
+  const known = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
+  if (known === null) throw damaged(CLUSTER_KEY);
+  const point = records.fields(OUTVOTED_KEY);
+  const outvotedAt = point && { era: Number(point['era']), index: Number(point['index']) };
+  if (outvotedAt !== null && !Number.isSafeInteger(outvotedAt.era + outvotedAt.index)) {
+    throw damaged(OUTVOTED_KEY);
+  }
+  return { known: { ...known, directoryId: id }, history, outvotedAt };
+}
+
+/** A start that the log refused gives its number to the next. */
+export function withStart(memory: ClusterMemory, start: PastStart): ClusterMemory {
+  const earlier = memory.history.filter(({ life }) => life < start.life);
+  return { ...memory, history: [...earlier, start].slice(-HISTORY_MAX) };
+}
+
+export function keepDirectory(
+  storage: Storage,
+  { known, history }: ClusterMemory,
+  done: Completion<void>,
+): void {
+  storage.put(DIRECTORY_KEY, encode({ id: known.directoryId, history }), done);
+}
+
+export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
+  if (at === null) storage.remove(OUTVOTED_KEY, done);
+  else storage.put(OUTVOTED_KEY, encode(at), done);
+}
+
+/** Stores what a host knows of its cluster: one write at a time, and only the newest of what waits. */
+export class IntroductionKeeper {
+  readonly #storage: Storage;
+  readonly #onFailure: (error: DwcpError) => void;
+  #waiting: Introduction | null = null;
+  #isWriting = false;
+
+  constructor(storage: Storage, onFailure: (error: DwcpError) => void) {
+    this.#storage = storage;
+    this.#onFailure = onFailure;
+  }
+
+  keep(known: Introduction): void {
+    this.#waiting = this.#isWriting ? known : null;
+    if (this.#isWriting) return;
+    this.#isWriting = true;
+    this.#storage.put(CLUSTER_KEY, encodeIntroduction(known), (kept) => {
+      this.#isWriting = false;
+      if (!kept.ok) this.#onFailure(kept.error);
+      if (this.#waiting !== null) this.keep(this.#waiting);
+    });
+  }
+}
+
+function isHistory(value: unknown): value is readonly PastStart[] {
+  const isStart = (each: Partial<PastStart> | null): boolean =>
+    Number.isSafeInteger(each?.life) && typeof each?.nonce === 'string';
+  return Array.isArray(value) && value.every(isStart);
+}

@@ -1,0 +1,57 @@
+/** Introductions and digests as they cross a link or lie in a record. */
+import { dwcp } from '#wire';
+import type { StateDigest } from '../../protocols/consensus/digests.ts';
+import {
+  type Introduction,
+  KNOWN_STARTS_MAX,
+  type KnownStart,
+} from '../../protocols/consensus/introduction.ts';
+import { isIdentity } from '../../protocols/ownership/upgrade.ts';
+
+const TEXT_MAX = 255;
+
+export function encodeIntroduction({ identity, directoryId, starts }: Introduction): Uint8Array {
+  const wire = { identity: identity ?? '', directoryId, starts: [...starts] };
+  return dwcp.Introduction.encode(wire).finish();
+}
+
+/** Null for bytes that no host writes, and for no bytes, which is what an older release sends. */
+export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
+  const wire = attempt(() => dwcp.Introduction.decode(bytes));
+  if (wire === null || wire.directoryId === '' || !isShort(wire.directoryId)) return null;
+  const { identity, directoryId } = wire;
+  if (wire.starts.length > KNOWN_STARTS_MAX || (identity && !isIdentity(identity))) return null;
+  const starts = wire.starts.map(
+    ({ host, number, era, life, nonce }): KnownStart => ({
+      host: host ?? '',
+      number: Number(number),
+      era: Number(era),
+      life: Number(life),
+      nonce: nonce ?? '',
+    }),
+  );
+  const isSound = starts.every(({ host, nonce }) => isShort(host) && isShort(nonce));
+  return isSound ? { identity: identity || null, directoryId, starts } : null;
+}
+
+export function encodeDigest(state: StateDigest): Uint8Array {
+  return dwcp.StateDigest.encode(state).finish();
+}
+
+export function decodeDigest(bytes: Uint8Array): StateDigest | null {
+  const wire = attempt(() => dwcp.StateDigest.decode(bytes));
+  if (wire === null || !isShort(wire.digest)) return null;
+  return { era: Number(wire.era), index: Number(wire.index), digest: wire.digest };
+}
+
+function isShort(text: string): boolean {
+  return text.length <= TEXT_MAX;
+}
+
+function attempt<T>(decode: () => T): T | null {
+  try {
+    return decode();
+  } catch {
+    return null;
+  }
+}

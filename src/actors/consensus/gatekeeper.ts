@@ -1,0 +1,191 @@
+/**
+ * The gatekeeper decides with whom this host has links, and whether it may vote. It is no actor, because a link needs
+ * the verdict before it passes on the peer's first message.
+ */
+import {
+  areTwoClusters,
+  type IntroducedHost,
+  type Introduction,
+  isOtherDirectory,
+  type KnownStart,
+  startOf,
+  withNews,
+} from '../../protocols/consensus/introduction.ts';
+import {
+  type OwnSeat,
+  type OwnStart,
+  startVerdict,
+  type Witness,
+} from '../../protocols/consensus/start-verdict.ts';
+import type { DwcpError } from '../../util/errors.ts';
+import type { ActorRef, TellResult } from '../host/system.ts';
+import type { LinkGuard } from '../link/spawn.ts';
+import type { PeerNews } from '../router.ts';
+import type { AppliedLog } from './applied-log.ts';
+import { earlierCluster, olderRelease, twoClusters } from './cluster-errors.ts';
+import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
+import type { EngineWiring } from './engine.ts';
+
+export const INTRODUCTION_PATH = 'introduction';
+
+export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
+  readonly host: string;
+  readonly start: OwnStart;
+  /** What this host knew when it last ran. Its log may need a quorum before it says as much again. */
+  readonly known: Introduction;
+  readonly keep: (known: Introduction) => void;
+  /** Null while this host has no replica. */
+  readonly seat: () => OwnSeat | null;
+  readonly onOutdated: (witness: Witness) => void;
+}
+
+interface Peer {
+  /** Null for an older release. */
+  readonly introduction: IntroducedHost | null;
+  readonly refusal: DwcpError | null;
+}
+
+/** As many as a cluster can have. The peer that was met longest ago makes room. */
+const PEERS_MAX = 4096;
+
+export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
+  readonly path = '/gatekeeper';
+  readonly incarnation = 0;
+  readonly #options: GatekeeperOptions;
+  /** A peer stays here when its link goes down: what it said remains true. */
+  readonly #peers = new Map<string, Peer>();
+  readonly #linked = new Set<string>();
+  #log: AppliedLog | null = null;
+  #known: Introduction;
+  /** The hosts whose starts are kept. */
+  #watched: readonly string[] = [];
+  #era = 0;
+  #mayVote = true;
+
+  constructor(options: GatekeeperOptions) {
+    this.#options = options;
+    this.#known = options.known;
+  }
+
+  watch(log: AppliedLog): void {
+    this.#log = log;
+    log.entryListeners.push(() => this.#learn(log));
+    log.hostListeners.push(() => this.#watchVoters(log));
+    this.#watchVoters(log);
+  }
+
+  get identity(): string | null {
+    return this.#known.identity;
+  }
+
+  get mayVote(): boolean {
+    return this.#mayVote;
+  }
+
+  /** The host has said hello with this release or a later one. */
+  isUpgraded(peer: string): boolean {
+    return (this.#peers.get(peer)?.introduction ?? null) !== null;
+  }
+
+  /**
+   * A peer of an earlier cluster knows this host, or one of its initial voters, from before this log began. A host that
+   * this log knows is never such a peer, so neither a liar nor the hosts of a later bootstrap can stop this cluster.
+   */
+  refusalToStart(): DwcpError | null {
+    const { host, start } = this.#options;
+    const machine = this.#log?.machine;
+    for (const [peer, { introduction, refusal }] of this.#peers) {
+      if (introduction === null || machine === undefined) continue;
+      if (machine.lifeOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
+      const { founders } = machine.hosts;
+      const sharesFounder = founders.some((each) => startOf(introduction, each) !== null);
+      const knewThisHost = isOtherDirectory(startOf(introduction, host), start.directoryId);
+      if (sharesFounder && (refusal !== null || knewThisHost)) return earlierCluster(peer);
+    }
+    return null;
+  }
+
+  introduction(): Uint8Array {
+    return encodeIntroduction(this.#known);
+  }
+
+  met(peer: string, bytes: Uint8Array): void {
+    const said = decodeIntroduction(bytes);
+    this.#judge(peer, said === null ? null : { ...said, host: peer });
+    const [oldest] = this.#peers.keys();
+    if (this.#peers.size > PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
+    this.#judgeStart();
+  }
+
+  refusalOf(peer: string): DwcpError | null {
+    return this.#peers.get(peer)?.refusal ?? null;
+  }
+
+  tell(news: PeerNews): TellResult {
+    if (news.type === 'envelope') this.met(news.peer, news.envelope.body ?? new Uint8Array());
+    else if (news.type === 'linkDown') this.#linked.delete(news.peer);
+    else {
+      this.#linked.add(news.peer);
+      // This host may have learned its identity since the hello.
+      this.#introduce(news.peer);
+    }
+    return 'accepted';
+  }
+
+  #watchVoters(log: AppliedLog): void {
+    const { hosts } = log.machine;
+    const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
+    const former = this.#known.starts.map(({ host }) => host);
+    this.#watched = [...new Set([...hosts.founders, ...seated, ...former])];
+    this.#learn(log);
+  }
+
+  #learn({ machine }: AppliedLog): void {
+    const era = machine.charter.era.number;
+    const starts = this.#watched.flatMap((host): KnownStart[] => {
+      const [life, number] = [machine.lifeOf(host), machine.hosts.get(host)?.number];
+      return life === null || number === undefined ? [] : [{ host, number, era, ...life }];
+    });
+    const before = this.#known;
+    this.#known = withNews(before, machine.upgrade.identity, starts);
+    if (this.#known !== before) this.#options.keep(this.#known);
+    // Between hosts that have an identity, nothing else counts.
+    if (this.#known !== before && before.identity === null) {
+      for (const [peer, { introduction }] of [...this.#peers]) this.#judge(peer, introduction);
+      for (const peer of this.#linked) this.#introduce(peer);
+    }
+    if (era !== this.#era) this.#judgeStart();
+    this.#era = era;
+  }
+
+  #introduce(peer: string): void {
+    if (!this.isUpgraded(peer)) return;
+    const path = INTRODUCTION_PATH;
+    this.#options.send(peer, { from: path, to: path, body: this.introduction() });
+  }
+
+  #judge(peer: string, introduction: IntroducedHost | null): void {
+    const refusal = this.#objection(peer, introduction);
+    this.#peers.delete(peer);
+    this.#peers.set(peer, { introduction, refusal });
+  }
+
+  #objection(peer: string, introduction: IntroducedHost | null): DwcpError | null {
+    const own = { ...this.#known, host: this.#options.host };
+    if (introduction === null) {
+      return own.identity === null ? null : olderRelease(peer, own.identity);
+    }
+    return areTwoClusters(own, introduction) ? twoClusters(own, introduction) : null;
+  }
+
+  #judgeStart(): void {
+    const { host, start: own, seat, onOutdated } = this.#options;
+    const witnesses = [...this.#peers].flatMap(([peer, { introduction, refusal }]): Witness[] => {
+      const start = introduction === null || refusal !== null ? null : startOf(introduction, host);
+      return start === null ? [] : [{ peer, start }];
+    });
+    const verdict = startVerdict(own, seat(), witnesses);
+    this.#mayVote = verdict.type === 'vote';
+    if (verdict.type === 'halt') onOutdated(verdict.witness);
+  }
+}

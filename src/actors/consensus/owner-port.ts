@@ -1,0 +1,106 @@
+/** The ownership port of a host: what it reads comes from the applied log, and what it proposes goes to the owner. */
+import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import type { ActorRef } from '../host/system.ts';
+import type { AppliedLog, OwnershipListener } from './applied-log.ts';
+import { pbftIsOff } from './change-errors.ts';
+import { outvoted } from './cluster-errors.ts';
+import type { EngineParts } from './engine.ts';
+import type { Gatekeeper } from './gatekeeper.ts';
+import type { OwnerMessage } from './owner.ts';
+
+export type ClusterGate = Pick<Gatekeeper, 'identity' | 'isUpgraded' | 'refusalToStart'>;
+
+export interface OwnerPortParts extends Pick<EngineParts, 'host' | 'flags'> {
+  readonly log: AppliedLog;
+  readonly owner: ActorRef<OwnerMessage>;
+  readonly gate?: ClusterGate;
+}
+
+export class OwnerPort implements Ownership {
+  readonly #parts: OwnerPortParts;
+  readonly #log: AppliedLog;
+
+  constructor(parts: OwnerPortParts) {
+    this.#parts = parts;
+    this.#log = parts.log;
+  }
+
+  propose(
+    command: OwnershipCommand,
+    patienceMs: number | null,
+    done: Completion<OwnershipAnswer>,
+  ): void {
+    const refusal = this.#refusalOf(command);
+    if (refusal !== null) return done(failed(refusal));
+    // The reason may have come up while the command was under way. An error lets no VM run.
+    const answered: Completion<OwnershipAnswer> = (outcome) => {
+      const late = this.#distrustOf(command);
+      done(late === null ? outcome : failed(late));
+    };
+    const told = this.#parts.owner.tell({ type: 'propose', command, patienceMs, done: answered });
+    if (told === 'accepted') return;
+    const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+    done(failed(new DwcpError(code, `the owner of this host is ${told}`)));
+  }
+
+  get(vm: string): VmOwnership | null {
+    return this.#log.machine.get(vm);
+  }
+
+  list(): readonly VmOwnership[] {
+    return this.#log.machine.list();
+  }
+
+  onChange(listener: OwnershipListener): void {
+    this.#log.listeners.push(listener);
+  }
+
+  hasCaughtUp(): boolean {
+    return this.#log.hasCaughtUp;
+  }
+
+  highestEpochGone(): number {
+    return this.#log.machine.highestEpochGone;
+  }
+
+  group(): GroupView {
+    return { ...this.#log.group(), cluster: this.#cluster() };
+  }
+
+  #cluster(): ClusterView {
+    const { machine, disagreeing, outvotedAt } = this.#log;
+    const identity = this.#parts.gate?.identity ?? machine.upgrade.identity;
+    const problem = this.#outvoted() ?? this.#parts.gate?.refusalToStart() ?? null;
+    return {
+      identity,
+      upgradeWaitsFor: identity === null ? machine.upgrade.waitsFor() : [],
+      disagreeing,
+      isOutvoted: outvotedAt !== null,
+      problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
+    };
+  }
+
+  #refusalOf(command: OwnershipCommand): DwcpError | null {
+    const leavesRaft =
+      command.type === 'consent' && this.#log.machine.charter.era.engine === 'raft';
+    if (leavesRaft && this.#parts.flags?.isOn('pbft') === false) return pbftIsOff(command.host);
+    return this.#distrustOf(command);
+  }
+
+  /** Why this host must not act on the log's answer to `command`. */
+  #distrustOf({ type }: OwnershipCommand): DwcpError | null {
+    const startsVm = type === 'register' || type === 'claim';
+    return this.#outvoted() ?? (startsVm ? (this.#parts.gate?.refusalToStart() ?? null) : null);
+  }
+
+  #outvoted(): DwcpError | null {
+    const { outvotedAt } = this.#log;
+    return outvotedAt === null ? null : outvoted(this.#parts.host, outvotedAt);
+  }
+}

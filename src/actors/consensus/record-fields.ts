@@ -1,0 +1,39 @@
+/** The records under `owner/`, most of which are JSON objects. */
+import type { StoredRecord } from '../../ports/storage.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+export class Records {
+  readonly #records: readonly StoredRecord[];
+
+  constructor(records: readonly StoredRecord[]) {
+    this.#records = records;
+  }
+
+  bytes(key: string): Uint8Array | null {
+    return this.#records.find((record) => record.key === key)?.value ?? null;
+  }
+
+  /** Null if there is no such record. Throws `ERR_DWCP_CORRUPT`. */
+  fields(key: string): Readonly<Record<string, unknown>> | null {
+    const bytes = this.bytes(key);
+    if (bytes === null) return null;
+    let fields: unknown;
+    try {
+      fields = JSON.parse(new TextDecoder().decode(bytes));
+    } catch {
+      throw damaged(key);
+    }
+    if (typeof fields !== 'object' || fields === null) throw damaged(key);
+    return fields as Readonly<Record<string, unknown>>;
+  }
+}
+
+export function encode(fields: object): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify(fields));
+}
+
+export function damaged(key: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CORRUPT', `the record "${key}" cannot be read`, {
+    hint: 'It was written by another version or by hand; nothing starts over it.',
+  });
+}

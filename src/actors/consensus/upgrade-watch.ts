@@ -1,0 +1,61 @@
+/** Has the owner propose the upgrade entry when it is due, and bars older releases from the data directory after it. */
+import type { Storage } from '../../ports/storage.ts';
+import type { TellResult } from '../host/system.ts';
+import type { AppliedLog } from './applied-log.ts';
+import type { OwnerMessage } from './owner.ts';
+import type { ClusterGate } from './owner-port.ts';
+import { barOlderReleases } from './owner-records.ts';
+
+export interface UpgradeWatchParts {
+  readonly host: string;
+  readonly log: AppliedLog;
+  readonly storage: Storage;
+  readonly gate?: ClusterGate;
+  readonly tell: (message: OwnerMessage) => TellResult | undefined;
+}
+
+export class UpgradeWatch {
+  readonly #parts: UpgradeWatchParts;
+  #phase: 'waiting' | 'proposed' | 'done' = 'waiting';
+
+  constructor(parts: UpgradeWatchParts) {
+    this.#parts = parts;
+  }
+
+  /** Every host that the entry waits for is up with this release, and only has to tell the log. */
+  get isExpected(): boolean {
+    const { log, gate } = this.#parts;
+    if (log.machine.isUpgraded || gate === undefined) return false;
+    return log.machine.upgrade.waitsFor().every((host) => gate.isUpgraded(host));
+  }
+
+  /** Call after every entry, and after every change of the replica's status. */
+  look(): void {
+    const { log, storage, tell } = this.#parts;
+    if (this.#phase === 'done') return;
+    if (log.machine.isUpgraded) {
+      this.#phase = 'done';
+      tell({ type: 'upgradeOver' });
+      return barOlderReleases(storage, (barred) => {
+        // The next entry tries again.
+        if (!barred.ok) this.#phase = 'waiting';
+      });
+    }
+    if (this.#phase === 'proposed' || !this.#isDue()) return;
+    // If the entry comes too early after all, a later entry makes it due again.
+    const done = (): void => {
+      if (this.#phase === 'proposed') this.#phase = 'waiting';
+    };
+    if (tell({ type: 'upgradeDue', done }) === 'accepted') this.#phase = 'proposed';
+  }
+
+  #isDue(): boolean {
+    const { host, log } = this.#parts;
+    const { hosts, charter, upgrade } = log.machine;
+    if (!log.hasCaughtUp || charter.carried !== null) return false;
+    if (hosts.get(host)?.seat !== 'voter' || upgrade.waitsFor().length > 0) return false;
+    // A removed voter may run an older release, and would lose its links while its vote is still needed.
+    const { status } = log;
+    return status?.isReconfiguring !== true && log.group().voters.every((each) => hosts.has(each));
+  }
+}
