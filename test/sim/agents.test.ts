@@ -5,7 +5,6 @@ import { OneRunner } from '../../sim/checkers/one-runner.ts';
 import { GuestLog } from '../../sim/hypervisor/guest-log.ts';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../../sim/hypervisor/memory.ts';
-import { QemuProcess } from '../../sim/hypervisor/qemu-process.ts';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
 import {
   damaged,
@@ -13,7 +12,7 @@ import {
   encodePages,
   type PageRecord,
 } from '../../sim/transport/bulk/frame.ts';
-import { type LocalEnd, LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
+import { LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
 import { simBulk } from '../../sim/transport/bulk.ts';
 import { SimTcp, type TcpEnd, type TcpEvent } from '../../sim/transport/tcp.ts';
 import type { BulkLink, BulkStream } from '../../src/ports/transport.ts';
@@ -207,80 +206,6 @@ describe('bulk streams', () => {
     assert.deepEqual(target.bytes, source.bytes);
     assert.ok(sending.counters().chunksReinjected > 0, 'streams died under their chunks');
     assert.ok(b.up);
-  });
-});
-
-function qemu(world: World): { process: QemuProcess; agent: LocalEnd; log: GuestLog } {
-  const [host] = world.hosts as [SimHost];
-  const log = new GuestLog();
-  const sockets = new LocalSockets(host);
-  const guests = new HostGuests(
-    host,
-    {
-      log,
-      nextInstance: 1,
-      hashes: ({ memory }, first, count) => memory.hashes(first, count),
-      held: () => {},
-      missing: () => {},
-      operationUs: () => 5_000,
-    },
-    sockets,
-  );
-  const process = guests.start({ kind: 'qemu', vm: 'vm', pageCount: 16, epoch: 1 });
-  assert.ok(process instanceof QemuProcess);
-  process.fill();
-  process.setRunning(true);
-  const accepted: LocalEnd[] = [];
-  sockets.listen('/out', 'agent', (end) => accepted.push(end));
-  process.migrate('/out');
-  world.run(world.nowUs + 100);
-  const [agent] = accepted as [LocalEnd];
-  return { process, agent, log };
-}
-
-describe('the QEMU model', () => {
-  /** Until it has said all and waits for the destination's last word. */
-  const drained = (world: World, agent: LocalEnd): void => {
-    for (let turn = 0; turn < 200; turn += 1) {
-      world.run(world.nowUs + 2_000);
-      agent.read(1 << 20);
-    }
-  };
-
-  test('switches by itself, and resumes by itself when it loses its return path', () => {
-    const world = newWorld();
-    const { process, agent, log } = qemu(world);
-    drained(world, agent);
-    assert.equal(process.runs, false);
-    assert.equal(process.status, 'device', 'it waits for SHUT');
-    agent.close();
-    world.run(world.nowUs + SECOND_US);
-    assert.equal(process.status, 'failed');
-    assert.ok(process.isExecuting);
-    assert.equal(log.starts.length, 2);
-  });
-
-  test('stays stopped under SIGSTOP, whatever happens to its return path', () => {
-    const world = newWorld();
-    const { process, agent } = qemu(world);
-    drained(world, agent);
-    process.freeze();
-    agent.close();
-    world.run(world.nowUs + 10 * SECOND_US);
-    assert.equal(process.isExecuting, false);
-    process.thaw();
-    assert.ok(process.isExecuting, 'it saw the loss as soon as it went on');
-  });
-
-  test('a guest that was stopped first is not resumed by QEMU', () => {
-    const world = newWorld();
-    const { process, agent } = qemu(world);
-    process.stop();
-    drained(world, agent);
-    agent.close();
-    world.run(world.nowUs + SECOND_US);
-    assert.equal(process.status, 'failed');
-    assert.equal(process.isExecuting, false);
   });
 });
 

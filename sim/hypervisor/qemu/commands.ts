@@ -3,6 +3,7 @@
 import { refusal } from '../disk/block-node.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { type Commands, socketPathOf } from './command.ts';
+import { lockDisks, unlockDisks } from './disk-locks.ts';
 import type { SimQemu } from './qemu.ts';
 import { Receiving } from './receiving.ts';
 import { Sending } from './sending.ts';
@@ -27,7 +28,10 @@ function runStateCommands(qemu: SimQemu): Commands {
       if (runState === 'shutdown') throw refusal('Resetting the Virtual Machine is required');
       if (runState === 'finish-migrate') throw refusal('Migration is not finalized yet');
       if (runState === 'inmigrate') qemu.autostart = true;
-      else qemu.enter('running');
+      else {
+        takeDisks(qemu);
+        qemu.enter('running');
+      }
     },
     system_reset: () => {
       qemu.emit('RESET', { guest: false, reason: 'host-qmp-system-reset' });
@@ -82,6 +86,8 @@ function migrationCommands(qemu: SimQemu): Commands {
     },
     migrate_cancel: () => qemu.sending?.cancel(),
     'migrate-incoming': (args) => {
+      if (qemu.isOld && 'exit-on-error' in args)
+        throw refusal("Parameter 'exit-on-error' is unexpected");
       if (qemu.receiving !== null) {
         throw refusal('The incoming migration has already been started');
       }
@@ -94,10 +100,20 @@ function migrationCommands(qemu: SimQemu): Commands {
   };
 }
 
+/** A QEMU that boots is not refused: locks do not work on all shared storage, and must not hide a second copy. */
+function takeDisks(qemu: SimQemu): void {
+  const hasMigrated = qemu.sending !== null || qemu.receiving !== null;
+  if (!lockDisks(qemu) && hasMigrated) throw refusal('Failed to get "write" lock');
+}
+
 function otherCommands(qemu: SimQemu): Commands {
   return {
     'announce-self': () => {},
-    'blockdev-set-active': () => {},
+    'blockdev-set-active': ({ active }) => {
+      if (qemu.isOld) throw refusal('The command blockdev-set-active has not been found');
+      if (active) takeDisks(qemu);
+      else unlockDisks(qemu);
+    },
     'calc-dirty-rate': () => {},
     'query-dirty-rate': () => {
       const bytesPerSec = qemu.runs ? (PAGE_BYTES * 1e6) / qemu.operationUs : 0;

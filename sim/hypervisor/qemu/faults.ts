@@ -13,6 +13,7 @@ export const QEMU_FAULTS = {
   destinationDeath: 'a destination QEMU died',
   operatorPause: 'an operator paused a migrating VM',
   slowMemory: 'a QEMU read its memory slowly',
+  oldRelease: 'a QEMU was of an old release',
   fullDisk: 'a note in the run directory could not be written',
 } as const;
 export type QemuFault = keyof typeof QEMU_FAULTS;
@@ -20,7 +21,8 @@ export type QemuFault = keyof typeof QEMU_FAULTS;
 /** Asked each time, so that a scenario can end the faults when it heals. */
 export type AllowsFault = (fault: QemuFault) => boolean;
 
-const SILENCE_US = [10_100_000, 13_000_000] as const;
+/** One or two time-outs of 10 s. */
+const SILENCE_US = [10_100_000, 24_000_000] as const;
 const LATE_ANSWER_US = [5_000, 1_500_000] as const;
 const SOON_US = [0, 4_000] as const;
 const OPERATOR_PAUSE_US = [500, 2_000_000] as const;
@@ -39,12 +41,16 @@ export class QemuFaults {
 
   started(qemu: SimQemu): void {
     if (this.#strikes('slowMemory', 1)) qemu.pageUs = this.#draw(SLOW_PAGE_US);
-    qemu.onStatus = () => this.#disturb(qemu);
+    qemu.isOld = this.#strikes('oldRelease', 1);
+    qemu.onStatus = (status) => {
+      if (status === 'failed') this.#maybeSilence(qemu, 2);
+      this.#disturb(qemu);
+    };
   }
 
   beforeCommand(qemu: SimQemu, command: string): void {
     const isQuery = command.startsWith('query-');
-    if (this.#strikes('silence', isQuery ? 100 : 10)) qemu.monitor.silence(this.#draw(SILENCE_US));
+    this.#maybeSilence(qemu, isQuery ? 100 : 10);
     if (!isQuery) this.#disturb(qemu);
   }
 
@@ -56,6 +62,10 @@ export class QemuFaults {
   /** Throws as the file system does. */
   beforeNote(): void {
     if (this.#strikes('fullDisk', 3)) throw new Error('ENOSPC: no space left on device');
+  }
+
+  #maybeSilence(qemu: SimQemu, oneIn: number): void {
+    if (this.#strikes('silence', oneIn)) qemu.monitor.silence(this.#draw(SILENCE_US));
   }
 
   #disturb(qemu: SimQemu): void {

@@ -31,6 +31,8 @@ export class SimQemu extends GuestProcess {
   /** A `cont` came before the incoming migration's devices. */
   autostart = false;
   ignoresPowerButton = false;
+  /** A release before 9.1, which knows neither `exit-on-error` nor `blockdev-set-active`. */
+  isOld = false;
   /** `-no-shutdown`: the process outlives its guest's shutdown. */
   outlivesShutdown = false;
   /** The time that a migration needs to read one page. At a few milliseconds pre-copy does not converge. */
@@ -40,7 +42,7 @@ export class SimQemu extends GuestProcess {
   /** Called when the whole stream is written, which a carrier that parses the stream would see. */
   onWritten: () => void = () => {};
   /** Called at each change of a migration's status, in either direction. */
-  onStatus: () => void = () => {};
+  onStatus: (status: MigrationStatus) => void = () => {};
   readonly #commands: Commands = commandsOf(this);
   /** The run state while the VM does not run. */
   #pausedAs: RunState;
@@ -109,7 +111,7 @@ export class SimQemu extends GuestProcess {
 
   migrationChanged(status: MigrationStatus): void {
     if (this.settings.has('events')) this.emit('MIGRATION', { status });
-    this.onStatus();
+    this.onStatus(status);
   }
 
   /** QEMU's own timer, which outlives the agent. */

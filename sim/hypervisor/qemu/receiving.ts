@@ -3,6 +3,7 @@
  * post-copy it may run before its RAM has arrived, and requests the pages that the guest touches.
  */
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
+import { lockDisks } from './disk-locks.ts';
 import type { SimQemu } from './qemu.ts';
 import { isOver, type MigrationStatus, RUN_STATES, type RunState } from './states.ts';
 import { Channel, FEATURE, type Frame, MESSAGE, message, RECORD } from './stream.ts';
@@ -101,12 +102,13 @@ export class Receiving {
 
   #begin(features: number): void {
     const { settings } = this.#qemu;
+    // QEMU compares this capability before it opens the return path.
+    const ignoresShared = (features & FEATURE.ignoresShared) !== 0;
+    if (settings.has('x-ignore-shared') !== ignoresShared) return this.#fail('Invalid argument');
     this.#features = features;
     this.#answer(MESSAGE.pong, 1);
-    const agrees =
-      settings.has('postcopy-ram') === ((features & FEATURE.postcopy) !== 0) &&
-      settings.has('x-ignore-shared') === ((features & FEATURE.ignoresShared) !== 0);
-    if (!agrees) return this.#fail('Invalid argument');
+    const mayPostcopy = (features & FEATURE.postcopy) !== 0;
+    if (mayPostcopy && !settings.has('postcopy-ram')) return this.#fail('Invalid argument');
     if (settings.has('switchover-ack')) this.#answer(MESSAGE.switchoverAck);
   }
 
@@ -114,7 +116,7 @@ export class Receiving {
   #takeOver(sourceState: RunState): void {
     const qemu = this.#qemu;
     if (sourceState !== 'running') return qemu.enter(sourceState);
-    qemu.enter(qemu.autostart ? 'running' : 'paused');
+    qemu.enter(qemu.autostart && lockDisks(qemu) ? 'running' : 'paused');
   }
 
   /** The guest runs only when somebody looks, and its page faults must not wait for that. */

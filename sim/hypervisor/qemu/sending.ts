@@ -5,6 +5,7 @@
 
 import { refusal } from '../disk/block-node.ts';
 import { PAGE_BYTES } from '../memory.ts';
+import { lockDisks, unlockDisks } from './disk-locks.ts';
 import type { SimQemu } from './qemu.ts';
 import { RamSender } from './ram-sender.ts';
 import { isOver, isPostcopy, type MigrationStatus, RUN_STATES, type RunState } from './states.ts';
@@ -13,6 +14,8 @@ import { Channel, FEATURE, MESSAGE, RECORD, record } from './stream.ts';
 const STEP_US = 1_000;
 /** The pace of passes while QEMU has nothing to send and may not switch over. Real passes are faster, and cost events. */
 const IDLE_STEP_US = 10_000;
+/** However low the bandwidth, QEMU looks at its parameters this often. */
+const RATE_WINDOW_US = 100_000;
 
 export class Sending {
   status: MigrationStatus = 'setup';
@@ -27,6 +30,7 @@ export class Sending {
   #switchesToPostcopy = false;
   #isAcknowledged = false;
   #isStepDue = false;
+  #sentAtUs = 0;
   #error: string | null = null;
 
   constructor(qemu: SimQemu) {
@@ -137,11 +141,16 @@ export class Sending {
   #step(channel: Channel, ram: RamSender): void {
     if (channel.isBlocked) return;
     const pageUs = this.#pageUs();
-    ram.send(Math.ceil(STEP_US / pageUs));
+    const { nowUs } = this.#qemu.simHost.world;
+    if (pageUs <= RATE_WINDOW_US || nowUs - this.#sentAtUs >= pageUs) {
+      this.#sentAtUs = nowUs;
+      ram.send(Math.ceil(STEP_US / pageUs));
+    }
     if (this.#stage === 'copying') this.#maybeSwitchOver(channel, ram);
     else if (ram.left.length === 0) this.#end(channel);
+    const busyUs = Math.min(Math.max(STEP_US, pageUs), RATE_WINDOW_US);
     const isIdle = this.#stage === 'copying' && ram.left.length === 0;
-    if (this.#usesSocket) this.#stepAfter(isIdle ? IDLE_STEP_US : Math.max(STEP_US, pageUs));
+    if (this.#usesSocket) this.#stepAfter(isIdle ? IDLE_STEP_US : busyUs);
   }
 
   #pageUs(): number {
@@ -179,6 +188,7 @@ export class Sending {
     if (this.#link === null) return;
     const { channel, ram } = this.#link;
     this.#become('device');
+    unlockDisks(this.#qemu);
     this.#stage = 'lastPass';
     ram.sync();
     if (this.#switchesToPostcopy) {
@@ -224,6 +234,7 @@ export class Sending {
   #restoreRunState(): void {
     if (this.#formerState === null) return;
     const qemu = this.#qemu;
+    lockDisks(qemu);
     qemu.simHost.world.sometimes(
       'a QEMU resumed its guest by itself',
       this.#formerState === 'running',

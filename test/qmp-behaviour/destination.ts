@@ -1,0 +1,87 @@
+/** The destination of a pre-copy migration. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { OpenFixture } from './fixture.ts';
+import { Migration, migrate, SLOW } from './migration.ts';
+
+const LOADED = ['setup', 'active', 'completed'];
+const STAYING = { ...SLOW, incoming: { 'exit-on-error': false } };
+
+export function destinationBehaviour(open: OpenFixture): void {
+  test('a waiting QEMU takes one stream, and sends none', async (t) => {
+    const { destination } = await Migration.prepare(open(t));
+    assert.equal(await destination.runState(), 'inmigrate');
+    assert.equal((await destination.migration()).status, 'setup');
+    await destination.refuses('migrate-incoming', { uri: 'unix:/none' }, /already been started/);
+    await destination.refuses('migrate', { uri: 'unix:/none' }, /waiting for an incoming/);
+  });
+
+  test('a destination that has loaded is paused until cont', async (t) => {
+    const { destination, returnedTypes } = await (await migrate(open(t))).loaded();
+    assert.equal(await destination.runState(), 'paused');
+    assert.equal((await destination.migration()).status, 'completed');
+    assert.deepEqual([...returnedTypes], [2]);
+    await destination.ask('cont');
+    assert.deepEqual(destination.events, [...LOADED, 'RESUME']);
+  });
+
+  test('an early cont runs the VM as soon as it has loaded', async (t) => {
+    const migration = await Migration.prepare(open(t));
+    const { destination } = migration;
+    await destination.ask('cont');
+    assert.equal(await destination.runState(), 'inmigrate');
+    await (await migration.start()).loaded();
+    assert.deepEqual(destination.events, ['setup', 'active', 'RESUME', 'completed']);
+  });
+
+  test('a stop takes an early cont back', async (t) => {
+    const migration = await Migration.prepare(open(t));
+    await migration.destination.ask('cont');
+    await migration.destination.ask('stop');
+    await (await migration.start()).loaded();
+    assert.equal(await migration.destination.runState(), 'paused');
+  });
+
+  test('an early cont does not run a VM that was paused at its source', async (t) => {
+    const migration = await Migration.prepare(open(t));
+    const { source, destination } = migration;
+    await destination.ask('cont');
+    await source.ask('stop');
+    await (await migration.start()).loaded();
+    assert.equal(await destination.runState(), 'paused');
+    assert.deepEqual(destination.events, LOADED);
+  });
+
+  test('a destination whose stream breaks exits, and its log says why', async (t) => {
+    const migration = await migrate(open(t), SLOW);
+    const { destination } = migration;
+    migration.cut();
+    await destination.hasExited();
+    assert.deepEqual(destination.events, ['setup', 'active', 'failed']);
+    assert.match(destination.process.lastOutput(), /load of migration failed/);
+  });
+
+  test('without exit-on-error it stays, tells why, and never runs', async (t) => {
+    const migration = await migrate(open(t), STAYING);
+    const { destination } = migration;
+    migration.cut();
+    await destination.hears('failed');
+    assert.match((await destination.migration())['error-desc'] ?? '', /load of migration failed/);
+    await destination.ask('cont');
+    assert.equal(await destination.runState(), 'inmigrate');
+  });
+
+  test('a stream that differs in x-ignore-shared is refused without a word to the source', async (t) => {
+    const migration = await migrate(open(t), { ...STAYING, destination: ['x-ignore-shared'] });
+    await migration.destination.hears('failed');
+    assert.equal(await migration.destination.runState(), 'inmigrate');
+    assert.equal(migration.returned, null);
+  });
+
+  test('a later refusal sends an error in SHUT, which fails the source', async (t) => {
+    const migration = await migrate(open(t), { ...STAYING, source: ['postcopy-ram'] });
+    await migration.destination.hears('failed');
+    await migration.source.hears('failed');
+    assert.equal(migration.returned?.failure, 1);
+  });
+}

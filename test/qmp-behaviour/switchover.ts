@@ -1,0 +1,98 @@
+/** The capabilities that give dwcp control of the switchover. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { poll } from './client.ts';
+import type { OpenFixture } from './fixture.ts';
+import { migrate, UNLIMITED_DOWNTIME_MS } from './migration.ts';
+
+const WAITING = ['setup', 'active', 'STOP', 'pre-switchover'];
+const CONTINUE = { state: 'pre-switchover' };
+
+export function switchoverBehaviour(open: OpenFixture): void {
+  test('pause-before-switchover holds the devices back until migrate-continue', async (t) => {
+    const migration = await migrate(open(t), { source: ['pause-before-switchover'] });
+    const { source, destination } = migration;
+    await source.hears('pre-switchover');
+    assert.equal(await source.runState(), 'finish-migrate');
+    assert.equal(await destination.runState(), 'inmigrate');
+    await source.ask('migrate-continue', CONTINUE);
+    await migration.loaded();
+    await source.refuses('migrate-continue', CONTINUE, /expected state: device/);
+    assert.deepEqual(source.events, [...WAITING, 'device']);
+  });
+
+  test('a cancel in pre-switchover resumes the VM', async (t) => {
+    const { source } = await migrate(open(t), { source: ['pause-before-switchover'] });
+    await source.hears('pre-switchover');
+    await source.ask('migrate_cancel');
+    await source.hears('cancelled');
+    assert.deepEqual(source.events, [...WAITING, 'cancelling', 'RESUME', 'cancelled']);
+  });
+
+  test('a stream that breaks in pre-switchover is noticed only after migrate-continue', async (t) => {
+    const migration = await migrate(open(t), { source: ['pause-before-switchover'] });
+    const { source, destination } = migration;
+    await source.hears('pre-switchover');
+    migration.cut();
+    await destination.hasExited();
+    assert.equal((await source.migration()).status, 'pre-switchover');
+    await source.ask('migrate-continue', CONTINUE);
+    await source.hears('RESUME');
+    assert.deepEqual(source.events, [...WAITING, 'device', 'failed', 'RESUME']);
+  });
+
+  test('without its switchover-ack QEMU makes passes until somebody pauses the VM', async (t) => {
+    const migration = await migrate(open(t), { source: ['switchover-ack'] });
+    const { source } = migration;
+    await source.fixture.until(() => source.passes.length > 5, 'no passes');
+    assert.deepEqual(source.events, ['setup', 'active']);
+    await source.ask('stop');
+    await migration.loaded();
+    assert.equal(await source.runState(), 'finish-migrate');
+  });
+
+  test('a destination with switchover-ack gives it at once', async (t) => {
+    const both = ['switchover-ack'];
+    const migration = await (await migrate(open(t), { source: both, destination: both })).loaded();
+    assert.deepEqual([...migration.returnedTypes].sort(), [2, 7]);
+  });
+
+  test('x-ignore-shared leaves shared RAM out of the stream', async (t) => {
+    const totals: number[] = [];
+    for (const both of [[], ['x-ignore-shared']]) {
+      const options = { vm: { hasSharedRam: true }, source: both, destination: both };
+      const { source } = await (await migrate(open(t), options)).loaded();
+      totals.push((await source.migration()).ram?.['total'] ?? Number.NaN);
+    }
+    const [whole = 0, rest = 0] = totals;
+    assert.ok(rest < whole / 10, `${rest} of ${whole} bytes`);
+  });
+
+  test('auto-converge throttles a VM up to the limit, until the migration ends', async (t) => {
+    const parameters = {
+      'max-bandwidth': 8 * 2 ** 20,
+      'downtime-limit': 1,
+      'throttle-trigger-threshold': 1,
+      'cpu-throttle-initial': 30,
+      'cpu-throttle-increment': 30,
+      'max-cpu-throttle': 30,
+    };
+    const migration = await migrate(open(t), {
+      source: ['auto-converge', 'switchover-ack'],
+      parameters,
+    });
+    const { source } = migration;
+    const throttle = async () => (await source.migration())['cpu-throttle-percentage'];
+    await poll(async () => {
+      const seen = source.passes.length;
+      await source.fixture.until(() => source.passes.length > seen, 'no more passes');
+      return (await throttle()) !== undefined;
+    }, 'the VM is not throttled');
+    assert.equal(await throttle(), 30);
+    await source.ask('migrate-set-parameters', { 'downtime-limit': UNLIMITED_DOWNTIME_MS });
+    await source.ask('stop');
+    migration.passShut();
+    await source.reaches('postmigrate');
+    assert.equal(await throttle(), undefined);
+  });
+}
