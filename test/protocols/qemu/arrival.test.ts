@@ -92,7 +92,7 @@ test('a silent QEMU is asked again, and only a refusal or its exit fails the res
   const give = resuming();
   assert.deepEqual(give(cont('ERR_DWCP_TIMEOUT')), ['setTimer', 'checkAlive']);
   assert.deepEqual(give({ type: 'timer', tag: 'cont' }), ['cont']);
-  assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed']);
+  assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed', 'reportFailure']);
   assert.deepEqual(resuming()(DIED), ['answerResume failed', 'reportFailure']);
 });
 
@@ -140,4 +140,27 @@ test('a post-copy commit that meets a replacement resumes the new QEMU', () => {
   const give = arrival('stream', DIED);
   assert.deepEqual(give({ type: 'resume' }, RELAUNCHED), ['reconnect']);
   assert.deepEqual(give(RECONNECTED), ['reportReplaced', 'cont']);
+});
+
+const resumingEarly = () =>
+  arrival('stream', { type: 'resume' }, { type: 'load' }, { type: 'revoked', outcome: OK }, cont());
+
+test('a post-copy that QEMU finished by pre-copy is resumed a second time', () => {
+  const give = resumingEarly();
+  assert.deepEqual(give(COMPLETED, SHUT), ['cont', 'sendReturn', 'answerLoad']);
+  assert.deepEqual(give(cont()), ['settle', 'closeTransfers', 'closeRam']);
+});
+
+test('a post-copy stream that breaks as the VM starts does not fail the resume', () => {
+  const give = resumingEarly();
+  assert.deepEqual(give(LINK_LOST), ['setTimer']);
+  assert.deepEqual(give(RESUMED), ['settle', 'answerLoad failed']);
+  assert.deepEqual(give({ type: 'settled', outcome: OK }), ['announce-self', 'answerResume']);
+});
+
+test('a QEMU that could still start the VM is killed before its resume fails', () => {
+  const give = resumingEarly();
+  assert.deepEqual(give(LINK_LOST, { type: 'timer', tag: 'lastChance' }), ['setTimer', 'kill']);
+  const killed = give({ type: 'answer', tag: 'kill', outcome: OK });
+  assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed']);
 });

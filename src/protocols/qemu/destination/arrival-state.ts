@@ -22,10 +22,8 @@ export class ArrivalState {
   /** `revoking` until the source can no longer write to the RAM. */
   load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeAsked = false;
-  /** In `resumingEarly`: which of QEMU's two confirmations have come. */
-  isContAnswered = false;
-  hasRun = false;
-  /** In `resumingEarly`: the resume fails with this once `cont` is answered. */
+  /** In `resumingEarly`: how far the `cont` has come, and a failure that is held back. */
+  earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
   earlyFailure: Failure | null = null;
   replacements = 0;
   /** The endings that wait for a replacement to start. */
@@ -79,6 +77,7 @@ export class ArrivalState {
   giveUp(failure: Failure): void {
     this.phase.enter('failed');
     this.answerResume(failure);
+    this.report(failure);
   }
 
   /** Releases what the migration holds. The QEMU process is not touched. */

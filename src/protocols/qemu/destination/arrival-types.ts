@@ -15,6 +15,8 @@ export type ArrivalPhase =
   | 'resumingEarly'
   /** The VM runs while its memory arrives. */
   | 'postcopy'
+  /** The post-copy stream broke before the VM ran. */
+  | 'killing'
   /** No QEMU here will run the VM. */
   | 'failed'
   /** The migration is over, but a replacement is still starting. */
@@ -26,14 +28,15 @@ export const ARRIVAL_TRANSITIONS: Transitions<ArrivalPhase> = {
   replacing: ['receiving', 'failed', 'closing'],
   loaded: ['resuming', 'failed', 'closed'],
   resuming: ['failed', 'closed'],
-  resumingEarly: ['postcopy', 'failed', 'closed'],
+  resumingEarly: ['postcopy', 'killing', 'failed', 'closed'],
+  killing: ['failed', 'closed'],
   postcopy: ['closed'],
   failed: ['closed'],
   closing: ['closed'],
   closed: [],
 };
 
-export type ArrivalTag = 'cont' | 'failureReason' | 'announce';
+export type ArrivalTag = 'cont' | 'lastChance' | 'kill' | 'failureReason' | 'announce';
 
 /** The ways to end a migration without resuming the VM. */
 export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';

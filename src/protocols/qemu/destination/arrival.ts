@@ -15,8 +15,9 @@ import type {
   Ending,
   Failure,
 } from './arrival-types.ts';
+import { brokeEarly, lastChancePassed, repeatIfCompleted } from './postcopy.ts';
 import { mayReplace, reconnected, relaunched, replace } from './replacement.ts';
-import { askAgain, contAnswered, decideEarly, resume, sawResume, settled } from './resume.ts';
+import { askAgain, contAnswered, resume, sawResume, settled } from './resume.ts';
 
 export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
   readonly #state: ArrivalState;
@@ -65,9 +66,10 @@ function take(state: ArrivalState, input: ArrivalInput): void {
     case 'droppedStream':
       return died(state, input.type === 'exited', input.isRepeatable);
     case 'timer':
-      return askAgain(state);
+      return input.tag === 'cont' ? askAgain(state) : lastChancePassed(state);
     case 'answer':
       if (input.tag === 'cont') contAnswered(state, input.outcome);
+      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? GONE);
       if (input.tag === 'failureReason') fail(state, loadFailure(input.outcome));
   }
 }
@@ -112,6 +114,7 @@ function happened(state: ArrivalState, { name, data }: QmpEvent): void {
   switch (data['status']) {
     case 'completed':
       state.isCompleted = true;
+      if (state.phase.is('resumingEarly')) repeatIfCompleted(state);
       return noteProgress(state);
     case 'postcopy-paused':
       return fail(state, 'lost the stream');
@@ -136,19 +139,16 @@ function noteProgress(state: ArrivalState): void {
 }
 
 function died(state: ArrivalState, hasExited: boolean, isRepeatable: boolean): void {
-  if (state.phase.is('replacing', 'failed')) return;
+  if (state.phase.is('replacing', 'killing', 'failed')) return;
   if (mayReplace(state, isRepeatable)) return replace(state);
-  if (hasExited && !state.phase.is('postcopy')) state.giveUp(GONE);
-  fail(state, GONE);
+  if (hasExited && !state.phase.is('postcopy')) state.giveUp(state.earlyFailure ?? GONE);
+  else fail(state, GONE);
 }
 
-/** A broken stream says nothing about a VM that was loaded, so it fails only an early resume. */
+/** Never fails a resume, because a broken stream does not say whether the VM runs. */
 function fail(state: ArrivalState, failure: Failure): void {
-  if (state.phase.is('resumingEarly') && !state.hasRun) {
-    state.earlyFailure ??= failure;
-    decideEarly(state);
-  }
-  state.report(failure);
+  if (state.phase.is('resumingEarly', 'killing')) brokeEarly(state, failure);
+  else state.report(failure);
 }
 
 function end(state: ArrivalState, how: Ending): void {

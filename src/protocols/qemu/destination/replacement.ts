@@ -26,7 +26,7 @@ export function replace(state: ArrivalState): void {
 
 function relaunch(state: ArrivalState, lastFailure: Failure): void {
   const most = REPLACEMENTS_MAX[state.options.keepsPages ? 'onKeptRam' : 'fed'];
-  if (state.replacements === most) return abandon(state, lastFailure);
+  if (state.replacements === most) return state.giveUp(lastFailure);
   state.replacements += 1;
   state.emit({ type: 'relaunch' });
 }
@@ -39,7 +39,7 @@ export function relaunched(
   if (state.phase.is('closing')) return finishClosing(state);
   if (!outcome.ok) return tryAgain(state, outcome.error);
   // Devices that left the source during the start went to the dead QEMU.
-  if (state.options.isDirect && !mayReplace(state, isRepeatable)) return abandon(state, GONE);
+  if (state.options.isDirect && !mayReplace(state, isRepeatable)) return state.giveUp(GONE);
   state.returnPath.replaced();
   state.emit({ type: 'reconnect' });
 }
@@ -53,13 +53,8 @@ export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): voi
 
 function tryAgain(state: ArrivalState, error: DwcpError): void {
   // No further QEMU brings a closed link back.
-  if (error.code === 'ERR_DWCP_CLOSED') abandon(state, error);
+  if (error.code === 'ERR_DWCP_CLOSED') state.giveUp(error);
   else relaunch(state, error);
-}
-
-function abandon(state: ArrivalState, failure: Failure): void {
-  state.giveUp(failure);
-  state.report(failure);
 }
 
 function finishClosing(state: ArrivalState): void {

@@ -6,6 +6,7 @@ import type { Outcome } from '../../../util/errors.ts';
 import { ANNOUNCE } from '../capabilities.ts';
 import { execute, isRefusal } from '../machine.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
+import { earlyContAnswered, runsEarly } from './postcopy.ts';
 
 const ASK_AGAIN_MS = 1_000;
 
@@ -28,11 +29,7 @@ export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): vo
     return state.emit(again, { type: 'checkAlive' });
   }
   if (state.phase.is('resuming')) return runs(state);
-  state.isContAnswered = true;
-  // The VM cannot go back to its source any more, so the source's QEMU may finish.
-  const withheld = state.returnPath.letGo();
-  if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });
-  decideEarly(state);
+  earlyContAnswered(state);
 }
 
 export function askAgain(state: ArrivalState): void {
@@ -42,18 +39,7 @@ export function askAgain(state: ArrivalState): void {
 /** QEMU's RESUME event. It precedes the answer to `cont`, by a long time on a busy host. */
 export function sawResume(state: ArrivalState): void {
   if (state.phase.is('resuming')) return runs(state);
-  if (!state.phase.is('resumingEarly') || state.earlyFailure !== null) return;
-  state.hasRun = true;
-  decideEarly(state);
-}
-
-export function decideEarly(state: ArrivalState): void {
-  if (!state.isContAnswered) return;
-  if (state.earlyFailure !== null) return state.giveUp(state.earlyFailure);
-  if (!state.hasRun) return;
-  state.phase.enter('postcopy');
-  if (state.isWhole && state.load === 'answered') state.close();
-  state.emit({ type: 'settle' });
+  if (state.phase.is('resumingEarly')) runsEarly(state);
 }
 
 function runs(state: ArrivalState): void {
