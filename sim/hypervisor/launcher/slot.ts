@@ -1,7 +1,7 @@
 /** The `DestinationSlot` port on a simulated host. */
 
-import { attempt } from '../../../src/hypervisors/page-rounds.ts';
 import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
+import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {

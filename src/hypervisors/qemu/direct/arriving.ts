@@ -5,7 +5,7 @@ import type { DestinationRam } from '../../../ports/qemu/launch.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../page-rounds.ts';
+import { attempt } from '../../steps.ts';
 import { digestOfZeros, digestsIn, type LandedDigests, NEVER } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 

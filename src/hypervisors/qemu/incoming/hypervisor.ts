@@ -10,7 +10,7 @@ import type {
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { attempt } from '../../page-rounds.ts';
+import { attempt } from '../../steps.ts';
 import { QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
 

@@ -25,7 +25,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { attempt } from '../../page-rounds.ts';
+import { attempt } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import { startDestination, type WaitingQemu } from './start.ts';
 import { IncomingTransfers } from './transfers.ts';

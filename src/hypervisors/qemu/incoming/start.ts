@@ -7,8 +7,10 @@ import {
   type StartupEffect,
   type StartupInput,
 } from '../../../protocols/qemu/destination/startup.ts';
+import { prepareMigration } from '../../../protocols/qemu/settings.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../../util/errors.ts';
+import { converse } from '../converse.ts';
 
 export interface StartRequest {
   readonly slot: DestinationSlot;
@@ -47,6 +49,10 @@ export function startDestination(request: StartRequest, done: Completion<Waiting
           if (outcome.ok) launched = outcome.value;
           step({ type: 'launched', outcome });
         });
+      case 'configure': {
+        const dialogue = prepareMigration('destination', effect.features);
+        return converse(qemu().guest.process, dialogue, answer);
+      }
       case 'execute':
         return qemu().guest.process.execute(effect.command, effect.args, answer);
       case 'connectNetworks':

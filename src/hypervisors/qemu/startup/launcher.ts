@@ -4,9 +4,9 @@ import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hype
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import { attempt } from '../../page-rounds.ts';
 import { readStartTicks } from '../../process-fence.ts';
 import { lacksRoom } from '../../room.ts';
+import { attempt } from '../../steps.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { ramParts } from '../ram-words.ts';
 import { markUnrestored } from '../real/files.ts';

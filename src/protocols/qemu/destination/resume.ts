@@ -3,8 +3,8 @@
  * who hears of a failure resumes the source's copy.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { ANNOUNCE } from '../capabilities.ts';
 import { execute, isRefusal } from '../machine.ts';
+import { ANNOUNCE } from '../settings.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
 import { earlyContAnswered, runsEarly } from './postcopy.ts';
 

@@ -4,8 +4,8 @@ import type { QmpArguments } from '../../../ports/qemu/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { destinationCapabilities, neutralParameters } from '../capabilities.ts';
 import type { Machine } from '../machine.ts';
+import type { MigrationFeatures } from '../settings.ts';
 import {
   chooseDestinationPath,
   type DestinationPath,
@@ -18,10 +18,7 @@ export type StartupPhase =
   /** The earlier QEMU is killed first: two must never share the RAM, the disks or the sockets. */
   | 'clearing'
   | 'launching'
-  | 'readingCapabilities'
-  | 'settingCapabilities'
-  | 'readingParameters'
-  | 'settingParameters'
+  | 'configuring'
   /** QEMU 9.1 and later can outlive a broken stream, and so keep the RAM that has arrived. */
   | 'listeningToOutlive'
   | 'listening'
@@ -33,11 +30,8 @@ export type StartupPhase =
 const TRANSITIONS: Transitions<StartupPhase> = {
   new: ['clearing', 'launching'],
   clearing: ['launching', 'cleaningUp'],
-  launching: ['readingCapabilities', 'cleaningUp'],
-  readingCapabilities: ['settingCapabilities', 'cleaningUp'],
-  settingCapabilities: ['readingParameters', 'cleaningUp'],
-  readingParameters: ['settingParameters', 'listeningToOutlive', 'listening', 'cleaningUp'],
-  settingParameters: ['listeningToOutlive', 'listening', 'cleaningUp'],
+  launching: ['configuring', 'cleaningUp'],
+  configuring: ['listeningToOutlive', 'listening', 'cleaningUp'],
   listeningToOutlive: ['listening', 'connectingNetworks'],
   listening: ['connectingNetworks', 'cleaningUp'],
   connectingNetworks: ['waiting', 'cleaningUp'],
@@ -64,6 +58,8 @@ export type StartupInput =
 
 export type StartupEffect =
   | { readonly type: 'killFormer' | 'killAll' | 'launch' | 'connectNetworks' }
+  /** Sets QEMU's migration capabilities. */
+  | { readonly type: 'configure'; readonly features: MigrationFeatures }
   | { readonly type: 'execute'; readonly command: string; readonly args: QmpArguments }
   | { readonly type: 'waiting'; readonly path: DestinationPath }
   | { readonly type: 'failed'; readonly error: DwcpError };
@@ -81,9 +77,11 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
   step(input: StartupInput): readonly StartupEffect[] {
     if (input.type === 'start') return this.#start();
     if (this.#failure !== null) return this.#go('failed', { type: 'failed', error: this.#failure });
-    if (!input.outcome.ok) return this.#refused(input.outcome.error);
-    if (input.type === 'launched') return this.#launched(input.outcome.value as Launched);
-    return this.#answered(input.outcome.value);
+    if (input.type === 'answer') {
+      return input.outcome.ok ? this.#answered() : this.#refused(input.outcome.error);
+    }
+    const { outcome } = input;
+    return outcome.ok ? this.#launched(outcome.value) : this.#refused(outcome.error);
   }
 
   #start(): readonly StartupEffect[] {
@@ -101,26 +99,15 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
       return this.#refused(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
     }
     this.#qemu = { path, uri: `unix:${launched.streamPath}` };
-    return this.#execute('readingCapabilities', 'query-migrate-capabilities');
+    const features = { isDirect: path.kind === 'direct', mayPostcopy: wishes.mayPostcopy };
+    return this.#go('configuring', { type: 'configure', features });
   }
 
-  #answered(value: unknown): readonly StartupEffect[] {
+  #answered(): readonly StartupEffect[] {
     switch (this.#phase.current) {
       case 'clearing':
         return this.#go('launching', { type: 'launch' });
-      case 'readingCapabilities': {
-        const isDirect = this.#launchedQemu().path.kind === 'direct';
-        const args = destinationCapabilities(value, { ...this.#options.wishes, isDirect });
-        return this.#execute('settingCapabilities', 'migrate-set-capabilities', args);
-      }
-      case 'settingCapabilities':
-        return this.#execute('readingParameters', 'query-migrate-parameters');
-      case 'readingParameters': {
-        const args = neutralParameters(value);
-        if (Object.keys(args).length === 0) return this.#listen();
-        return this.#execute('settingParameters', 'migrate-set-parameters', args);
-      }
-      case 'settingParameters':
+      case 'configuring':
         return this.#listen();
       case 'listeningToOutlive':
       case 'listening':
@@ -132,10 +119,10 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
 
   #listen(): readonly StartupEffect[] {
     const { path, uri } = this.#launchedQemu();
-    if (path.kind !== 'direct' || this.#phase.is('listeningToOutlive')) {
-      return this.#execute('listening', 'migrate-incoming', { uri });
-    }
-    return this.#execute('listeningToOutlive', 'migrate-incoming', { uri, 'exit-on-error': false });
+    const outlives = path.kind === 'direct' && this.#phase.is('configuring');
+    const args = outlives ? { uri, 'exit-on-error': false } : { uri };
+    const effect = { type: 'execute', command: 'migrate-incoming', args } as const;
+    return this.#go(outlives ? 'listeningToOutlive' : 'listening', effect);
   }
 
   #refused(error: DwcpError): readonly StartupEffect[] {
@@ -147,10 +134,6 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
   #launchedQemu(): { readonly path: DestinationPath; readonly uri: string } {
     assert(this.#qemu !== null, 'the destination QEMU was launched');
     return this.#qemu;
-  }
-
-  #execute(next: StartupPhase, command: string, args: QmpArguments = {}): readonly StartupEffect[] {
-    return this.#go(next, { type: 'execute', command, args });
   }
 
   #go(next: StartupPhase, effect: StartupEffect): readonly StartupEffect[] {

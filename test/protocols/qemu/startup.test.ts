@@ -1,0 +1,58 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  Startup,
+  type StartupEffect,
+  type StartupOptions,
+} from '../../../src/protocols/qemu/destination/startup.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+
+const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true };
+const PREPARES = ['launch', 'configure'];
+const WAITS = ['connectNetworks', 'waiting'];
+
+function nameOf(effect: StartupEffect): string {
+  if (effect.type !== 'execute') return effect.type;
+  return 'exit-on-error' in effect.args ? 'listen and outlive' : 'listen';
+}
+
+/** Runs a start to its end. The request named `refused` fails, and all others succeed. */
+function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = true): string[] {
+  const machine = new Startup({ wishes, hasFormer: false, agreedPath: null, ...options });
+  const names: string[] = [];
+  for (let [effect] = machine.step({ type: 'start' }); effect !== undefined; ) {
+    names.push(nameOf(effect));
+    if (effect.type === 'waiting' || effect.type === 'failed') break;
+    const outcome =
+      nameOf(effect) === refused
+        ? failed(new DwcpError('ERR_DWCP_QMP', 'no'))
+        : succeeded({ hasSharedRam, hasRoomToStage: true, streamPath: '/in' });
+    [effect] = machine.step({ type: effect.type === 'launch' ? 'launched' : 'answer', outcome });
+  }
+  return names;
+}
+
+test('only a QEMU on the direct path is asked to outlive its stream, and it may refuse', () => {
+  assert.deepEqual(start({}), [...PREPARES, 'listen and outlive', ...WAITS]);
+  assert.deepEqual(start({}, '', false), [...PREPARES, 'listen', ...WAITS]);
+  const older = start({}, 'listen and outlive');
+  assert.deepEqual(older, [...PREPARES, 'listen and outlive', 'listen', ...WAITS]);
+});
+
+test('an earlier QEMU is dead before the next one starts', () => {
+  const agreedPath = { kind: 'direct', reason: null } as const;
+  assert.deepEqual(start({ agreedPath }).slice(0, 2), ['killAll', 'launch']);
+  assert.deepEqual(start({ hasFormer: true }).slice(0, 2), ['killFormer', 'launch']);
+  assert.deepEqual(start({ hasFormer: true }, 'killFormer'), ['killFormer', 'killAll', 'failed']);
+});
+
+test('a start that fails at any step leaves no process', () => {
+  for (const step of ['launch', 'configure', 'listen', 'connectNetworks']) {
+    assert.deepEqual(start({}, step, false).slice(-3), [step, 'killAll', 'failed']);
+  }
+});
+
+test('a replacement without shared RAM cannot continue on the direct path', () => {
+  const names = start({ agreedPath: { kind: 'direct', reason: null } }, '', false);
+  assert.deepEqual(names, ['killAll', 'launch', 'killAll', 'failed']);
+});
