@@ -13,10 +13,10 @@ import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
+import { openSimGuest } from '../hypervisor/launcher/guest.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
-import { QemuGuestModel } from '../hypervisor/qemu-guest.ts';
-import { QemuProcess } from '../hypervisor/qemu-process.ts';
+import { SimQemu } from '../hypervisor/qemu/qemu.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -330,8 +330,8 @@ export class SimAgents {
         process.fill();
         process.setRunning(true);
         const guest =
-          process instanceof QemuProcess
-            ? new QemuGuestModel(guests, process)
+          process instanceof SimQemu
+            ? openSimGuest(guests, process)
             : memoryGuestIn(guests, process);
         opened(succeeded(guest));
       });

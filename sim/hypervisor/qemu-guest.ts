@@ -1,6 +1,5 @@
 /** A simulated QEMU as its agent sees it: by a monitor that may stay silent. */
 
-import { DirectOutgoing } from '../../src/hypervisors/qemu/direct/outgoing.ts';
 import type {
   Guest,
   GuestDescription,
@@ -12,7 +11,6 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { SimLeavingQemu } from './direct/leaving-qemu.ts';
 import { DiskOutgoing } from './disk/outgoing.ts';
 import { gone, type HostGuests } from './host-guests.ts';
 import { PAGE_BYTES } from './memory.ts';
@@ -158,11 +156,10 @@ export class QemuGuestModel implements Guest {
   }
 
   #outgoing(wasRunning: boolean, options: OutgoingOptions): OutgoingMigration {
-    const { block, ram } = this.process;
+    const { block } = this.process;
     const [disk] = block.images;
     if (disk !== undefined) return new DiskOutgoing(this, wasRunning, options, disk);
-    if (ram === null) return new QemuOutgoing(this, wasRunning, options);
-    return new DirectOutgoing(new SimLeavingQemu(this, wasRunning, options, ram), options);
+    return new QemuOutgoing(this, wasRunning, options);
   }
 
   kill(done: Completion<void>): void {

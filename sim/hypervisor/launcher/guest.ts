@@ -6,8 +6,10 @@ import { SimQemuProcess } from '../qemu/connection.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { QemuGuestModel } from '../qemu-guest.ts';
 import type { QemuProcess } from '../qemu-process.ts';
+import { simQemuGuest } from '../source/guest.ts';
 
 export function openSimGuest(guests: HostGuests, qemu: SimQemu): ArrivingGuest {
+  if (qemu.block.images.length === 0) return simQemuGuest(guests, qemu);
   const model = new QemuGuestModel(guests, qemu as QemuProcess);
   const process = new SimQemuProcess(guests, qemu);
   const guest: ArrivingGuest = {

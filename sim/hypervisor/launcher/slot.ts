@@ -1,5 +1,6 @@
 /** The `DestinationSlot` port on a simulated host. */
 
+import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
 import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
@@ -12,6 +13,7 @@ import type {
   KeptDisksOffer,
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
+import type { MigrationSettings } from '../../../src/protocols/qemu/settings.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { SimRamFile } from '../direct/ram-file.ts';
@@ -31,6 +33,7 @@ export class SimSlot implements DestinationSlot {
   readonly #guests: HostGuests;
   readonly #options: IncomingOptions;
   readonly #diskFiles: readonly string[];
+  readonly #settings: MigrationSettings | null;
   readonly #ram: SimRamFile | null;
   /** Every QEMU that was started here. The last one is current. */
   readonly #started: SimQemu[] = [];
@@ -42,15 +45,22 @@ export class SimSlot implements DestinationSlot {
     const formerRam = former === undefined ? null : (guests.find(former.reference)?.ram ?? null);
     this.#guests = guests;
     this.#options = options;
+    this.#settings = terms.settings;
     this.#diskFiles = (description.launch['diskFiles'] ?? []) as string[];
     this.isDirectOffered = terms.isDirectOffered;
-    this.keepsRam = terms.isDirectOffered;
+    this.keepsRam = description.launch['hasSharedRam'] === true;
     this.hasFormerRam = formerRam !== null;
     this.#ram = formerRam ?? (this.keepsRam ? new SimRamFile(this.#pageCount) : null);
   }
 
   launch(done: Completion<LaunchedQemu>): void {
-    this.#guests.afterStart(() => done(attempt(() => this.#start())));
+    this.#guests.afterStart(() => {
+      const started = attempt(() => this.#start());
+      if (!started.ok) return done(started);
+      const { guest } = started.value;
+      if (!(guest instanceof QemuGuest)) return done(started);
+      guest.settings.begin(this.#settings, (saved) => done(saved.ok ? started : saved));
+    });
   }
 
   #start(): LaunchedQemu {

@@ -1,12 +1,13 @@
 /** The direct road in the scenario `migration`: the three wrong orders are planted, and found. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimLeavingQemu } from '../../../sim/hypervisor/direct/leaving-qemu.ts';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
+import { SimQemuProcess } from '../../../sim/hypervisor/qemu/connection.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
-import { succeeded } from '../../../src/util/errors.ts';
 import { assertFound, planted } from '../planted.ts';
+
+type Execute = SimQemuProcess['execute'];
 
 const small = { hosts: 3, timing: { chaosUs: 10_000_000 }, workload: { operations: 200 } };
 const run = (seed: number) =>
@@ -29,13 +30,12 @@ test('shared RAM moves under faults, and outlives destination QEMUs and agents',
 });
 
 test("a disk's read that lands after the scan is caught", () => {
-  const undrained: SimLeavingQemu['settle'] = (done) => done(succeeded(undefined));
-  planted(
-    SimLeavingQemu.prototype,
-    'settle',
-    () => undrained,
-    finds('guest-writes', /vm-q.* another page/),
-  );
+  const undrained = (execute: Execute): Execute =>
+    function (this: SimQemuProcess, command, args, done) {
+      execute.call(this, command === 'transaction' ? 'query-status' : command, args, done);
+    };
+  const found = finds('guest-writes', /vm-q.* another page/);
+  planted(SimQemuProcess.prototype, 'execute', undrained, found);
 });
 
 test('a destination QEMU that starts on the file of an earlier visit is caught', () => {
@@ -48,9 +48,10 @@ test('a destination QEMU that starts on the file of an earlier visit is caught',
 });
 
 test('a source that is frozen before its devices left is caught', () => {
-  const frozenAtOnce = (): SimLeavingQemu['sendDevices'] =>
-    function (this: SimLeavingQemu, done) {
-      this.freeze(done);
+  const frozenAtOnce = (execute: Execute): Execute =>
+    function (this: SimQemuProcess, command, args, done) {
+      if (command === 'migrate-continue') this.freeze(done);
+      else execute.call(this, command, args, done);
     };
-  planted(SimLeavingQemu.prototype, 'sendDevices', frozenAtOnce, finds('devices-left', /vm-q/));
+  planted(SimQemuProcess.prototype, 'execute', frozenAtOnce, finds('devices-left', /vm-q/));
 });

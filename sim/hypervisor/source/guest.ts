@@ -1,0 +1,86 @@
+/** The shipped `QemuGuest` on a simulated QEMU, with the run directory and the inspector beneath it. */
+import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
+import { attempt } from '../../../src/hypervisors/steps.ts';
+import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type {
+  GuestFiles,
+  QemuInspector,
+  SavedSettings,
+  SourceDisks,
+} from '../../../src/ports/qemu/guest.ts';
+import { refuseOtherMigration } from '../../../src/protocols/qemu/source/prepare.ts';
+import { migrationInfo } from '../../../src/protocols/qemu/status.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import { SimQemuProcess } from '../qemu/connection.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import { simSourceMemory } from './memory.ts';
+
+const SETTINGS_NOTE = 'settings.json';
+
+export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
+  const process = new SimQemuProcess(guests, qemu);
+  const description: GuestDescription = {
+    kind: 'qemu',
+    name: qemu.vm,
+    pageBytes: PAGE_BYTES,
+    memoryBytes: qemu.memory.pageCount * PAGE_BYTES,
+    machine: { type: 'simulated' },
+    launch: { args: [], sharedDisks: [], hasSharedRam: qemu.ram !== null },
+  };
+  return new QemuGuest({
+    process,
+    clock: guests.host.clock,
+    description,
+    files: filesOf(guests, qemu),
+    inspector: inspectorOf(process, description),
+    memory: simSourceMemory(guests, process),
+    disks: noDisks(guests),
+  });
+}
+
+function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles {
+  return {
+    streamSocket: (transferId) => `${reference.socketPath}-out-${transferId}`,
+    savedSettings: () => JSON.parse(notes.get(SETTINGS_NOTE) ?? 'null') as SavedSettings | null,
+    saveSettings: (settings) => {
+      guests.faults?.beforeNote();
+      notes.set(SETTINGS_NOTE, JSON.stringify(settings));
+    },
+    forgetSettings: () => void notes.delete(SETTINGS_NOTE),
+    placeMonitors: () => {},
+    release: () => {},
+  };
+}
+
+/** Every answer takes a round trip to QEMU, as the real inspector's do, and so fails when QEMU is silent. */
+function inspectorOf(process: SimQemuProcess, description: GuestDescription): QemuInspector {
+  const { name, launch, memoryBytes } = description;
+  const ask = <T>(done: Completion<T>, read: (answer: unknown) => T): void =>
+    process.execute('query-migrate', {}, (query) =>
+      done(query.ok ? attempt(() => read(query.value)) : query),
+    );
+  const obstacle = process.qemu.ram === null ? 'its RAM is in no shared file' : null;
+  return {
+    readNeeds: (known, done) => ask(done, () => known),
+    probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
+    describeLaunch: (_wishes, done) => ask(done, () => ({ launch, disks: [] })),
+    checkSource: (_options, _isDirect, done) =>
+      ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
+    checkUnchanged: (_launch, done) => ask(done, () => {}),
+    commandLine: () => [],
+  };
+}
+
+function noDisks(guests: HostGuests): SourceDisks {
+  const nothing = (done: Completion<void>): void => guests.answer(done, () => succeeded(undefined));
+  const error = new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM has no disk to copy');
+  return {
+    openOutgoing: (_options, _openMemory, done) => guests.answer(done, () => failed(error)),
+    stopServer: nothing,
+    tryServer: nothing,
+    removeLeftovers: nothing,
+    settle: () => {},
+  };
+}

@@ -1,0 +1,83 @@
+/** The `SourceMemory` port over the QEMU model. */
+import { passThrough } from '../../../src/hypervisors/qemu/carrier.ts';
+import { attempt } from '../../../src/hypervisors/steps.ts';
+import type { Carrier, CarrierOptions } from '../../../src/ports/qemu/carrier.ts';
+import type { SourceMemory, TrackedRam } from '../../../src/ports/qemu/guest.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { type HostGuests, living } from '../host-guests.ts';
+import { SimRegion } from '../memory.ts';
+import { simPageHost } from '../page-host.ts';
+import type { SimQemuProcess } from '../qemu/connection.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import { trackWrites } from '../write-tracker.ts';
+
+const CARRIED_US = [10, 5_000] as const;
+const LOAD_MS = [1, 400] as const;
+
+export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): SourceMemory {
+  const { qemu } = process;
+  return {
+    host: simPageHost(guests, qemu),
+    trackRam: (done) => guests.answer(done, () => attempt(() => track(process))),
+    openDigests: (key, done) =>
+      guests.answer(done, () =>
+        succeeded({
+          uncompared: null,
+          read: (firstPage, pageCount, read) =>
+            guests.answer(read, () =>
+              attempt(() => living(qemu).memory.digests(firstPage, pageCount, key)),
+            ),
+          close: () => {},
+        }),
+      ),
+    hasRoomToStage: () => !guests.host.world.buggify('a source has no room to stage'),
+    reserveStaging: () => () => {},
+    openPageCarrier: (options) => pageCarrier(guests, qemu, options),
+    shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
+  };
+}
+
+function track(process: SimQemuProcess): TrackedRam {
+  const { qemu } = process;
+  const { ram } = qemu;
+  assert(ram !== null, 'only shared RAM takes the direct path');
+  return {
+    region: new SimRegion(ram, () => qemu.catchUp()),
+    tracker: trackWrites(qemu),
+    holes: () => ram.holes(),
+    checkLeftOut: (done) =>
+      process.execute('query-migrate', {}, (query) =>
+        done(query.ok ? succeeded(undefined) : query),
+      ),
+  };
+}
+
+/**
+ * The real carrier takes QEMU's stream apart in native code. This one forwards it whole, and has what the machines see
+ * of the real one: it notices the end of the stream, takes time to drain, and reports a destination's backlog.
+ */
+function pageCarrier(guests: HostGuests, qemu: SimQemu, options: CarrierOptions): Carrier {
+  const { world } = guests.host;
+  const later = (run: () => void): void => guests.later(CARRIED_US, run);
+  const whole = passThrough(options, later);
+  let loadMs = 0;
+  qemu.onWritten = options.onWritten;
+  world.sometimes("pages were staged outside QEMU's stream");
+  return {
+    ...whole,
+    roundEnded: () => {
+      const lags = world.buggify('a destination QEMU lags behind');
+      loadMs = lags ? guests.host.random('guests').between(...LOAD_MS) : Math.floor(loadMs / 2);
+    },
+    loadMs: () => loadMs,
+    whenLoadIsKnown: (done) => {
+      world.sometimes("a round waited for its destination's backlog");
+      later(done);
+    },
+    close: () => {
+      qemu.onWritten = () => {};
+      whole.close();
+    },
+  };
+}
