@@ -1,8 +1,9 @@
-/** Starts, stops and failovers under Raft, on whole simulated agents. The test decides how each fencing command ends. */
+/** Starts, stops, failovers and plans under Raft, on whole simulated agents. The test decides how each fencing command ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import type { SimHost } from '../../sim/world/host.ts';
+import type { Plan } from '../../src/ports/placement.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import {
   type Completion,
@@ -15,7 +16,7 @@ import { Group, refusal } from '../sim/agent-group.ts';
 
 const HOSTS = ['a', 'b', 'c'];
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
-const FENCING = { command: ['off', '@HOST@'], afterMs: 1_000, timeoutMs: 5_000 };
+const FENCING = { command: ['off', '@HOST@'], afterMs: 1_000 };
 
 interface Command {
   readonly by: string;
@@ -30,8 +31,13 @@ class Site {
   readonly commands: Command[] = [];
   readonly group: Group;
 
-  constructor() {
-    this.group = new Group(HOSTS, [], [], { fencing: FENCING, vms: (host) => this.#ports(host) });
+  constructor(timeoutMs = 5_000, failsRecord = (): boolean => false) {
+    const fencing = { ...FENCING, timeoutMs };
+    this.group = new Group(HOSTS, [], [], {
+      fencing,
+      failsRecord,
+      vms: (host) => this.#ports(host),
+    });
     const { group } = this;
     group.until(() => HOSTS.every((name) => group.runs(name)), 'all run');
     assert.equal(
@@ -109,4 +115,41 @@ test('the failover target claims and starts a VM only after its own fencing comm
   last.done(succeeded(undefined));
   site.group.until(() => site.group.node(last.by).view.guests.has('db'), 'the restart');
   assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
+});
+
+test('a host that comes back while its fencing command runs keeps its power and its VM', () => {
+  const site = new Site(60_000);
+  const { group } = site;
+  group.host('a').crash();
+  const command = site.command(0);
+  group.agents.restart(group.host('a'));
+  group.until(() => command.isKilled, 'the command is killed', 20);
+  assert.deepEqual([site.owner, site.boots], ['a', ['a']]);
+});
+
+test('the stop of a plan is answered only once it is stored', () => {
+  let isDiskFull = false;
+  const site = new Site(5_000, () => isDiskFull);
+  const { commands } = site.group.node('b');
+  const plans: Plan[] = [];
+  commands.proposePlan(
+    { type: 'evacuate', subject: 'a' },
+    (plan) => plan.ok && plans.push(plan.value),
+  );
+  site.group.until(() => plans.length > 0, 'a plan');
+  const id = plans[0]?.id ?? '';
+  assert.equal(
+    site.ask((done) => commands.runPlan(id, 'ann', done)),
+    'done',
+  );
+  isDiskFull = true;
+  assert.equal(
+    site.ask((done) => commands.stopPlan(id, done)),
+    'ERR_DWCP_STORAGE',
+  );
+  isDiskFull = false;
+  assert.equal(
+    site.ask((done) => commands.stopPlan(id, done)),
+    'done',
+  );
 });

@@ -51,7 +51,7 @@ export type PlacementNews =
   | PlacementCommand
   | MoveEnded
   | { readonly type: 'solved'; readonly question: Proposing; readonly planned: PlannedSteps }
-  /** Only a plan that outlives this agent begins. */
+  /** A plan begins, and a stop is answered, only once a restarted agent would know of it. */
   | {
       readonly type: 'planStored';
       readonly plan: Plan;
@@ -113,6 +113,8 @@ class PlacementActor {
   /** The requests that wait for the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
+  /** No order is given while the start or stop of a plan is being written. */
+  #storing = 0;
   /** A solver takes a core, so plans that are asked for meanwhile do without. */
   #isSolving = false;
   /** A restarted agent knows no rules before that, and so checks no step. */
@@ -170,15 +172,13 @@ class PlacementActor {
         return this.#propose(news.question, news.planned, context);
       case 'planStored': {
         const { plan, outcome, done } = news;
+        this.#storing -= 1;
         if (!outcome.ok) this.#plans.stop(plan.id);
         context.effect(() => done(outcome.ok ? succeeded(plan) : outcome));
         return this.#beat(context);
       }
-      case 'stop': {
-        const stopped = this.#plans.stop(news.planId);
-        context.effect(() => this.#records.save(this.#plans.list()));
-        return context.effect(() => news.done(stopped));
-      }
+      case 'stop':
+        return this.#store(this.#plans.stop(news.planId), news.done, context);
       case 'plansRead': {
         const records = news.outcome.ok ? news.outcome.value : [];
         for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
@@ -227,7 +227,8 @@ class PlacementActor {
     this.#answerWaiting(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
-    if (this.#plans.isRunning && this.#hasReadLog && this.#knowsHost(context)) {
+    const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#storing === 0;
+    if (mayOrder && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
       for (const order of this.#plans.beat(context.nowUs(), cluster)) this.#order(order, context);
       this.#hosts.ask();
@@ -258,12 +259,17 @@ class PlacementActor {
     if (question.type === 'propose') return this.#plan(question, cluster, context);
     if (question.type === 'survey') return context.effect(() => question.done(succeeded(cluster)));
     const { planId, operator, done } = question;
-    const begun = this.#plans.run(planId, operator, cluster, nowUs);
-    if (!begun.ok) return context.effect(() => done(begun));
+    this.#store(this.#plans.run(planId, operator, cluster, nowUs), done, context);
+  }
+
+  #store(changed: Outcome<Plan>, done: Completion<Plan>, context: Context): void {
+    if (!changed.ok) return context.effect(() => done(changed));
+    const plan = changed.value;
+    this.#storing += 1;
     const stored = context.completion<void>((outcome) => {
-      return { type: 'planStored', plan: begun.value, outcome, done };
+      return { type: 'planStored', plan, outcome, done };
     });
-    context.effect(() => this.#records.put(begun.value, stored));
+    context.effect(() => this.#records.put(plan, stored));
   }
 
   #plan(question: Proposing, cluster: Cluster, context: Context): void {

@@ -23,10 +23,14 @@ export class PlanRecords {
       return { ...stay, refusals: stay.refusals.slice(0, REFUSALS_KEPT) };
     });
     const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays }));
-    this.#storage.put(`${PREFIX}${plan.id}`, value, done);
+    this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
+      // A copy differs from every plan, so that the next `save` writes again.
+      if (!outcome.ok && this.#saved.get(plan.id) === plan) this.#saved.set(plan.id, { ...plan });
+      done(outcome);
+    });
   }
 
-  /** Writes what changed. A failed write is harmless: a plan that resumes from an older record asks the sources again. */
+  /** Writes what changed. A plan that resumes from an older record asks the sources again. */
   save(plans: readonly Plan[]): void {
     for (const plan of plans) if (this.#saved.get(plan.id) !== plan) this.put(plan, () => {});
     for (const id of this.#saved.keys()) {

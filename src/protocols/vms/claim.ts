@@ -32,6 +32,8 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
   readonly entry: () => VmOwnership | null;
   /** This host's process of the VM. */
   readonly guest: () => { readonly migrationId: string | null } | undefined;
+  /** The id of a process of the VM that has not answered since this agent started. */
+  readonly silentPid: () => number | undefined;
   /** The migration of the VM that has its source here. */
   readonly source: () => { readonly migrationId: string; readonly copy: FrozenCopy | null } | null;
 }
@@ -58,6 +60,7 @@ export type ClaimResult =
   | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
   /** The claim would make a process from an earlier epoch the VM. */
   | { readonly type: 'oldCopyHere'; readonly entry: VmOwnership }
+  | { readonly type: 'silentCopyHere'; readonly pid: number }
   | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
@@ -108,7 +111,9 @@ export class Claim {
   }
 
   #propose(entry: VmOwnership): readonly ClaimEffect[] {
-    const { self: host, guest } = this.#known;
+    const { self: host, guest, silentPid } = this.#known;
+    const pid = silentPid();
+    if (pid !== undefined) return this.#finish({ type: 'silentCopyHere', pid });
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
     this.#phases.enter('proposing');
     this.#migrationId = this.#committedSource(entry)?.migrationId ?? null;

@@ -18,6 +18,7 @@ export type FenceInput<Asker> = { readonly nowUs: number } & (
 export type FenceEffect<Asker> =
   /** Answered by `commandEnded`. */
   | { readonly type: 'runCommand'; readonly run: number; readonly host: string }
+  | { readonly type: 'killCommand'; readonly run: number }
   | { readonly type: 'answer'; readonly asker: Asker; readonly outcome: Outcome<FenceProof> };
 
 type Phase = 'dead' | 'fencing' | 'fenced' | 'returned';
@@ -40,8 +41,8 @@ interface Death<Asker> {
   /** A host whose agent started meanwhile has to die again. */
   readonly bootCount: number | undefined;
   dueUs: number;
-  /** The number of the last command for this host. */
-  run: number | null;
+  /** The number of the last command for this host; 0 before the first. */
+  run: number;
   /** The command runs once for all VMs of the host. Its success proves nothing about VMs that the host got later. */
   vms: readonly VmOwnership[];
   /** Empty unless the command is running. */
@@ -96,16 +97,20 @@ export class Fence<Asker> {
       phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
       bootCount: this.#known.log().lifeOf(host)?.life,
       dueUs: this.#afterPause(),
-      run: null,
+      run: 0,
       vms: [],
       waiting: [],
     });
   }
 
   #returned(death: Death<Asker>): Effects<Asker> {
-    death.phases.enter('returned');
-    this.#deaths.delete(death.host);
-    return death.waiting.map((each) => this.#refuse(each, death.host, 'that host came back'));
+    const { host, run, waiting, phases } = death;
+    const wasFencing = phases.is('fencing');
+    phases.enter('returned');
+    this.#deaths.delete(host);
+    const answers = waiting.map((each) => this.#refuse(each, host, 'that host came back'));
+    // A command that went on would power off a healthy host, with every VM that it runs by then.
+    return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
   }
 
   #prove(question: Question<Asker>): Effects<Asker> {

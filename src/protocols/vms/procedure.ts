@@ -18,6 +18,9 @@ export interface HostKnowledge {
   readonly group: () => GroupView;
   /** The hosts that membership calls dead, and to which no link is up. */
   readonly deadHosts: () => readonly string[];
+  readonly isLinked: (host: string) => boolean;
+  /** This host has a process of the VM: running, frozen, or silent since the agent started. */
+  readonly hasProcess: (vm: string) => boolean;
   /** Also true of a definition that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
   /** Fails for a VM without a definition. */
@@ -32,18 +35,23 @@ export interface VmNeeds {
   readonly diskHost: string | null;
 }
 
+interface MeantEpoch {
+  /** The VM's epoch when the operator asked. Agents of earlier releases send none, and ignore it. */
+  readonly epoch?: number | undefined;
+}
+
 /** One host's request to another, as it travels. */
 export type VmRequest =
   /** The receiver claimed a VM that is to start elsewhere. */
   | { readonly type: 'giveUp'; readonly vm: string }
   /** As `giveUp`, on an operator's word that the VM does not run on the receiver. */
-  | { readonly type: 'alreadyOff'; readonly vm: string }
+  | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
   /** The receiver is the failover target of a dead host's VM. */
   | { readonly type: 'inherit'; readonly vm: string }
   /** To voters under PBFT, where the claim of the failover target (`heir`) needs their word. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
-  | { readonly type: 'stop'; readonly vm: string; readonly force: boolean };
+  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 
 /** This host's fencing command succeeded while `owner` had the VM under `epoch`. */
 export interface FenceProof {

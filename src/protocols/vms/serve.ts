@@ -68,7 +68,7 @@ type ShutdownPhase = 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
 const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
-  new: ['stopping', 'unregistering'],
+  new: ['stopping', 'unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
   ended: [],
@@ -86,10 +86,21 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   protected advance(phase: ShutdownPhase | 'new'): VmEffects<void> {
     if (phase !== 'new') return this.succeed();
     const request = this.#request;
+    const meant = request.type === 'giveUp' ? undefined : request.epoch;
+    const epoch = this.known.log().get(this.vm)?.epoch ?? 0;
+    // A request that was held up must not end a later run of the VM.
+    if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
     if (request.type === 'stop') {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
     const isSaidOff = request.type === 'alreadyOff';
     return this.enter('unregistering', { type: 'unregister', isSaidOff });
   }
+}
+
+function overtaken(vm: string): DwcpError {
+  const what = `"${vm}" was restarted or migrated while the request to stop it was under way`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'Repeat the command if it still applies.',
+  });
 }

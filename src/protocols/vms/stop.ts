@@ -26,8 +26,9 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Stop extends Procedure<Phase, VmPlace> {
   readonly #options: StopOptions;
-  /** The owner when the command arrived. */
+  /** The VM's owner and epoch when the command arrived. */
   #host = '';
+  #epoch = 0;
 
   constructor(vm: string, options: StopOptions, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
@@ -43,7 +44,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         // Freeing the name would also end a frozen copy on another host, which may be the last.
-        const refusal = secondCopy(vm, host, input.cluster);
+        const refusal = this.#options.alreadyOff ? secondCopy(vm, host, input.cluster) : null;
         return refusal === null ? this.#ask() : this.fail(refusal);
       }
       case 'stopping':
@@ -59,23 +60,31 @@ export class Stop extends Procedure<Phase, VmPlace> {
   }
 
   #begin(): VmEffects<VmPlace> {
-    const entry = this.known.log().get(this.vm);
+    const { log, self, isLinked } = this.known;
+    const entry = log().get(this.vm);
     if (entry === null) return this.fail(unknownVm(this.vm, []));
     this.#host = entry.owner;
-    return this.#options.alreadyOff ? this.enter('surveying', { type: 'survey' }) : this.#ask();
+    this.#epoch = entry.epoch;
+    // In a large cluster, a survey opens the link to the owner.
+    const isReachable = entry.owner === self || isLinked(entry.owner);
+    if (isReachable && !this.#options.alreadyOff) return this.#ask();
+    return this.enter('surveying', { type: 'survey' });
   }
 
   #ask(): VmEffects<VmPlace> {
     const { vm } = this;
     const { force = false, alreadyOff } = this.#options;
+    const epoch = this.#epoch;
     const request: VmRequest = alreadyOff
-      ? { type: 'alreadyOff', vm }
-      : { type: 'stop', vm, force };
+      ? { type: 'alreadyOff', vm, epoch }
+      : { type: 'stop', vm, force, epoch };
     return this.enter('stopping', { type: 'ask', host: this.#host, request });
   }
 
+  /** Someone may have started the VM again before this host saw it without an owner. */
   #isApplied(): boolean {
-    return this.known.log().get(this.vm) === null;
+    const entry = this.known.log().get(this.vm);
+    return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }
 }
 

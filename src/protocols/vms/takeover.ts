@@ -2,8 +2,9 @@
  * The failover target's part in a failover, and under PBFT the voters' part. Both catch up first, which takes a quorum, so
  * a host that is cut off fences nobody.
  */
+import type { VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -38,7 +39,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const spec = this.known.bootSpec(this.vm, this.known.self);
+        const spec = this.#spec();
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('checking', { type: 'check', spec: spec.value });
       }
@@ -60,6 +61,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   #claim(proof: FenceProof): VmEffects<void> {
     this.#proof = proof;
     const { vm, known } = this;
+    // The command may have run for a minute. A VM that cannot boot here stays with its owner, for the next round.
+    const spec = this.#spec();
+    if (!spec.ok) return this.fail(spec.error);
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
     // The claim has no time-out: applied after one, it would leave a VM that nobody starts.
@@ -70,9 +74,17 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     const { vm, known } = this;
     assert(this.#proof !== null, 'the owner was fenced before the claim');
     if (hasReturned(this.#proof, known)) return this.fail(cameBack(vm, this.#proof.owner));
-    const spec = known.bootSpec(vm, known.self);
+    // Booting registers the VM, and so would undo a stop that came right behind the claim.
+    if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
+    const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
     return this.enter('booting', { type: 'boot', spec: spec.value });
+  }
+
+  /** The claim would make an old process on this host the VM, with memory that is older than its disks. */
+  #spec(): Outcome<VmSpec> {
+    const { self, hasProcess, bootSpec } = this.known;
+    return hasProcess(this.vm) ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
   }
 }
 
@@ -120,6 +132,15 @@ export class Vouch extends Procedure<VouchPhase, void> {
 
 function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
   return log().lifeOf(owner)?.life !== bootCount;
+}
+
+function oldProcess(vm: string, host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${host}" still has a process of "${vm}"`);
+}
+
+function overtaken(vm: string): DwcpError {
+  const what = `"${vm}" was stopped or taken by another host right after it was claimed`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what);
 }
 
 function cameBack(vm: string, owner: string): DwcpError {

@@ -73,6 +73,18 @@ test('a host that answers or starts while the command runs is not fenced', () =>
   }
 });
 
+test('the command is killed when its host comes back, and its late success proves nothing', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 10_000;
+  scene.prove('v');
+  scene.dead = [];
+  assert.match(scene.look(), /^killCommand 1, .*came back$/);
+  scene.dead = ['b'];
+  scene.look();
+  scene.nowUs = 20_000;
+  assert.deepEqual([scene.prove('v'), scene.end(1)], ['runCommand 2', '']);
+});
+
 test('a host that came back and died again is fenced again', () => {
   const scene = new FenceScene();
   scene.nowUs = 10_000;

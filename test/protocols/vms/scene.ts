@@ -4,7 +4,12 @@ import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
-import type { HostKnowledge, VmEffects, VmInput } from '../../../src/protocols/vms/procedure.ts';
+import type {
+  HostKnowledge,
+  VmCore,
+  VmEffects,
+  VmInput,
+} from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 export const SPEC: VmSpec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 };
@@ -19,6 +24,8 @@ export class Scene {
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
   stale: string[] = [];
+  /** The VMs of which a has a process. */
+  processes: string[] = [];
   readonly known: HostKnowledge = {
     self: 'a',
     log: () => this.log,
@@ -31,6 +38,8 @@ export class Scene {
       } as unknown as GroupView;
     },
     deadHosts: () => this.dead,
+    isLinked: (host) => !this.dead.includes(host),
+    hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     bootSpec: (_, host) =>
@@ -67,4 +76,9 @@ export function shown(effects: VmEffects<unknown>): string {
     return effect.type === 'propose' ? effect.command.type : effect.type;
   });
   return texts.join(', ');
+}
+
+/** The effects of each input, in short. */
+export function steps(core: VmCore<unknown>, ...inputs: readonly VmInput[]): readonly string[] {
+  return inputs.map((input) => shown(core.step(input)));
 }

@@ -9,6 +9,7 @@ import {
   type ClaimResult,
 } from '../../../protocols/vms/claim.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { mayRun } from '../../migration/admission.ts';
 import type { SessionTable } from '../../migration/sessions.ts';
 import type { SessionLink } from '../../migration/shell.ts';
 import { claimError, oldCopyHere, unknownVm } from '../custody/claim-errors.ts';
@@ -77,6 +78,7 @@ export class Claims {
       answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
       entry: () => ownership.get(vm),
       guest: () => guests.get(vm),
+      silentPid: () => view.silent.get(vm),
       source: () => {
         const session = sessions.sourceOf(vm);
         if (session === undefined) return null;
@@ -124,12 +126,12 @@ export class Claims {
       }
       case 'finish':
         this.#open.delete(command);
-        return context.effect(() => command.done(receiptOf(vm, effect.result)));
+        return context.effect(() => command.done(receiptOf(vm, options.id, effect.result)));
     }
   }
 }
 
-function receiptOf(vm: string, result: ClaimResult): Outcome<ClaimReceipt> {
+function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
   switch (result.type) {
     case 'claimed':
       return succeeded({ guest: vm, epoch: result.epoch, resumed: result.resumed });
@@ -139,6 +141,8 @@ function receiptOf(vm: string, result: ClaimResult): Outcome<ClaimReceipt> {
       return failed(claimError(result.refusal, result.entry));
     case 'oldCopyHere':
       return failed(oldCopyHere(result.entry));
+    case 'silentCopyHere':
+      return failed(mayRun(vm, host, result.pid));
     case 'notTaken': {
       const what = `the cluster's log did not take the claim of "${vm}" (${result.code})`;
       const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';

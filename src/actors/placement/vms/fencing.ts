@@ -21,7 +21,7 @@ type Asker = Completion<FenceProof>;
 export type FencingNews =
   /** On `full` or `dead` the sender answers `asker` itself. */
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
-  | { readonly type: 'look' }
+  | { readonly type: 'look' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
   | Extract<QueueInput, { readonly type: 'tried' }>;
@@ -29,6 +29,8 @@ export type FencingNews =
 type Context = ActorContext<FencingNews>;
 
 const LOOK_EVERY_US = 1_000_000;
+/** While a command runs, so that it is killed soon after its host has come back. */
+const WATCH_EVERY_US = 50_000;
 const MAILBOX_LIMIT = 4_096;
 
 export function fencingActor(parts: FencingParts): SpawnOptions<FencingActor, FencingNews> {
@@ -67,8 +69,11 @@ class FencingActor {
         lookLater(context);
         this.#stepFence({ type: 'look', nowUs }, context);
         return this.#stepQueue({ type: 'due', hosts: this.#fence.due }, context);
+      case 'watchCommands':
+        if (this.#kills.size > 0) watchLater(context);
+        return this.#stepFence({ type: 'look', nowUs }, context);
       case 'commandLate':
-        return context.effect(() => this.#kills.get(news.run)?.());
+        return this.#kill(news.run, context);
       case 'commandEnded':
         this.#kills.delete(news.run);
         context.cancelTimer(`command ${news.run}`);
@@ -86,6 +91,7 @@ class FencingActor {
   #stepFence(input: FenceInput<Asker>, context: Context): void {
     for (const effect of this.#fence.step(input)) {
       if (effect.type === 'answer') context.effect(() => effect.asker(effect.outcome));
+      else if (effect.type === 'killCommand') this.#kill(effect.run, context);
       else this.#runCommand(effect.run, effect.host, context);
     }
   }
@@ -94,11 +100,16 @@ class FencingActor {
     const { settings, fence, warn } = this.#parts;
     const lateUs = context.nowUs() + settings.timeoutMs * 1000;
     context.setTimer(`command ${run}`, lateUs, { type: 'commandLate', run });
+    watchLater(context);
     const ended = context.completion<void>((outcome) => ({ type: 'commandEnded', run, outcome }));
     context.effect(() => {
       warn({ audit: 'fencing', host }, 'the fencing command runs');
       this.#kills.set(run, fence(host, ended));
     });
+  }
+
+  #kill(run: number, context: Context): void {
+    context.effect(() => this.#kills.get(run)?.());
   }
 
   #stepQueue(input: QueueInput, context: Context): void {
@@ -114,6 +125,10 @@ class FencingActor {
       }
     }
   }
+}
+
+function watchLater(context: Context): void {
+  context.setTimer('watch', context.nowUs() + WATCH_EVERY_US, { type: 'watchCommands' });
 }
 
 function lookLater(context: Context): void {

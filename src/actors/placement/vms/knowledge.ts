@@ -41,6 +41,8 @@ export function hostKnowledge(
     log: () => applied.machine,
     group: () => ownership.group(),
     deadHosts: () => [...view.unwell.keys()].filter(isDead),
+    isLinked: (host) => view.links.has(host),
+    hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     needsOf: (vm) =>
       read(vm, (definition) => ({

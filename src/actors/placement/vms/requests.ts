@@ -3,16 +3,17 @@ import { z } from 'zod';
 import type { VmRequest } from '../../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../../util/errors.ts';
 import { nodeId } from '../../../util/input/name.ts';
-import { checked, name, vmName } from '../schemas.ts';
+import { amount, checked, name, vmName } from '../schemas.ts';
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
-  z.object({ type: z.enum(['giveUp', 'alreadyOff', 'start', 'inherit']), vm: vmName }),
+  z.object({ type: z.enum(['giveUp', 'start', 'inherit']), vm: vmName }),
+  z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
   z.object({
     type: z.literal('vouch'),
     vm: vmName,
     heir: name.refine((id) => nodeId.read(id) === id),
   }),
-  z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean() }),
+  z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean(), epoch: amount.optional() }),
 ]);
 
 export function readRequest(said: unknown): Outcome<VmRequest> {

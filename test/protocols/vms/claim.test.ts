@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Claim, type ClaimInput, type ClaimKnowledge } from '../../../src/protocols/vms/claim.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { Scene } from './scene.ts';
+
+const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
+
+/** Returns the step function of a claim of v at host a, which waits until time 10. */
+function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: ClaimInput) => string {
+  const core = new Claim(
+    { vm: 'v', operator: 'ann', from: null, discardCopy: false, untilUs: 10 },
+    {
+      self: 'a',
+      answers: scene.known.isLinked,
+      entry: () => scene.log.get('v'),
+      guest: () => undefined,
+      silentPid: () => undefined,
+      source: () => null,
+      ...knows,
+    },
+  );
+  return (input) => {
+    const texts = core.step(input).map((effect) => {
+      if (effect.type !== 'finish') return effect.type;
+      return effect.result.type === 'refused' ? effect.result.refusal.type : effect.result.type;
+    });
+    return texts.join(', ');
+  };
+}
+
+test('a claim waits for the link to the owner to fail, and is proposed once', () => {
+  const scene = Object.assign(new Scene(), { dead: [] as string[] });
+  const step = claim(scene);
+  assert.equal(step(REVIEW), 'awaitOwner');
+  scene.dead = ['b'];
+  assert.deepEqual([step(REVIEW), step(REVIEW), step({ type: 'ownerHeard' })], ['propose', '', '']);
+  const outcome = succeeded({ ok: false, code: 'otherEpoch', vm: null } as const);
+  assert.equal(step({ type: 'answered', outcome }), 'notTaken');
+});
+
+test('a claim is refused when the owner answers, or its link lasts', () => {
+  for (const input of [{ type: 'ownerHeard' }, { type: 'review', nowUs: 10 }] as const) {
+    const step = claim(Object.assign(new Scene(), { dead: [] }));
+    assert.deepEqual([step(REVIEW), step(input)], ['awaitOwner', 'ownerAnswers']);
+  }
+});
+
+test('a claim does not pass to an owner that came while it waited', () => {
+  const scene = Object.assign(new Scene(), { dead: ['c'] });
+  const step = claim(scene);
+  step(REVIEW);
+  scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'c', operator: 'bob' });
+  assert.equal(step(REVIEW), 'overtaken');
+});
+
+test('a claim does not revive an old process on this host, whether that answers or not', () => {
+  assert.equal(claim(new Scene(), { guest: () => ({ migrationId: null }) })(REVIEW), 'oldCopyHere');
+  assert.equal(claim(new Scene(), { silentPid: () => 77 })(REVIEW), 'silentCopyHere');
+});

@@ -1,0 +1,117 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { VmRules } from '../../../src/ports/placement.ts';
+import { Failover } from '../../../src/protocols/vms/failover.ts';
+import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
+import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
+import { DwcpError, failed } from '../../../src/util/errors.ts';
+import { BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
+
+const FENCED: VmInput = { type: 'fenced', proof: { owner: 'b', epoch: 1, bootCount: undefined } };
+const ERROR = new DwcpError('ERR_DWCP_NOT_OWNER', 'no route');
+const FAILED: VmInput = { type: 'failed', error: ERROR };
+const CLAIM = { type: 'claim', vm: 'v', epoch: 1, host: 'a', operator: 'fencing' } as const;
+
+describe('the failover target', () => {
+  function fencing(scene: Scene): Takeover {
+    const takeover = new Takeover('v', scene.known);
+    assert.deepEqual(steps(takeover, BEGIN, DONE, DONE), ['catchUp', 'check', 'fenceOwner']);
+    return takeover;
+  }
+
+  function claimed(scene: Scene): Takeover {
+    const takeover = fencing(scene);
+    assert.deepEqual(takeover.step(FENCED), [{ type: 'propose', command: CLAIM, timeoutMs: null }]);
+    scene.log.apply(CLAIM);
+    return takeover;
+  }
+
+  it('fences, claims and boots, in that order', () => {
+    assert.deepEqual(steps(claimed(new Scene()), DONE, DONE), ['boot', 'audit, ok']);
+  });
+
+  it('goes no further when fencing or the claim fails', () => {
+    assert.equal(shown(fencing(new Scene()).step(FAILED)), ERROR.code);
+    assert.equal(shown(claimed(new Scene()).step(FAILED)), ERROR.code);
+  });
+
+  it('neither fences nor claims while it has an old process or old disks of the VM', () => {
+    for (const [flaw, code] of [
+      [{ processes: ['v'] }, 'ERR_DWCP_GUEST_STATE'],
+      [{ stale: ['a'] }, 'ERR_DWCP_LOCAL_DISK'],
+    ] as const) {
+      const scene = new Scene();
+      const takeover = fencing(scene);
+      Object.assign(scene, flaw);
+      assert.equal(shown(takeover.step(FENCED)), code);
+      assert.deepEqual(steps(new Takeover('v', scene.known), BEGIN, DONE), ['catchUp', code]);
+    }
+  });
+
+  it('boots nothing if the owner started, or the VM was stopped, before the claim was answered', () => {
+    for (const event of [
+      (scene: Scene) => scene.restartAgent('b'),
+      (scene: Scene) => scene.log.apply({ type: 'unregister', vm: 'v', host: 'a', epoch: 2 }),
+    ]) {
+      const scene = new Scene();
+      const takeover = claimed(scene);
+      event(scene);
+      assert.equal(shown(takeover.step(DONE)), 'ERR_DWCP_NOT_OWNER');
+    }
+  });
+});
+
+describe('a voter', () => {
+  it('vouches for the failover target only after its own fencing', () => {
+    const vouch = new Vouch('v', 'c', new Scene().known);
+    assert.deepEqual(steps(vouch, BEGIN, DONE), ['catchUp', 'fenceOwner']);
+    const command = { type: 'vouch', vm: 'v', epoch: 1, host: 'a', inFavourOf: 'c' };
+    assert.deepEqual(vouch.step(FENCED), [{ type: 'propose', command, timeoutMs: 10_000 }]);
+  });
+});
+
+describe('the leader', () => {
+  const choice = (scene: Scene, running: Record<string, string[]> = { a: [], c: [] }) =>
+    steps(new Failover('v', scene.known), BEGIN, surveyed(running))[1];
+
+  it('avoids the destination of a broken migration, and hosts with old disks', () => {
+    const scene = new Scene();
+    assert.equal(choice(scene), 'inherit a');
+    assert.equal(choice(Object.assign(new Scene(), { stale: ['a'] })), 'inherit c');
+    scene.log.apply({ type: 'prepare', vm: 'v', epoch: 1, migrationId: 'm', from: 'b', to: 'a' });
+    assert.equal(choice(scene), 'inherit c');
+  });
+
+  it('leaves a VM that has a frozen copy or local disks', () => {
+    assert.equal(choice(new Scene(), { a: [], c: ['v'] }), 'ERR_DWCP_GUEST_STATE');
+    const { known } = Object.assign(new Scene(), { diskHost: 'b' });
+    assert.equal(shown(new Failover('v', known).step(BEGIN)), 'ERR_DWCP_LOCAL_DISK');
+  });
+
+  it('asks the other voters to vouch first under PBFT', () => {
+    const { known } = Object.assign(new Scene(), { engine: 'pbft' });
+    const asked = steps(new Failover('v', known), BEGIN, surveyed({ a: [] }), DONE);
+    assert.deepEqual(asked, ['survey', 'vouch b,c,d', 'inherit a']);
+  });
+
+  it('tries urgent VMs first, one at a time, warns once, and stops when it no longer leads', () => {
+    const scene = new Scene();
+    const priorityOf = (vm: string): VmRules['priority'] => (vm === 'w' ? 'urgent' : 'normal');
+    const queue = new FailoverQueue(scene.known, priorityOf);
+    const step = (input: Parameters<typeof queue.step>[0]) =>
+      queue
+        .step(input)
+        .map(({ type, vm }) => `${type} ${vm}`)
+        .join(', ');
+    const due = () => step({ type: 'due', hosts: ['b'] });
+    const tried = (vm: string) => step({ type: 'tried', vm, outcome: failed(ERROR) });
+    assert.deepEqual([due(), due()], ['failOver w', '']);
+    assert.deepEqual(
+      [tried('w'), tried('v'), due()],
+      ['warn w, failOver v', 'warn v', 'failOver w'],
+    );
+    scene.leader = 'c';
+    assert.deepEqual([tried('w'), due()], ['', '']);
+  });
+});
