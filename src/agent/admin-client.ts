@@ -95,9 +95,10 @@ export class AdminClient {
   }
 
   async claim(guest: string, terms: ClaimTerms = {}): Promise<ClaimReceipt> {
-    const { from = '', discardCopy = false } = terms;
-    const { epoch, resumed } = await this.#call(adminMethods.claim, { guest, from, discardCopy });
-    return { guest, epoch, resumed };
+    const { from = '', discardCopy = false, resumeCopy = false } = terms;
+    const request = { guest, from, discardCopy, resumeCopy };
+    const { epoch, resumed, isCopyUndecided } = await this.#call(adminMethods.claim, request);
+    return isCopyUndecided ? { guest, epoch, resumed, isCopyUndecided } : { guest, epoch, resumed };
   }
 
   async setMaxBandwidth(peer: string, bytesPerSec: number): Promise<void> {

@@ -138,9 +138,10 @@ function answersOf(options: AdminServiceOptions): Answers {
       return {};
     },
     claim: async (request, operator) => {
-      const terms = { from: request.from || undefined, discardCopy: request.discardCopy };
-      const { epoch, resumed } = await node.claim(request.guest, operator, terms);
-      return { epoch, resumed };
+      const { guest, from, discardCopy, resumeCopy } = request;
+      const terms = { from: from || undefined, discardCopy, resumeCopy };
+      const { epoch, resumed, isCopyUndecided = false } = await node.claim(guest, operator, terms);
+      return { epoch, resumed, isCopyUndecided };
     },
     setMaxBandwidth: (request) => {
       if (!node.peers().some((peer) => peer.id === request.peer)) {

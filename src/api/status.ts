@@ -111,6 +111,8 @@ export interface ClaimTerms {
   readonly from?: string | undefined;
   /** Destroys this host's frozen copy instead of resuming it, for a VM that may have run at the dead host. */
   readonly discardCopy?: boolean | undefined;
+  /** The operator's word that the VM never ran at the dead host, so that this host's frozen copy may run again. */
+  readonly resumeCopy?: boolean | undefined;
 }
 
 export interface ClaimReceipt {
@@ -118,6 +120,8 @@ export interface ClaimReceipt {
   readonly epoch: number;
   /** A frozen copy was here and runs again. False: this host owns a guest that it must start anew. */
   readonly resumed: boolean;
+  /** Present when a frozen copy may be older than the VM's disks. It waits for a claim with `discardCopy` or `resumeCopy`. */
+  readonly isCopyUndecided?: true;
 }
 
 export interface GuestStatus {

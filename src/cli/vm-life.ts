@@ -10,6 +10,7 @@ import { addCommand, formatTable, printResult } from './output.ts';
 interface DefineOptions extends ConnectionOptions {
   readonly sharedDisk?: readonly string[];
   readonly localDisk?: readonly string[];
+  readonly disksAreCurrent?: true;
   readonly memoryGuest?: string;
   readonly dirtyRate?: string;
 }
@@ -45,7 +46,8 @@ function addDefineCommand(parent: Command): void {
       '--local-disk <path...>',
       "a writable disk of this agent's host: the VM starts only there",
     )
-    .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk']))
+    .option('--disks-are-current', 'boot these files, even if the VM has written to others since')
+    .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk', 'disksAreCurrent']))
     .option('--dirty-rate <rate>', 'how fast the memory guest writes');
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
@@ -63,7 +65,8 @@ function addDefineCommand(parent: Command): void {
 function specOf(args: readonly string[], options: DefineOptions): VmSpec {
   const { sharedDisk = [], localDisk = [], memoryGuest, dirtyRate } = options;
   if (args.length > 0 && memoryGuest === undefined && dirtyRate === undefined) {
-    return { kind: 'qemu', args, sharedDisks: sharedDisk, localDisks: localDisk };
+    const spec = { kind: 'qemu', args, sharedDisks: sharedDisk, localDisks: localDisk } as const;
+    return options.disksAreCurrent ? { ...spec, disksAreCurrent: true } : spec;
   }
   if (args.length === 0 && memoryGuest !== undefined) {
     const dirtyBytesPerSec = parseBytes(dirtyRate ?? '0');

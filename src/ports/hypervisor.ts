@@ -1,7 +1,6 @@
 /**
- * The Hypervisor port: guests that run, and the two ends of moving one. The migration session
- * machine drives every kind of guest through these same steps; how a kind finds its dirty pages or
- * carries its stream is its own affair.
+ * The Hypervisor port: VMs that run, and the two ends of migrating one. The migration session drives every kind of
+ * VM through these same steps. How a kind finds its dirty pages or carries its stream is its own affair.
  *
  *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> destroySource
  *                                                                     \-> abort, before `fenced` was sent
@@ -13,6 +12,7 @@
  *
  *   source  openOutgoing -> held* -> round* ...      target  [adopt, or suspend] -> resumeIncoming -> held* ...
  */
+import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { GuestKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
@@ -110,6 +110,8 @@ export interface Guest {
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   state(done: Completion<GuestState>): void;
+  /** The writable images that the VM has open now. Absent for kinds without disks. */
+  images?(done: Completion<readonly OpenImage[]>): void;
   /** The workload's own account of itself, where the guest has one. */
   workload(done: Completion<WorkloadReport | null>): void;
   /** Measures for a moment how many bytes a second the guest writes. Absent where `workload` tells. */

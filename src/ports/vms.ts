@@ -43,6 +43,11 @@ export type VmSpec =
       readonly sharedDisks: readonly string[];
       /** Writable disks whose current images are on the host that defines the VM. */
       readonly localDisks: readonly string[];
+      /**
+       * The operator's word that the named files are the ones to boot, although the log may know of later writes elsewhere.
+       * It counts until the VM runs again, and is not part of the stored definition.
+       */
+      readonly disksAreCurrent?: boolean | undefined;
     };
 
 export interface VmPlace {

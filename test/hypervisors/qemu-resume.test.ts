@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';
 import { SimRegion } from '../../sim/hypervisor/memory.ts';
-import { resumeLeft } from '../../src/actors/migration/left-guest.ts';
+import { resumeLeft } from '../../src/actors/migration/guest-operations.ts';
 import { ArrivingMemory } from '../../src/hypervisors/qemu/direct/arriving.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';

@@ -70,6 +70,11 @@ function inspectorOf(process: SimQemuProcess, description: GuestDescription): Qe
       ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
     checkUnchanged: (_launch, done) => ask(done, () => {}),
     commandLine: () => [],
+    imagePlaces: () => {
+      const files = process.qemu.block.images.map(({ path }) => path);
+      const sharedFiles = new Set(files.filter((file) => file.startsWith('/shared/')));
+      return { resolve: (file) => file, sharedFiles };
+    },
   };
 }
 

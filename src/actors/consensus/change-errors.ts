@@ -50,6 +50,14 @@ export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): D
   });
 }
 
+export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
+  const names = vms.map((vm) => `"${vm}"`).join(', ');
+  const what = `"${host}" has the only current disks, or the last frozen copy, of ${names}`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'Start each VM and migrate it with --disks copy, or give it up with "dwcp vm undefine". If the host is dead, add --host-is-fenced.',
+  });
+}
+
 export function stillAlive(member: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
   const what = `${stillNeeded(member).message}, and is not dead: its agent answers`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {

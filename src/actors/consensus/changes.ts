@@ -16,6 +16,7 @@ import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
   busy,
+  hasLastCopies,
   leaderless,
   notConnected,
   notTaken,
@@ -46,6 +47,8 @@ export type ChangesMessage =
       readonly type: 'change';
       readonly change: GroupChange;
       readonly done: Changed;
+      /** The change has waited for the report of a VM that has just left the host. */
+      readonly hasWaited?: true;
     }
   /** Into the group of whoever listens there. */
   | { readonly type: 'join'; readonly address: HostPort; readonly done: Changed }
@@ -71,6 +74,8 @@ const PATIENCE_MS = 5_000;
 /** An operator waits; a learner needs the state and what follows it. */
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 50_000;
+/** A migration ends when its destination runs the VM, which the log learns a moment later. */
+const REPORT_WITHIN_US = 2_000_000;
 
 export function spawnChanges(
   host: { spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> },
@@ -117,6 +122,7 @@ export function membersOf({
 class Changes {
   readonly #options: ChangesOptions;
   #underWay: UnderWay | null = null;
+  #isWaiting = false;
 
   constructor(options: ChangesOptions) {
     this.#options = options;
@@ -142,7 +148,14 @@ class Changes {
     this.#underWay?.done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node was stopped')));
   }
 
-  #begin({ change, done }: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
+  #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
+    const { change, done, hasWaited = false } = message;
+    if (hasWaited) this.#isWaiting = false;
+    else if (!this.#isWaiting && this.#lastCopies(change).length > 0) {
+      this.#isWaiting = true;
+      const later = { ...message, hasWaited: true } as const;
+      return context.setTimer('report', context.nowUs() + REPORT_WITHIN_US, later);
+    }
     const isOfSeats =
       change.type === 'add' || change.type === 'remove' || change.type === 'replace';
     if (!isOfSeats || this.#options.log.machine.charter.era.engine === 'pbft')
@@ -152,6 +165,14 @@ class Changes {
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     this.#underWay = { change, done, untilUs: context.nowUs() + WATCH_US };
     this.#propose(commandOf(change), context);
+  }
+
+  /** The VMs that the change would leave without their current disks or their last copy. */
+  #lastCopies(change: GroupChange): readonly string[] {
+    const isRemoval = change.type === 'remove' || change.type === 'replace';
+    if (!isRemoval || change.hostIsFenced === true) return [];
+    const { machine } = this.#options.log;
+    return machine.inUse(change.host).length > 0 ? [] : machine.lastCopiesOn(change.host);
   }
 
   #askSteward(change: GroupChange, changed: Changed): void {
@@ -262,6 +283,8 @@ class Changes {
       }
       if (old.vms.length > 0 && change.hostIsFenced !== true) return stillNeeded(old);
       if (old.vms.length > 0 && old.connected !== false) return stillAlive(old);
+      const lastCopies = this.#lastCopies(change);
+      if (lastCopies.length > 0) return hasLastCopies(change.host, lastCopies);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);

@@ -1,5 +1,6 @@
 /** The ownership port of a host: what it reads comes from the applied log, and what it proposes goes to the owner. */
 import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -63,6 +64,10 @@ export class OwnerPort implements Ownership {
 
   hasCaughtUp(): boolean {
     return this.#log.hasCaughtUp;
+  }
+
+  history(vm: string): VmHistory | null {
+    return this.#log.machine.histories.get(vm);
   }
 
   highestEpochGone(): number {

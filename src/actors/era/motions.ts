@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, nodeId } from '../../util/input/name.ts';
 import { word } from '../../util/input/number.ts';
-import { stillAlive, stillNeeded, unknownHost } from '../consensus/change-errors.ts';
+import { hasLastCopies, stillAlive, stillNeeded, unknownHost } from '../consensus/change-errors.ts';
 import { tooFewVoters } from '../pbft/status.ts';
 
 /** A motion whose keys are not collected yet. */
@@ -71,6 +71,8 @@ export function refusalOf(
     const vms = machine.inUse(removes.host).map(({ vm }) => vm);
     if (vms.length > 0 && !removes.isFenced) return stillNeeded({ host: removes.host, vms });
     if (vms.length > 0 && isReached(removes.host)) return stillAlive({ host: removes.host, vms });
+    const lastCopies = removes.isFenced ? [] : machine.lastCopiesOn(removes.host);
+    if (lastCopies.length > 0) return hasLastCopies(removes.host, lastCopies);
   }
   const learner = hosts.list().find(({ seat }) => seat === 'learner');
   if (learner !== undefined) {

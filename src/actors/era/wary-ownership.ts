@@ -4,6 +4,7 @@
  */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunWords } from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -82,6 +83,10 @@ export class WaryOwnership implements Ownership {
 
   hasCaughtUp(): boolean {
     return this.#inner.hasCaughtUp?.() ?? true;
+  }
+
+  history(vm: string): VmHistory | null {
+    return this.#inner.history(vm);
   }
 
   highestEpochGone(): number {

@@ -23,7 +23,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { resumeLeft } from './left-guest.ts';
+import { resumeLeft } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
 import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
 import {

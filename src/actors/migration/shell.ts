@@ -26,7 +26,7 @@ export type SessionCommand =
   /** An operator wants the frozen copy of a committed migration destroyed. */
   | { readonly type: 'discardCopy' }
   /** This host owns the guest by an operator's claim. */
-  | { readonly type: 'claimed'; readonly operator: string };
+  | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean };
 
 export type LinkNews =
   | { readonly type: 'linkUp'; readonly link: SessionLink; readonly peerRestarted: boolean }

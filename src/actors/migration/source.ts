@@ -18,9 +18,11 @@ import {
   type SourceResult,
 } from '../../protocols/migration/source.ts';
 import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
+import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import { compareHeld, stopForPostcopy } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import type { SourceSessionOptions } from './source-options.ts';
@@ -48,6 +50,8 @@ export class SourceSession {
   readonly #end = new OpenEnd();
   readonly #report: SourceReport;
   #outgoing: OutgoingMigration | null = null;
+  /** The history that the machine has seen. */
+  #history: VmHistory | null;
   #isFinished = false;
   #isPeerFull = false;
 
@@ -55,7 +59,9 @@ export class SourceSession {
     const { terms, from, link, isRestored, isResumed } = options;
     this.#options = options;
     this.#shell = new MigrationShell(terms.migrationId, link, options);
-    this.#machine = new SourceMachine({ ...options, self: from, linkIsUp: link !== null });
+    const history = options.ownership.history(terms.guestName);
+    this.#history = history;
+    this.#machine = new SourceMachine({ ...options, self: from, linkIsUp: link !== null, history });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(options.guest, context);
@@ -71,6 +77,7 @@ export class SourceSession {
   }
 
   receive(message: SourceMessage, context: Context): void {
+    if (!this.#isFinished) this.#readHistory(context);
     if (this.#isFinished) return;
     switch (message.type) {
       case 'sample':
@@ -95,6 +102,14 @@ export class SourceSession {
       case 'input':
         return this.#step(message.input, context);
     }
+  }
+
+  /** Runs before every message, so that no answer of the log is newer than the history that it is judged by. */
+  #readHistory(context: Context): void {
+    const history = this.#options.ownership.history(this.#options.terms.guestName);
+    if (history === this.#history) return;
+    this.#history = history;
+    this.#step({ type: 'history', history }, context);
   }
 
   #preflight(guest: Guest, context: Context): void {
@@ -369,20 +384,6 @@ const NOTHING = new Uint8Array(0);
 
 function toInput(input: SourceInput): SourceMessage {
   return { type: 'input', input };
-}
-
-function compareHeld(
-  outgoing: OutgoingMigration,
-  { firstPage, hashes }: SourceEffect & { type: 'held' },
-  done: Completion<number>,
-): void {
-  if (outgoing.held !== undefined) return outgoing.held(firstPage, hashes, done);
-  done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'nothing of this guest can be regained')));
-}
-
-function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<void>): void {
-  if (outgoing.stopForPostcopy !== undefined) return outgoing.stopForPostcopy(done);
-  done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'this guest cannot be moved by post-copy')));
 }
 
 function opened(outgoing: OutgoingMigration | null): OutgoingMigration {

@@ -133,7 +133,8 @@ export class Adoption {
   }
 
   #verdict(entry: VmOwnership): StartVerdict {
-    return startVerdict(entry, this.#parts.offNotes.get(entry.vm));
+    const { offNotes, ownership } = this.#parts;
+    return startVerdict(entry, offNotes.get(entry.vm), ownership.history(entry.vm));
   }
 
   /** The log gives a VM to its destination before the destination manages the guest. */

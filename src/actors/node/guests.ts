@@ -6,6 +6,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { nextBeatUs } from '../host/beat.ts';
 import { askedId } from '../migration/new-id.ts';
 import { encodeRecordValue } from '../migration/records.ts';
+import { RunReports } from './custody/run-reports.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -40,11 +41,13 @@ export type Insist = (command: OwnershipCommand, context: NodeContext) => void;
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #insist: Insist;
+  readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
 
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
     this.#insist = insist;
+    this.#reports = new RunReports(options.id, options.ownership);
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -65,7 +68,16 @@ export class GuestTable {
         return this.#observed(news.guest, news.state, news.workload);
       case 'poll':
         return this.poll(context);
+      default:
+        return this.#reports.receive(news, context);
     }
+  }
+
+  /** Runs `next` as an effect, once the log knows the VM's current images or has had its time. */
+  afterReport(name: string, next: () => void, context: NodeContext): void {
+    const managed = this.#guests.get(name);
+    if (managed?.migrationId === null) this.#reports.flush(managed, next, context);
+    else context.effect(next);
   }
 
   /** Precondition: the log gives the guest to this host under `epoch`. */
@@ -84,7 +96,7 @@ export class GuestTable {
   /** Without a stored record a restarted agent would not find the guest. The adoption fails, and takes the guest back. */
   #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
     const { name } = guest.reference;
-    if (outcome.ok) return context.effect(() => done(succeeded(name)));
+    if (outcome.ok) return this.afterReport(name, () => done(succeeded(name)), context);
     this.forget(name);
     context.effect(() => {
       // A write that failed may have reached the disk all the same.
@@ -151,6 +163,12 @@ export class GuestTable {
     this.#look(guest, context);
   }
 
+  /** The source keeps its frozen copy until it hears that the VM runs here, so the log is told at once. */
+  received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
+    this.manage(guest, epoch, context, state);
+    this.#reports.poll({ guest, epoch }, context);
+  }
+
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
   forget(name: string): void {
     this.#guests.delete(name);
@@ -206,7 +224,11 @@ export class GuestTable {
   }
 
   poll(context: NodeContext): void {
-    for (const { guest } of this.#guests.values()) this.#look(guest, context);
+    for (const managed of this.#guests.values()) {
+      this.#look(managed.guest, context);
+      // A source's copy may be frozen, and is not the VM any more once the migration commits.
+      if (managed.migrationId === null) this.#reports.poll(managed, context);
+    }
     context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
   }
 

@@ -20,6 +20,7 @@ import type { LinkReport } from '../link/reports.ts';
 import type { DryRunMessage } from '../migration/dry-run.ts';
 import type { IncomingChecked } from '../migration/inbox.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
+import type { ReportNews } from './custody/run-reports.ts';
 import type { ClaimNews } from './operator/claims.ts';
 import type { Searched, SilentGuest } from './search.ts';
 
@@ -119,7 +120,14 @@ export interface RecordRemoved {
   readonly onReleased: (() => void) | undefined;
 }
 
+/** A command that ends this host's hold on a VM, once the log has had its chance to learn the VM's images. */
+export interface ReportedCommand {
+  readonly type: 'reported';
+  readonly command: Extract<NodeCommand, { readonly type: 'stopGuest' | 'release' }>;
+}
+
 export type GuestNews =
+  | ReportNews
   | GuestNoted
   | GuestReleased
   | RecordRemoved
@@ -197,6 +205,7 @@ export type SessionReport =
 export type NodeMessage =
   | LinkReport
   | NodeCommand
+  | ReportedCommand
   | GuestNews
   | LogReport
   | SessionReport

@@ -1,7 +1,7 @@
 /** The node's actor: deals every message to the table or the helper that it concerns. */
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
-import { DwcpError, failed } from '../../util/errors.ts';
+import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
 import { Admission } from '../migration/admission.ts';
 import { DryRuns } from '../migration/dry-run.ts';
@@ -177,18 +177,31 @@ export class NodeState {
       case 'govern':
         return this.#governor?.govern(context);
       case 'received':
-        return this.#guests.manage(message.guest, message.epoch, context, message.state);
+        return this.#guests.received(message.guest, message.epoch, message.state, context);
       case 'removed':
         return this.#ownership.removed(message.done, context);
       case 'stopGuest':
-        return this.#operations.stopGuest(message, context);
-      case 'release':
-        return this.#operations.release(message.guestName, message.done, context);
+      case 'release': {
+        const reported = context.completion<void>(() => ({ type: 'reported', command: message }));
+        return this.#guests.afterReport(
+          message.guestName,
+          () => reported(succeeded(undefined)),
+          context,
+        );
+      }
+      case 'reported': {
+        const { command } = message;
+        if (command.type === 'stopGuest') return this.#operations.stopGuest(command, context);
+        return this.#operations.release(command.guestName, command.done, context);
+      }
       case 'noted':
       case 'released':
       case 'recordRemoved':
       case 'guestExited':
       case 'observed':
+      case 'imagesRead':
+      case 'runReported':
+      case 'flushLate':
         return this.#guests.receive(message, context);
       case 'poll':
         this.#options.view.showLeader(this.#options.ownership.group());
@@ -219,6 +232,8 @@ export class NodeState {
   #migrate(command: MigrateCommand, context: NodeContext): void {
     const refusal = this.#ownership.refusalToMove();
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
+    // The destination may die before it can report a snapshot that was taken just now.
+    this.#guests.afterReport(command.guestName, () => {}, context);
     if (!this.#ownership.postpones(command)) this.#queue.take(command, context);
   }
 

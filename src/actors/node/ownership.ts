@@ -170,7 +170,8 @@ export class NodeOwnership {
     // The log is full, or refuses this host. That says nothing about the guest, which keeps running.
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
     const copy = { host, epoch: managed.epoch, isUnlogged: this.#unlogged.has(name) };
-    switch (copyVerdict(copy, vm, ownership.highestEpochGone())) {
+    const lastEpoch = ownership.history(name)?.lastEpoch ?? ownership.highestEpochGone();
+    switch (copyVerdict(copy, vm, lastEpoch)) {
       case 'keep':
         return vm === null ? undefined : this.#keep(vm, context);
       case 'register':

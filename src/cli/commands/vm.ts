@@ -1,7 +1,8 @@
 /** `dwcp vm list`, `dwcp vm adopt` for a QEMU that runs, and the operator's word, `dwcp vm claim`. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { ClaimTerms, VmOwner } from '../../api.ts';
+import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
+import { undecidedCopy } from '../../protocols/migration/source/claimed-copy.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
@@ -116,7 +117,11 @@ function addClaimCommand(vm: Command): void {
       '--from <host>',
       'the host that is off: the claim is refused if another owns the VM by now',
     )
-    .option('--discard-copy', 'destroy a frozen copy here instead of resuming it');
+    .option('--discard-copy', 'destroy a frozen copy here instead of resuming it')
+    .option(
+      '--resume-copy',
+      'your word that the VM never ran on the other host: resume the copy here',
+    );
   addConnectionOptions(command).action(
     async (
       name: string,
@@ -128,10 +133,16 @@ function addClaimCommand(vm: Command): void {
         });
       }
       if (options.from !== undefined) accept(nodeId, '--from', options.from);
-      const { epoch, resumed } = await withAgent(options, (client) => client.claim(name, options));
-      const then = resumed ? 'its frozen copy runs again' : 'no copy of it is here: start it anew';
-      const text = `${name} is owned by this host under epoch ${epoch}; ${then}`;
-      printResult(options, { guest: name, claimed: true, epoch, resumed }, text);
+      const receipt = await withAgent(options, (client) => client.claim(name, options));
+      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${fateOfCopy(receipt)}`;
+      printResult(options, { claimed: true, ...receipt }, text);
     },
   );
+}
+
+function fateOfCopy({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
+  if (resumed) return 'its frozen copy runs again';
+  if (!isCopyUndecided) return 'no copy of it is here: start it again';
+  const { message, hint } = undecidedCopy(guest);
+  return `${message}\n${hint}`;
 }

@@ -1,3 +1,4 @@
+import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -27,6 +28,8 @@ export interface Ownership {
   /** The state that this host has applied. The state may be old, so it suits only status and refusals. */
   get(vm: string): VmOwnership | null;
   list(): readonly VmOwnership[];
+  /** As applied here, also for a VM that has stopped. Null before the upgrade entry. */
+  history(vm: string): VmHistory | null;
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
   onChange(listener: (vm: string, now: VmOwnership | null) => void): void;
   group(): GroupView;

@@ -1,4 +1,5 @@
 /** What the driver needs of a managed QEMU beyond its process: its files, its definition, its memory and its disks. */
+import type { ImagePlaces } from '../../protocols/qemu/open-images.ts';
 import type { MigrationSettings } from '../../protocols/qemu/settings.ts';
 import type { Completion } from '../../util/errors.ts';
 import type {
@@ -42,6 +43,7 @@ export interface QemuInspector {
   /** Fails when the VM differs from the one that `launch` describes. */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void;
   commandLine(): readonly string[];
+  imagePlaces(): ImagePlaces;
 }
 
 export interface RamProbe {

@@ -13,6 +13,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopy } from '../ownership/claim.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
+import { needsChoice } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
 import {
@@ -28,6 +29,7 @@ import {
   ask,
   claimed,
   doubt,
+  historyChanged,
   outcomeTimedOut,
   restore,
   resumed,
@@ -127,8 +129,11 @@ export class SourceMachine {
     return this.#state.failure;
   }
   get copy(): FrozenCopy {
-    const { peerResumed, hasPeerFailed } = this.#state;
-    return peerResumed ? 'outdated' : hasPeerFailed ? 'last' : 'unknown';
+    const { peerResumed, hasPeerFailed, isAwaitingChoice } = this.#state;
+    if (peerResumed) return 'outdated';
+    if (hasPeerFailed) return 'last';
+    if (!needsChoice(this.#state)) return 'harmless';
+    return isAwaitingChoice ? 'undecided' : 'unknown';
   }
   /** Nobody is told that the guest runs at the destination before a restarted agent would know it too. */
   get isRecordingOutdated(): boolean {
@@ -187,13 +192,19 @@ function take(state: SourceState, input: SourceInput): void {
     case 'applied':
       return applied(state, input.vm);
     case 'claimed':
+      state.mayResume ||= input.resumeCopy === true;
       return claimed(state, input.operator);
+    case 'history':
+      return historyChanged(state, input.history);
   }
 }
 
 function start(state: SourceState): void {
   assert(state.phase === 'idle', 'a migration starts once');
-  if (state.options.isRestored) return restore(state);
+  if (state.options.isRestored) {
+    restore(state);
+    return historyChanged(state, state.history);
+  }
   if (state.options.isResumed === true) return resume(state);
   propose(state);
 }

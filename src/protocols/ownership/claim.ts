@@ -3,6 +3,7 @@
  * when the VM has been restarted on another. The claim is conditional on the epoch that is judged here, so a judgement on
  * an old entry has no effect.
  */
+import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
 
 /** What the source of a migration knows about its frozen copy. */
@@ -11,11 +12,17 @@ export type FrozenCopy =
   | 'outdated'
   /** The destination reported that the VM does not run there. */
   | 'last'
-  | 'unknown';
+  /** The VM may have run there, but a claim resumes the copy: the VM has no writable disk that the log knows of. */
+  | 'harmless'
+  /** The VM may have run there and written to its disks. A claim does not resume the copy. */
+  | 'unknown'
+  /** As `unknown`, and the VM is claimed. The copy waits for the operator's choice. */
+  | 'undecided';
 
 export interface ClaimFacts {
   readonly self: string;
   readonly entry: VmOwnership;
+  readonly history: VmHistory | null;
   /** The host that the operator knows to be off; null when the claim names none. */
   readonly from: string | null;
   readonly answers: (host: string) => boolean;
@@ -31,11 +38,14 @@ export type ClaimRefusal =
   | { readonly type: 'ambiguous'; readonly absent: string };
 
 export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
-  const { self, entry, from, answers, copy } = facts;
+  const { self, entry, history, from, answers, copy } = facts;
   const { owner, by } = entry;
   if (owner === self) return { type: 'ownVm' };
   if (from !== null && from !== owner) return { type: 'otherOwner' };
   if (answers(owner) && copy !== 'last') return { type: 'ownerAnswers' };
-  if (from !== null || by.type !== 'claimed' || by.from === self || answers(by.from)) return null;
-  return { type: 'ambiguous', absent: by.from };
+  // Before the upgrade entry the log remembers a claim only while the claimant owns the VM.
+  const absent =
+    history === null && by.type === 'claimed' ? by.from : (history?.claimedFrom ?? null);
+  if (from !== null || absent === null || absent === self || absent === owner) return null;
+  return answers(absent) ? null : { type: 'ambiguous', absent };
 }

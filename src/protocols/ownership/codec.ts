@@ -4,6 +4,7 @@
  */
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
+import { readRan, writeRan } from './history/codec.ts';
 import type {
   DocumentDraft,
   OwnershipAnswer,
@@ -36,6 +37,7 @@ const COMMANDS = [
   'annotate',
   'barrier',
   'upgrade',
+  'ran',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -65,6 +67,8 @@ const SEATS: readonly Seat[] = ['none', 'learner', 'voter'];
 
 const ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK = 255;
+/** Follows a `prepare`, which older releases end before it. */
+const COPIES_DISKS = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
   const writer = new ByteWriter().byte(COMMANDS.indexOf(command.type));
@@ -75,7 +79,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.name(command.vm).name(command.host).number(command.epoch).finish();
     case 'prepare':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
-      return writer.name(command.from).name(command.to).finish();
+      writer.name(command.from).name(command.to);
+      return (command.copiesDisks ? writer.byte(COPIES_DISKS) : writer).finish();
     case 'commit':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
       return writer.name(command.host).finish();
@@ -109,6 +114,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.number(command.era).name(command.host).finish();
     case 'put':
       return writeDraft(writer, command).finish();
+    case 'ran':
+      return writeRan(writer, command).finish();
     case 'annotate':
       writer.name(command.host).name(command.key).number(command.revision);
       return writer.name(command.note).finish();
@@ -132,8 +139,13 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, vm: name(), host: name() };
     case 'unregister':
       return { type, vm: name(), host: name(), epoch: reader.number() };
-    case 'prepare':
-      return { type, ...readMigration(reader), from: name(), to: name() };
+    case 'prepare': {
+      const prepare = { type, ...readMigration(reader), from: name(), to: name() };
+      if (reader.isWhole) return prepare;
+      return reader.byte() === COPIES_DISKS
+        ? { ...prepare, copiesDisks: true }
+        : reader.damaged(null);
+    }
     case 'commit':
       return { type, ...readMigration(reader), host: name() };
     case 'abort':
@@ -160,6 +172,8 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, era: reader.number(), host: name() };
     case 'put':
       return { type, ...readDraft(reader) };
+    case 'ran':
+      return readRan(reader);
     case 'annotate':
       return { type, host: name(), key: name(), revision: reader.number(), note: name() };
     case 'upgrade':

@@ -2,6 +2,7 @@
  * What a host may do with a VM, given the log's entry and what the host itself knows. The log says who owns a VM, not
  * whether a process of it lives. A missing record proves nothing: the data directory may have been emptied or restored.
  */
+import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
 
 /** A host's knowledge that it runs no process of a VM under `epoch`. */
@@ -20,10 +21,17 @@ export type StartVerdict =
   | 'mayRun';
 
 /** For a VM that the log gives to this host, and of which the host manages no process. */
-export function startVerdict(entry: VmOwnership, note: OffNote | null): StartVerdict {
+export function startVerdict(
+  entry: VmOwnership,
+  note: OffNote | null,
+  history: VmHistory | null,
+): StartVerdict {
   if (entry.migration !== null) return 'migrating';
   if (note?.epoch !== entry.epoch) return 'mayRun';
-  return note.isEnded || entry.by.type === 'migrated' ? 'renew' : 'start';
+  if (note.isEnded) return 'renew';
+  // The note comes from a backup that was taken before the start.
+  if (history?.ranEpoch === entry.epoch && entry.by.type !== 'migrated') return 'mayRun';
+  return entry.by.type === 'migrated' ? 'renew' : 'start';
 }
 
 export interface LocalCopy {
@@ -43,15 +51,16 @@ export type CopyVerdict =
 /**
  * For a process that lives on this host. `entry` must be the log's answer to a proposal, because replayed state may be old.
  *
- * The log forgets a VM that stopped, but keeps `highestEpochGone`. A copy without an entry was claimed and stopped
- * elsewhere, which leaves that number above the copy's epoch. A log with a lower number never took the VM from this host.
+ * `lastEpoch` is the VM's last epoch or, where the log has no history of the VM, the highest epoch of any VM that stopped. A
+ * copy without an entry and with a lower epoch was claimed and stopped elsewhere. Otherwise the log never took the VM
+ * from this host.
  */
 export function copyVerdict(
   copy: LocalCopy,
   entry: VmOwnership | null,
-  highestEpochGone: number,
+  lastEpoch: number,
 ): CopyVerdict {
   if (entry?.owner === copy.host) return 'keep';
   if (copy.isUnlogged) return entry === null ? 'register' : 'namesake';
-  return entry === null && highestEpochGone <= copy.epoch ? 'register' : 'kill';
+  return entry === null && lastEpoch <= copy.epoch ? 'register' : 'kill';
 }

@@ -5,10 +5,12 @@ import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
 import { Documents } from './documents.ts';
+import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
 import { rule, type VmCommand, type VmRecord } from './rules.ts';
 import { Testimonies } from './testimonies.ts';
 import {
+  DEFINITION_PREFIX,
   type EngineName,
   type HostCommand,
   type OwnershipAnswer,
@@ -62,6 +64,7 @@ export class OwnershipMachine implements Application {
   readonly testimonies: Testimonies;
   readonly documents: Documents;
   readonly upgrade: Upgrade;
+  readonly histories: VmHistories;
   #vms: Map<string, VmRecord> = new Map();
   #lives: Map<string, HostLife> = new Map();
   /** The highest epoch of a VM that is gone: a namesake begins above it, so no epoch ever returns. */
@@ -78,6 +81,9 @@ export class OwnershipMachine implements Application {
     this.upgrade = new Upgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.lifeOf(host)?.nonce ?? null]),
     );
+    this.histories = new VmHistories(
+      (vm) => this.#vms.has(vm) || this.documents.byKey.has(DEFINITION_PREFIX + vm),
+    );
   }
 
   /** The rules of data format 3 are in force. Until then, state and answers must be those of the older releases. */
@@ -87,7 +93,7 @@ export class OwnershipMachine implements Application {
 
   /** False for a command that older releases cannot decode, while such a release may still apply the log. */
   knows(command: OwnershipCommand): boolean {
-    return this.isUpgraded || !FORMAT_3_COMMANDS.has(command.type);
+    return this.isUpgraded || !isOfFormat3(command);
   }
 
   get(vm: string): VmOwnership | null {
@@ -130,7 +136,7 @@ export class OwnershipMachine implements Application {
 
   apply(command: OwnershipCommand): OwnershipAnswer {
     const isOpen = this.charter.carried === null;
-    if (command.type === 'upgrade' && isOpen) this.upgrade.apply(command.identity);
+    if (command.type === 'upgrade' && isOpen && !this.isUpgraded) this.#upgrade(command.identity);
     if (!this.knows(command)) return refused('unknownVm');
     if (!isOpen) return refused('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
@@ -138,11 +144,13 @@ export class OwnershipMachine implements Application {
     switch (command.type) {
       case 'upgrade':
         return answerOf(null);
+      case 'ran':
+        return answerOf(this.histories.ran(command));
       case 'begin':
         return this.#begin(command);
       case 'consent':
       case 'withdraw':
-        return answerOf(this.charter.apply(command, (host) => this.inUse(host).length > 0));
+        return answerOf(this.charter.apply(command, (host) => this.isNeeded(host)));
       case 'fence':
       case 'vouch':
         return answerOf(this.testimonies.apply(command, this.get(command.vm)));
@@ -176,11 +184,26 @@ export class OwnershipMachine implements Application {
     return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
 
+  /** The VMs that would lose their current disks, or their last frozen copy, with this host. */
+  lastCopiesOn(host: string): readonly string[] {
+    return this.histories.lastCopiesOn(host, (vm) => this.#vms.has(vm));
+  }
+
+  /** Such a host is removed only on an operator's word that it is fenced. */
+  isNeeded(host: string): boolean {
+    return this.inUse(host).length > 0 || this.lastCopiesOn(host).length > 0;
+  }
+
+  #upgrade(identity: string): void {
+    this.upgrade.apply(identity);
+    if (this.isUpgraded) for (const vm of this.list()) this.histories.ownerChanged(vm);
+  }
+
   #applyToHosts(command: HostCommand): OwnershipAnswer {
     // The first version has no table of hosts, and answers so.
     if (this.outdatedBy(command).length > 0) return refused('unknownVm');
     const before = this.hosts.list();
-    const refusal = this.hosts.apply(command, (host) => this.inUse(host).length > 0);
+    const refusal = this.hosts.apply(command, (host) => this.isNeeded(host));
     const after = this.hosts.list();
     this.#forgetDismissed();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
@@ -208,8 +231,17 @@ export class OwnershipMachine implements Application {
       this.#vms.set(command.vm, next);
     }
     const now = next?.state ?? null;
+    if (this.isUpgraded) this.#remember(command, before?.state ?? null, now);
     if (now !== before?.state) this.#onChange(command.vm, now);
     return { ok: true, vm: now };
+  }
+
+  #remember(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
+    if (now === null) return this.histories.stopped();
+    if (now.epoch !== before?.epoch) return this.histories.ownerChanged(now);
+    if (command.type === 'prepare' && command.copiesDisks) {
+      this.histories.copyPrepared(now.vm, command.migrationId);
+    }
   }
 
   /**
@@ -228,6 +260,7 @@ export class OwnershipMachine implements Application {
       return { ok: false, code: 'full', vm: null };
     }
     this.#lives.set(host, { life, nonce });
+    this.histories.hostStarted(host);
     // A host that starts is not fenced any more, whoever vouched for that.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
@@ -253,7 +286,10 @@ export class OwnershipMachine implements Application {
       this.testimonies.write(writer);
     }
     if (hasDocuments) this.documents.write(writer);
-    if (this.isUpgraded) this.upgrade.write(writer);
+    if (this.isUpgraded) {
+      this.upgrade.write(writer);
+      this.histories.write(writer);
+    }
     return writer.finish();
   }
 
@@ -284,6 +320,7 @@ export class OwnershipMachine implements Application {
     }
     this.documents.read(reader);
     this.upgrade.read(reader);
+    this.histories.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
     this.#tellDifferences(before);
@@ -297,7 +334,10 @@ export class OwnershipMachine implements Application {
   }
 }
 
-const FORMAT_3_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set(['upgrade']);
+function isOfFormat3(command: OwnershipCommand): boolean {
+  if (command.type === 'prepare') return command.copiesDisks === true;
+  return command.type === 'upgrade' || command.type === 'ran';
+}
 
 const HOST_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([
   ...(['join', 'locate', 'seat', 'dismiss'] as const),

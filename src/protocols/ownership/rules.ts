@@ -23,7 +23,11 @@ const ABORTED_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<
   OwnershipCommand,
-  HostCommand | EraCommand | Testimony | DocumentCommand | { readonly type: 'begin' | 'upgrade' }
+  | HostCommand
+  | EraCommand
+  | Testimony
+  | DocumentCommand
+  | { readonly type: 'begin' | 'upgrade' | 'ran' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

@@ -7,6 +7,7 @@
  * host by a migration that this host fenced for, or by an operator's claim.
  */
 import type { VoterCard } from '../../ports/group/signatures.ts';
+import type { RanCommand } from './history/types.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
 export interface VmOwnership {
@@ -124,6 +125,9 @@ export interface DocumentDraft {
   readonly text: string | null;
 }
 
+/** Begins the key of the document that defines a VM. */
+export const DEFINITION_PREFIX = 'vm/';
+
 export type DocumentCommand =
   | ({ readonly type: 'put' } & DocumentDraft)
   /** Adds a note, no longer than a name, to a revision. */
@@ -154,6 +158,7 @@ export type OwnershipCommand =
   | Testimony
   | DocumentCommand
   | UpgradeCommand
+  | RanCommand
   /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
   /** The VM's guest ended on its owner. A prepared migration must be aborted first. */
@@ -171,6 +176,8 @@ export type OwnershipCommand =
       readonly migrationId: string;
       readonly from: string;
       readonly to: string;
+      /** Disks go along. Only from the upgrade entry on, because older releases cannot decode it. */
+      readonly copiesDisks?: true;
     }
   /** Only the destination commits, holding `fenced` and every page, and then owns epoch + 1. */
   | {
@@ -222,7 +229,7 @@ export type OwnershipRefusal =
   | 'full'
   /** No host of the group, or none any more. */
   | 'unknownHost'
-  /** The host owns a VM, or is the destination of a prepared move. */
+  /** The host owns a VM, is the destination of a prepared migration, or has the last copy of a VM or of its disks. */
   | 'hostInUse'
   | 'lastVoter'
   /** Only a learner gets a vote, and no voter loses it by a change of seat. */

@@ -9,6 +9,7 @@ import {
   claimRefusal,
   type FrozenCopy,
 } from '../ownership/claim.ts';
+import type { VmHistory } from '../ownership/history/types.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -22,7 +23,8 @@ export interface ClaimRequest {
   readonly operator: string;
   /** The host that the operator knows to be off; null when the claim names none. */
   readonly from: string | null;
-  readonly discardCopy: boolean;
+  /** What the operator wants done with a frozen copy on this host; null leaves it to what is known. */
+  readonly choice: 'discard' | 'resume' | null;
   /** The claim is refused if the owner's link is still up by then. */
   readonly untilUs: number;
 }
@@ -30,6 +32,7 @@ export interface ClaimRequest {
 /** What this host knows about the VM at the moment of a step. */
 export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
   readonly entry: () => VmOwnership | null;
+  readonly history: () => VmHistory | null;
   /** This host's process of the VM. */
   readonly guest: () => { readonly migrationId: string | null } | undefined;
   /** The id of a process of the VM that has not answered since this agent started. */
@@ -54,8 +57,12 @@ export type ClaimEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'finish'; readonly result: ClaimResult };
 
+export type CopyFate = 'none' | 'resumed' | 'undecided';
+
 export type ClaimResult =
-  | { readonly type: 'claimed'; readonly epoch: number; readonly resumed: boolean }
+  | { readonly type: 'claimed'; readonly epoch: number; readonly copy: CopyFate }
+  /** An earlier claim left the copy undecided, and this one does not choose either. */
+  | { readonly type: 'choiceMissing' }
   | { readonly type: 'unknownVm' }
   | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
   /** The claim would make a process from an earlier epoch the VM. */
@@ -96,14 +103,31 @@ export class Claim {
     // The operator's word is not about an owner that came while the claim waited.
     if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
-    return this.#review(entry, input.nowUs);
+    const isChoice = entry.owner === this.#known.self && this.#known.source()?.copy === 'undecided';
+    return isChoice ? this.#choose(entry) : this.#review(entry, input.nowUs);
+  }
+
+  /** A further claim says what becomes of the frozen copy that an earlier claim left undecided. */
+  #choose({ epoch }: VmOwnership): readonly ClaimEffect[] {
+    const { choice } = this.#request;
+    if (choice === null) return this.#finish({ type: 'choiceMissing' });
+    const isResumed = choice === 'resume';
+    const finish = this.#finish({ type: 'claimed', epoch, copy: isResumed ? 'resumed' : 'none' });
+    return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
   }
 
   #review(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
     const { self, answers } = this.#known;
     const { from, untilUs } = this.#request;
     const copy = this.#committedSource(entry)?.copy ?? null;
-    const refusal = claimRefusal({ self, entry, from, answers, copy });
+    const refusal = claimRefusal({
+      self,
+      entry,
+      history: this.#known.history(),
+      from,
+      answers,
+      copy,
+    });
     if (refusal === null) return this.#propose(entry);
     if (refusal.type !== 'ownerAnswers' || nowUs >= untilUs) return this.#refuse(refusal, entry);
     this.#phases.enter('awaitingOwner');
@@ -117,10 +141,10 @@ export class Claim {
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
     this.#phases.enter('proposing');
     this.#migrationId = this.#committedSource(entry)?.migrationId ?? null;
-    const { vm, operator, discardCopy } = this.#request;
+    const { vm, operator, choice } = this.#request;
     const command = { type: 'claim', vm, epoch: entry.epoch, host, operator } as const;
     const propose = { type: 'propose', command } as const;
-    return discardCopy && this.#migrationId !== null
+    return choice === 'discard' && this.#migrationId !== null
       ? [{ type: 'discardCopy' }, propose]
       : [propose];
   }
@@ -133,10 +157,18 @@ export class Claim {
     const source = this.#known.source();
     // A copy from an earlier migration is destroyed by its session, which hears of the claim from the log.
     const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
-    const mayRun = source === null || (isOwnCopy && source.copy !== 'outdated');
-    const resumed = this.#known.guest() !== undefined && mayRun;
-    const finish = this.#finish({ type: 'claimed', epoch: answer.vm?.epoch ?? 0, resumed });
+    const epoch = answer.vm?.epoch ?? 0;
+    const copy = source === null || isOwnCopy ? this.#fateOf(source?.copy ?? null, epoch) : 'none';
+    const finish = this.#finish({ type: 'claimed', epoch, copy });
     return isOwnCopy ? [{ type: 'tellSource' }, ...finish] : finish;
+  }
+
+  /** The migration's source decides by the same facts, but may not have read the log's newest history yet. */
+  #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
+    const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;
+    if (this.#known.guest() === undefined || copy === 'outdated' || hasRunElsewhere) return 'none';
+    const isUnknown = copy === 'unknown' || copy === 'undecided';
+    return isUnknown && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
   }
 
   /** The source of the migration that gave the VM to its owner, if that is this host. */

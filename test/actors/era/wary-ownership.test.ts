@@ -17,6 +17,7 @@ function prepared(engine: EngineName) {
   const inner: Ownership = {
     propose: (command, _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
     get: (vm) => log.machine.get(vm),
+    history: () => null,
     highestEpochGone: () => 0,
     list: () => log.machine.list(),
     onChange: (listener) => log.listeners.push(listener),

@@ -82,6 +82,7 @@ export class InstantOwnership {
       list: () => this.#machine.list(),
       onChange: (listener) => void this.#listeners.push(listener),
       group: () => this.#group(),
+      history: (vm) => this.#machine.histories.get(vm),
       highestEpochGone: () => this.#machine.highestEpochGone,
     };
   }

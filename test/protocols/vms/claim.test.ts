@@ -9,11 +9,12 @@ const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
 /** Returns the step function of a claim of v at host a, which waits until time 10. */
 function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: ClaimInput) => string {
   const core = new Claim(
-    { vm: 'v', operator: 'ann', from: null, discardCopy: false, untilUs: 10 },
+    { vm: 'v', operator: 'ann', from: null, choice: null, untilUs: 10 },
     {
       self: 'a',
       answers: scene.known.isLinked,
       entry: () => scene.log.get('v'),
+      history: () => null,
       guest: () => undefined,
       silentPid: () => undefined,
       source: () => null,

@@ -220,6 +220,7 @@ describe('a claim', () => {
     site.exactlyUntil(() => moment(site));
     site.host('a').crash();
     site.until(() => site.copies() === '(a) b', 'the VM runs on b');
+    site.until(() => site.node('b').ownership.history(VM)?.ranEpoch === 2, 'the log knows that');
     site.powerOff('b');
     site.boots('a');
     return site;
@@ -234,9 +235,22 @@ describe('a claim', () => {
     assert.equal(site.start('a'), 'done');
   });
 
+  it('never resumes a copy of which only the log knows that the VM ran elsewhere', () => {
+    const site = frozenOnA((at) => at.node('b').ownership.get(VM)?.owner === 'b');
+    const claimed = site.claim('a');
+    assert.equal(claimed.ok && claimed.value.resumed, false);
+    site.waits(2);
+    assert.equal(site.copies(), '');
+  });
+
   it('resumes or discards, as the operator chooses, a copy of which nobody knows', () => {
     for (const discardCopy of [false, true]) {
-      const site = frozenOnA((at) => at.node('b').ownership.get(VM)?.owner === 'b');
+      const site = new Site(FIVE);
+      site.start('a');
+      site.migrate('a', 'b');
+      site.exactlyUntil(() => site.node('b').ownership.get(VM)?.owner === 'b');
+      site.powerOff('b');
+      site.settles();
       const claimed = site.claim('a', { discardCopy });
       assert.equal(claimed.ok && claimed.value.resumed, !discardCopy);
       site.waits(2);

@@ -39,3 +39,9 @@ export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
     hint: 'The agent ends it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
   });
 }
+
+export function contradictoryChoice(): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', 'a claim cannot both discard and resume the frozen copy', {
+    hint: 'Give --discard-copy or --resume-copy.',
+  });
+}

@@ -1,5 +1,6 @@
 /** The shell of `protocols/vms/claim.ts`. It is part of the node's actor, because a claim may resume a frozen copy. */
 import type { ClaimReceipt } from '../../../api.ts';
+import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
 import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
 import {
   Claim,
@@ -65,8 +66,9 @@ export class Claims {
 
   #newClaim({ guestName: vm, operator, terms = {} }: ClaimCommand, nowUs: number): Claim {
     const untilUs = nowUs + (this.#open.size < WAITING_MAX ? OWNER_SILENCE_US : 0);
-    const wishes = { from: terms.from ?? null, discardCopy: terms.discardCopy === true };
-    return new Claim({ vm, operator, untilUs, ...wishes }, this.#knowledgeOf(vm));
+    const { from = null, discardCopy, resumeCopy } = terms;
+    const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
+    return new Claim({ vm, operator, untilUs, from, choice }, this.#knowledgeOf(vm));
   }
 
   #knowledgeOf(vm: string): ClaimKnowledge {
@@ -77,6 +79,7 @@ export class Claims {
       // In a large cluster a host without a link counts as alive until a link to it fails.
       answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
       entry: () => ownership.get(vm),
+      history: () => ownership.history(vm),
       guest: () => guests.get(vm),
       silentPid: () => view.silent.get(vm),
       source: () => {
@@ -101,7 +104,7 @@ export class Claims {
     context: NodeContext,
   ): void {
     const { options, sessions, links } = this.#parts;
-    const { guestName: vm, operator } = command;
+    const { guestName: vm, operator, terms: { resumeCopy = false } = {} } = command;
     const news = (input: ClaimInput): ClaimNews => ({ type: 'claimInput', command, input });
     switch (effect.type) {
       case 'awaitOwner': {
@@ -116,7 +119,7 @@ export class Claims {
       case 'discardCopy':
         return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
       case 'tellSource':
-        return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator });
+        return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator, resumeCopy });
       case 'propose': {
         const done = context.completion<OwnershipAnswer>((outcome) =>
           news({ type: 'answered', outcome }),
@@ -133,8 +136,14 @@ export class Claims {
 
 function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
   switch (result.type) {
-    case 'claimed':
-      return succeeded({ guest: vm, epoch: result.epoch, resumed: result.resumed });
+    case 'claimed': {
+      const receipt = { guest: vm, epoch: result.epoch, resumed: result.copy === 'resumed' };
+      return succeeded(
+        result.copy === 'undecided' ? { ...receipt, isCopyUndecided: true } : receipt,
+      );
+    }
+    case 'choiceMissing':
+      return failed(undecidedCopy(vm));
     case 'unknownVm':
       return failed(unknownVm(vm));
     case 'refused':

@@ -33,6 +33,7 @@ import { checked, goalSchema } from '../../placement/schemas.ts';
 import type { SpawnedPlacement } from '../../placement/spawn.ts';
 import { acceptSpec } from '../../placement/vms/definition.ts';
 import type { SpawnedVms } from '../../placement/vms/spawn.ts';
+import { contradictoryChoice } from '../custody/claim-errors.ts';
 import { acceptGuestName, acceptMigrateOptions } from '../limits.ts';
 import type { NodeMessage } from '../messages.ts';
 
@@ -72,13 +73,18 @@ export class NodeCommands {
   }
 
   claim(vm: string, operator: string, terms: ClaimTerms, done: Completion<ClaimReceipt>): void {
-    const { from, discardCopy } = terms;
+    const { from, discardCopy, resumeCopy } = terms;
+    if (discardCopy && resumeCopy) return done(failed(contradictoryChoice()));
     this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
       type: 'claim',
       done,
       guestName: acceptGuestName(vm),
       operator: accept(operatorName, 'the name of an operator', operator),
-      terms: { from: from === undefined ? from : accept(nodeId, 'the host', from), discardCopy },
+      terms: {
+        from: from === undefined ? from : accept(nodeId, 'the host', from),
+        discardCopy,
+        resumeCopy,
+      },
     }));
   }
 

@@ -1,4 +1,4 @@
-/** The definition of a VM: its schema, its needs of a host, and where it may boot. */
+/** The definition of a VM: its schema, and its needs of a host. */
 import { z } from 'zod';
 import {
   type CommandOption,
@@ -8,8 +8,8 @@ import {
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
-import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
-import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
+import type { VmSpec } from '../../../ports/vms.ts';
+import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
@@ -20,13 +20,8 @@ export interface Definition {
   readonly spec: VmSpec;
   /** The host that has the local disks, and the epoch of the VM up to which those images are current; null without any. */
   readonly images: { readonly host: string; readonly epoch: number } | null;
-}
-
-/** What a host knows about where the current disks of VMs are. */
-export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
-  /** The host whose image records `lastImageEpoch` reads. */
-  readonly self: string;
-  readonly machine: OwnershipMachine;
+  /** The revision of the VM's history when it was defined, and whether the operator overruled that history. */
+  readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
 }
 
 const JSON_MAX = 16_000;
@@ -44,21 +39,24 @@ const specSchema: z.ZodType<VmSpec> = z
       args: z.array(text).min(1).max(500),
       sharedDisks: z.array(name),
       localDisks: z.array(name),
+      disksAreCurrent: z.boolean().optional(),
     }),
   ])
   .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
 
 export const DEFINITIONS: DocumentKind<Definition> = {
-  prefix: 'vm/',
+  prefix: DEFINITION_PREFIX,
   schema: z.object({
     spec: specSchema,
     images: z.object({ host: name, epoch: amount }).nullable(),
+    disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
   }),
-  // Local disks are those of the voter that defined the VM first.
-  seconds: (own, { spec, images }, voter) =>
-    own.images !== null &&
-    images?.host === voter &&
-    JSON.stringify(spec) === JSON.stringify(own.spec),
+  // Local disks are those of the voter that defined the VM first, and the history may have grown since then.
+  seconds: (own, { spec, images, disks }, voter) =>
+    JSON.stringify(spec) === JSON.stringify(own.spec) &&
+    (own.images === null ? images === null : images?.host === voter) &&
+    (disks?.areCurrent ?? false) === (own.disks?.areCurrent ?? false) &&
+    (disks?.revision ?? 0) <= (own.disks?.revision ?? 0),
 };
 
 /** Checked when a VM is defined, and again by the host that starts the VM. Throws a coded error. */
@@ -95,37 +93,6 @@ export function factsOf(vm: string, spec: VmSpec): VmFacts {
     cpus: Number(setting(['smp'], 'cpus')) || 1,
     machine: machine === undefined ? {} : { machine },
   };
-}
-
-/** The definition that the log gets when an operator defines `spec` on this host. */
-export function definitionOf(vm: string, spec: VmSpec, facts: DiskFacts): Definition {
-  const hasImages = spec.kind === 'qemu' && spec.localDisks.length > 0;
-  const host = facts.self;
-  return { spec, images: hasImages ? { host, epoch: lastEpoch(vm, host, facts) } : null };
-}
-
-/** The host that has the local disks; null without any. */
-export function diskHost({ images }: Definition): string | null {
-  return images?.host ?? null;
-}
-
-/**
- * Whether the VM may boot on `host`, and from which files. Asked by whoever chooses the host, and again by `host` just before
- * it registers the VM. A failover target also asks after its claim. Throws a coded error.
- */
-export function bootSpec(
-  vm: string,
-  definition: Definition,
-  host: string,
-  facts: DiskFacts,
-): VmSpec {
-  checkImages(vm, definition, host, lastEpoch(vm, host, facts));
-  return acceptSpec(definition.spec);
-}
-
-/** The log forgets a VM that stops, while a host's records of images that moved stay. 0 where neither knows the VM. */
-function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
-  return Math.max(machine.get(vm)?.epoch ?? 0, host === self ? lastImageEpoch(vm) : 0);
 }
 
 /** Throws `ERR_DWCP_LOCAL_DISK` unless `host` has the local disks and the VM has had no owner since. */

@@ -7,7 +7,8 @@ import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { guestError } from '../../../util/promised.ts';
 import type { Shelf, ShelfParts } from '../../consensus/shelf.ts';
 import type { NodeView } from '../../node/view.ts';
-import { bootSpec, type Definition, type DiskFacts, diskHost, factsOf } from './definition.ts';
+import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
+import { type Definition, factsOf } from './definition.ts';
 
 export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly ownership: Ownership;
@@ -47,7 +48,7 @@ export function hostKnowledge(
     needsOf: (vm) =>
       read(vm, (definition) => ({
         facts: factsOf(vm, definition.spec),
-        diskHost: diskHost(definition),
+        diskHost: diskHost(vm, definition, diskFacts(parts)),
       })),
     bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
   };

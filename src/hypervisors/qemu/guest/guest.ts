@@ -13,7 +13,9 @@ import type {
   WorkloadReport,
 } from '../../../ports/hypervisor.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { openImages } from '../../../protocols/qemu/open-images.ts';
 import {
   RunState,
   type RunStateEffect,
@@ -80,6 +82,14 @@ export class QemuGuest implements Guest {
 
   state(done: Completion<GuestState>): void {
     this.#run(this.#state(), done);
+  }
+
+  images(done: Completion<readonly OpenImage[]>): void {
+    // Read first: the answer to the query then proves that the process was alive.
+    const places = this.#parts.inspector.imagePlaces();
+    this.process.execute('query-block', {}, (query) =>
+      done(query.ok ? succeeded(openImages(query.value, places)) : query),
+    );
   }
 
   /** Always null: dwcp cannot see the workload inside a VM. */

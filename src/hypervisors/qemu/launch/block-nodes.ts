@@ -37,7 +37,7 @@ export function nodeSettings({ name, value }: CommandOption): Settings | null {
   return name === 'blockdev' ? Settings.read(value ?? '', 'driver') : null;
 }
 
-function typedNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
+export function typedNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
   const nodes = options.flatMap((option) => nodeSettings(option) ?? []);
   return new Map(nodes.map((node) => [node.get('node-name') ?? '', node]));
 }
@@ -53,7 +53,7 @@ function withOnly(
 }
 
 /** The node and every node that its settings name, transitively. */
-function reachable(node: string, typed: ReadonlyMap<string, Settings>): ReadonlySet<string> {
+export function reachable(node: string, typed: ReadonlyMap<string, Settings>): ReadonlySet<string> {
   const found = new Set<string>([node]);
   for (const each of found) {
     for (const text of typed.get(each)?.texts() ?? []) if (typed.has(text)) found.add(text);

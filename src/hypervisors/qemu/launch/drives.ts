@@ -5,7 +5,7 @@ import { placed } from '../inventory.ts';
 import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
-const OF_MEDIUM =
+export const OF_MEDIUM: RegExp =
   /^(?:file|filename|format|driver|readonly|read-only|snapshot|size)$|^(?:file|backing)\./;
 
 export function withDrives(

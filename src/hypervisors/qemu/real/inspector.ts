@@ -6,6 +6,7 @@ import type {
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
+import type { ImagePlaces } from '../../../protocols/qemu/open-images.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
@@ -100,6 +101,12 @@ export class RealInspector implements QemuInspector {
 
   commandLine(): readonly string[] {
     return commandLine(this.#pid);
+  }
+
+  imagePlaces(): ImagePlaces {
+    const folder = folderOf(this.#pid);
+    const resolve = (file: string): string => placed(file, folder);
+    return { resolve, sharedFiles: new Set(this.#recordNow().sharedDisks.map(resolve)) };
   }
 
   /** The record is reread, because the shared disks may have been declared again. */

@@ -20,7 +20,7 @@ export function unconfirmed(state: SourceState, why: string): void {
   const { terms, to } = state.options;
   const { guestName, epoch } = terms;
   const message = `${to} owns "${guestName}" under epoch ${epoch} and did not say that it runs there: ${why}`;
-  const hint = `The copy here stays stopped until ${to} answers. If that host is dead or powered off for certain, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced. Add --discard-copy if the VM may have run there and written to its disks`;
+  const hint = `The copy here stays stopped until ${to} answers. If that host is dead or powered off for certain, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // The reason includes the hint, because watchers see no error until a migration has failed.
   state.enter('unconfirmed', `${message}. ${hint}`);

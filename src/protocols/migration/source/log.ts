@@ -6,7 +6,10 @@ import type { SourceState } from './state.ts';
 export function prepareCommand(state: SourceState): OwnershipCommand {
   const { terms, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = terms;
-  return { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to };
+  const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
+  // A log without histories cannot decode the mark.
+  const isMarked = (terms.disks ?? []).length > 0 && state.history !== null;
+  return isMarked ? { ...prepare, copiesDisks: true } : prepare;
 }
 
 export function abortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {

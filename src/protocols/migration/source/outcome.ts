@@ -9,8 +9,10 @@
  * state only makes the source propose the abort.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
 import { isComparedAfterwards } from '../page-space.ts';
+import { awaitChoice, needsChoice } from './claimed-copy.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
 import { abortCommand } from './log.ts';
 import { recordOutdated } from './outdated.ts';
@@ -95,6 +97,14 @@ function committed(state: SourceState): void {
 export function resumed(state: SourceState, isWhole: boolean): void {
   takeResumed(state, isWhole);
   if (isAwaited(state) || state.phase === 'verifying') recordOutdated(state);
+  if (state.isAwaitingChoice) ask(state);
+}
+
+/** The destination's report in the log counts like its `resumed`, which may have been lost. */
+export function historyChanged(state: SourceState, history: VmHistory | null): void {
+  state.history = history;
+  const hasRunThere = history?.ranEpoch === state.options.terms.epoch;
+  if (hasRunThere && isAwaited(state) && !state.peerResumed) resumed(state, false);
 }
 
 function takeResumed(state: SourceState, isWhole: boolean): void {
@@ -131,6 +141,7 @@ export function outcomeTimedOut(state: SourceState): void {
 export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
   if (state.peerResumed) return ask(state);
+  if (needsChoice(state)) return awaitChoice(state);
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `claimed by ${operator}`, {
     hint: 'The guest runs at the source again.',
   });
@@ -150,6 +161,7 @@ function aborted(state: SourceState): void {
 
 function unfence(state: SourceState): void {
   state.isCommitted = false;
+  state.isAwaitingChoice = false;
   state.cancelTimer('outcome');
   state.enter('unfencing', state.failure?.message ?? 'the migration was aborted');
   // With the outgoing migration open, its abort also restores what stopAndCopy changed.

@@ -4,6 +4,7 @@ import type { DigestKey } from '../../../ports/memory.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
 import { ConvergenceLadder } from '../ladder.ts';
 import { pageCountOf, type Stretch, stretchesOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
@@ -108,6 +109,12 @@ export class SourceState {
   confirmByUs = 0;
   /** The guest ended, or another host got it by other means than this migration. */
   isLost = false;
+  /** What the log remembers of the VM. Null before the upgrade entry. */
+  history: VmHistory | null;
+  /** The VM was claimed back, and the operator must say what becomes of the frozen copy. */
+  isAwaitingChoice = false;
+  /** The operator said that the VM never ran at the destination. */
+  mayResume = false;
 
   // post-copy
   isPostcopy: boolean;
@@ -130,6 +137,7 @@ export class SourceState {
   constructor(options: SourceOptions) {
     this.options = options;
     this.linkIsUp = options.linkIsUp;
+    this.history = options.history ?? null;
     this.isPostcopy = options.isPostcopy ?? false;
     this.peerResumed = options.isOutdated ?? false;
     this.outdatedRecord = this.peerResumed ? 'written' : 'none';

@@ -7,6 +7,7 @@ import type {
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
 import type { LadderHelp } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../types.ts';
 
@@ -103,7 +104,9 @@ export type SourceInput =
   /** The commit is in the log, and an operator says that the guest may have run at the destination. */
   | { readonly type: 'discardCopy' }
   /** An operator's claim is applied, and makes this host the owner. */
-  | { readonly type: 'claimed'; readonly operator: string };
+  | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean }
+  /** The log's history of the VM has changed. */
+  | { readonly type: 'history'; readonly history: VmHistory | null };
 
 export type SourceEffect =
   | CommonEffect
@@ -168,4 +171,6 @@ export interface SourceMove {
 export interface SourceOptions extends SourceMove {
   readonly self: string;
   readonly linkIsUp: boolean;
+  /** As applied when the session begins. */
+  readonly history?: VmHistory | null;
 }

@@ -90,8 +90,7 @@ function nextSeat(
 ): HostCommand | null {
   const matchIndex = peers.find(({ id }) => id === number)?.matchIndex ?? 0;
   if (!isAlive(number) || matchIndex === 0 || matchIndex + BEHIND_MAX < commitIndex) return null;
-  const isBlocked =
-    replaces !== null && !replaces.isFenced && machine.inUse(replaces.host).length > 0;
+  const isBlocked = replaces !== null && !replaces.isFenced && machine.isNeeded(replaces.host);
   if (isBlocked) return { type: 'seat', host, seat: 'none', replaces: null };
   const voters = votersOf(machine.hosts.list()).filter(
     (voter) => replaces === null || voter !== machine.hosts.numberOf(replaces.host),

@@ -1,0 +1,116 @@
+/**
+ * Tells the log that this host has a VM's process, and which images the VM writes to. QEMU announces no snapshot, so the
+ * images are read again every second, and before whatever ends the process here.
+ */
+import type { Ownership } from '../../../ports/group/ownership.ts';
+import type { Guest } from '../../../ports/hypervisor.ts';
+import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
+import { type Outcome, succeeded } from '../../../util/errors.ts';
+import type { ActorContext } from '../../host/system.ts';
+
+interface Run {
+  readonly guest: Guest;
+  readonly epoch: number;
+}
+
+export type ReportNews =
+  | {
+      readonly type: 'imagesRead';
+      readonly run: Run;
+      readonly outcome: Outcome<readonly OpenImage[]>;
+    }
+  /** `text` is null when the log did not answer. */
+  | { readonly type: 'runReported'; readonly run: Run; readonly text: string | null }
+  | { readonly type: 'flushLate'; readonly run: Run };
+
+type Context = Pick<ActorContext<ReportNews>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
+
+/** A VM has one check at a time, because an older report that overtook a newer one would look like a change back. */
+interface Reporting {
+  /** The callers that the open check serves. Null while no check is open. */
+  served: (() => void)[] | null;
+  /** The callers that came after the open check had begun. */
+  waiting: (() => void)[];
+  nextCheckUs: number;
+  /** The last report that the log answered. */
+  answered: string | null;
+}
+
+const CHECK_EVERY_US = 1_000_000;
+/** A hung QEMU, or a cluster without a quorum, delays a stop by no more than this. */
+const FLUSH_WITHIN_US = 2_000_000;
+
+export class RunReports {
+  readonly #host: string;
+  readonly #ownership: Ownership;
+  readonly #byGuest = new WeakMap<Guest, Reporting>();
+
+  constructor(host: string, ownership: Ownership) {
+    this.#host = host;
+    this.#ownership = ownership;
+  }
+
+  poll(run: Run, context: Context): void {
+    if (context.nowUs() >= this.#reporting(run).nextCheckUs) this.#check(run, context);
+  }
+
+  /** Brings the log up to date, as far as that is possible in a moment, and then runs `next` as an effect. */
+  flush(run: Run, next: () => void, context: Context): void {
+    if (run.guest.images === undefined || !this.#takesReports(run)) return context.effect(next);
+    const { served, waiting } = this.#reporting(run);
+    if (waiting.push(next) === 1 && !served?.length) {
+      const timer = `flush ${run.guest.reference.name}`;
+      context.setTimer(timer, context.nowUs() + FLUSH_WITHIN_US, { type: 'flushLate', run });
+    }
+    this.#check(run, context);
+  }
+
+  receive(news: ReportNews, context: Context): void {
+    const { run } = news;
+    const reporting = this.#reporting(run);
+    if (news.type === 'imagesRead' && news.outcome.ok) {
+      const text = JSON.stringify([run.epoch, news.outcome.value]);
+      if (text !== reporting.answered) return this.#propose(run, news.outcome.value, text, context);
+    }
+    if (news.type === 'runReported') reporting.answered = news.text;
+    for (const next of reporting.served?.splice(0) ?? []) context.effect(next);
+    if (news.type === 'flushLate') {
+      for (const next of reporting.waiting.splice(0)) context.effect(next);
+      return;
+    }
+    reporting.served = null;
+    if (reporting.waiting.length > 0) this.#check(run, context);
+  }
+
+  /** The log takes no reports before the upgrade entry. */
+  #takesReports({ guest }: Run): boolean {
+    return this.#ownership.history(guest.reference.name) !== null;
+  }
+
+  #check({ guest, epoch }: Run, context: Context): void {
+    const run = { guest, epoch };
+    const reporting = this.#reporting(run);
+    if (reporting.served !== null || !this.#takesReports(run)) return;
+    reporting.served = reporting.waiting.splice(0);
+    reporting.nextCheckUs = context.nowUs() + CHECK_EVERY_US;
+    const read = context.completion<readonly OpenImage[]>((outcome) => {
+      return { type: 'imagesRead', run, outcome };
+    });
+    context.effect(() => (guest.images ? guest.images(read) : read(succeeded([]))));
+  }
+
+  #propose(run: Run, images: readonly OpenImage[], text: string, context: Context): void {
+    const vm = run.guest.reference.name;
+    const report = { type: 'ran', vm, epoch: run.epoch, host: this.#host, images } as const;
+    const answered = context.completion<unknown>(({ ok }) => {
+      return { type: 'runReported', run, text: ok ? text : null };
+    });
+    context.effect(() => this.#ownership.propose(report, null, answered));
+  }
+
+  #reporting({ guest }: Run): Reporting {
+    const fresh = { served: null, waiting: [], nextCheckUs: 0, answered: null };
+    if (!this.#byGuest.has(guest)) this.#byGuest.set(guest, fresh);
+    return this.#byGuest.get(guest) ?? fresh;
+  }
+}

@@ -1,0 +1,128 @@
+/** Whether a defined VM may boot on a host, and from which files. */
+import { withImage } from '../../../hypervisors/qemu/launch/replace-image.ts';
+import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
+import {
+  type CurrentDisks,
+  currentDisks,
+  type FollowedDisk,
+} from '../../../protocols/ownership/history/current-disks.ts';
+import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellWord } from '../../../util/input/name.ts';
+import { acceptSpec, checkImages, type Definition } from './definition.ts';
+
+/** What a host knows about where the current disks of VMs are. */
+export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
+  /** The host whose image records `lastImageEpoch` reads. */
+  readonly self: string;
+  readonly machine: OwnershipMachine;
+}
+
+type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
+
+/** The definition that the log gets when an operator defines `said` on this host. */
+export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Definition {
+  if (said.kind === 'memory') return { spec: said, images: null };
+  const { disksAreCurrent: areCurrent = false, ...spec } = said;
+  const host = facts.self;
+  const images = spec.localDisks.length > 0 ? { host, epoch: lastEpoch(vm, host, facts) } : null;
+  const revision = facts.machine.histories.get(vm)?.revision ?? 0;
+  return revision === 0 ? { spec, images } : { spec, images, disks: { revision, areCurrent } };
+}
+
+/** The only host that has the VM's current disks; null when every host sees them. */
+export function diskHost(vm: string, definition: Definition, facts: DiskFacts): string | null {
+  const disks = disksOf(vm, definition, facts);
+  if (disks.type === 'unreported') return disks.host;
+  const followed = disks.type === 'known' ? disks.followed : [];
+  const local = followed.find(({ image }) => image.host !== null);
+  return local?.image.host ?? definition.images?.host ?? null;
+}
+
+/**
+ * Asked by whoever chooses the host, and again by `host` just before it registers the VM. A failover target also asks
+ * after its claim. Throws a coded error.
+ */
+export function bootSpec(
+  vm: string,
+  definition: Definition,
+  host: string,
+  facts: DiskFacts,
+): VmSpec {
+  const spec = acceptSpec(definition.spec);
+  if (spec.kind === 'memory') return spec;
+  const disks = disksOf(vm, definition, facts);
+  if (disks.type === 'unreported') {
+    throw notCurrent(
+      vm,
+      `the current disks of "${vm}" are on "${disks.host}", and the log does not know their names`,
+    );
+  }
+  if (disks.type === 'unmatched') {
+    throw notCurrent(
+      vm,
+      `"${vm}" last wrote to ${disks.image.file}, so ${disks.declaredFile} may be out of date`,
+    );
+  }
+  const { followed } = disks;
+  const isPlaced = (file: string): boolean =>
+    followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
+  if (!spec.localDisks.every(isPlaced))
+    checkImages(vm, definition, host, lastEpoch(vm, host, facts));
+  for (const disk of followed) checkFollowed(vm, disk, host, facts.machine);
+  return acceptSpec(followed.reduce(withCurrentImage, spec));
+}
+
+function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {
+  const { sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
+  const { revision = 0, areCurrent = false } = disks ?? {};
+  const declared = { sharedFiles: sharedDisks, localFiles: localDisks, revision, areCurrent };
+  return currentDisks(declared, machine.histories.get(vm));
+}
+
+function checkFollowed(
+  vm: string,
+  { declaredFile, image }: FollowedDisk,
+  host: string,
+  machine: OwnershipMachine,
+): void {
+  const place = image.host === null ? image.file : `${image.file} on "${image.host}"`;
+  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${place}`;
+  if (image.host !== null && image.host !== host) {
+    throw notCurrent(vm, `${what}, not on "${host}"`, `Start the VM on "${image.host}".`);
+  }
+  if (image.file === declaredFile) return;
+  if (image.format === '' || !image.file.startsWith('/')) {
+    throw notCurrent(vm, `${what}, which does not open by its name alone`);
+  }
+  // A lying owner could name any file, so it chooses only what its own host opens.
+  if (machine.charter.era.engine === 'pbft' && image.host === null) {
+    throw notCurrent(vm, `${what}, by the word of one host, which is not enough under pbft`);
+  }
+}
+
+function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk): QemuSpec {
+  const declared = (files: readonly string[], isHere: boolean): readonly string[] => [
+    ...files.filter((file) => file !== image.file),
+    ...(isHere ? [image.file] : []),
+  ];
+  return {
+    ...spec,
+    args: image.file === declaredFile ? spec.args : withImage(spec.args, declaredFile, image),
+    sharedDisks: declared(spec.sharedDisks, image.host === null),
+    localDisks: declared(spec.localDisks, image.host !== null),
+  };
+}
+
+/** For local disks that the log's history does not cover. 0 where neither the log nor the host's records know the VM. */
+function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
+  return Math.max(machine.get(vm)?.epoch ?? 0, host === self ? lastImageEpoch(vm) : 0);
+}
+
+function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
+  const define = `dwcp vm define ${shellWord(vm)} --disks-are-current`;
+  const remedy = `To choose its files yourself, or to give up the later writes, define it again: ${define} ...`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,
+  });
+}

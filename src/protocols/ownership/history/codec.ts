@@ -1,0 +1,66 @@
+/** Histories and reports as bytes. */
+import type { ByteReader, ByteWriter } from '../bytes.ts';
+import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
+
+export function writeRan(writer: ByteWriter, { vm, epoch, host, images }: RanCommand): ByteWriter {
+  writer.name(vm).number(epoch).name(host);
+  return writer.list(images, ({ drive, file, format, backingFiles, isShared }) => {
+    writer.document(drive).document(file).document(format);
+    writer.list(backingFiles, (backing) => writer.document(backing)).byte(isShared ? 1 : 0);
+  });
+}
+
+export function readRan(reader: ByteReader): RanCommand {
+  const readImage = (): OpenImage => ({
+    drive: reader.document(),
+    file: reader.document(),
+    format: reader.document(),
+    backingFiles: reader.list(() => reader.document()),
+    isShared: reader.flag(),
+  });
+  const [vm, epoch, host] = [reader.name(), reader.number(), reader.name()];
+  return { type: 'ran', vm, epoch, host, images: reader.list(readImage) };
+}
+
+export function writeHistory(writer: ByteWriter, history: VmHistory): void {
+  const optionalName = (name: string | null): void =>
+    void writer.optional(name, (present) => writer.name(present));
+  writer.number(history.lastEpoch).name(history.lastOwner);
+  optionalName(history.migratedFrom);
+  optionalName(history.claimedFrom);
+  writer.number(history.ranEpoch);
+  optionalName(history.copyingMigration);
+  writer.list(history.images, ({ drive, file, format, host, formerFiles, movedAt }) => {
+    writer.optional(drive, (name) => writer.document(name));
+    writer.document(file).document(format);
+    optionalName(host);
+    writer.list(formerFiles, (former) => writer.document(former)).number(movedAt);
+  });
+  writer.byte(history.isSameRun ? 1 : 0);
+  optionalName(history.unreportedOn);
+  writer.number(history.revision);
+}
+
+export function readHistory(reader: ByteReader): VmHistory {
+  const optionalName = (): string | null => reader.optional(() => reader.name());
+  const readImage = (): CurrentImage => ({
+    drive: reader.optional(() => reader.document()),
+    file: reader.document(),
+    format: reader.document(),
+    host: optionalName(),
+    formerFiles: reader.list(() => reader.document()),
+    movedAt: reader.number(),
+  });
+  return {
+    lastEpoch: reader.number(),
+    lastOwner: reader.name(),
+    migratedFrom: optionalName(),
+    claimedFrom: optionalName(),
+    ranEpoch: reader.number(),
+    copyingMigration: optionalName(),
+    images: reader.list(readImage),
+    isSameRun: reader.flag(),
+    unreportedOn: optionalName(),
+    revision: reader.number(),
+  };
+}

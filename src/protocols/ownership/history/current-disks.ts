@@ -1,0 +1,78 @@
+/**
+ * Where the disks of a definition are now. A definition names the files that the VM had when it was written. Snapshots
+ * and migrations have moved the VM's writes since, and the log's history knows where to.
+ */
+import type { CurrentImage, VmHistory } from './types.ts';
+
+export interface DeclaredDisks {
+  readonly sharedFiles: readonly string[];
+  readonly localFiles: readonly string[];
+  /** The revision of the VM's history when the definition was written; 0 without one. */
+  readonly revision: number;
+  /** The operator said that these files were current at that revision, whatever the log knew. */
+  readonly areCurrent: boolean;
+}
+
+export interface FollowedDisk {
+  /** As the definition names it. */
+  readonly declaredFile: string;
+  readonly image: CurrentImage;
+}
+
+export type CurrentDisks =
+  /** A declared file that is not among `followed` is current as the definition declares it. */
+  | { readonly type: 'known'; readonly followed: readonly FollowedDisk[] }
+  /** `host` has newer images, and did not tell their names. */
+  | { readonly type: 'unreported'; readonly host: string }
+  /** The VM wrote to `image`, which may be what became of `declaredFile`. */
+  | ({ readonly type: 'unmatched' } & FollowedDisk);
+
+export function currentDisks(declared: DeclaredDisks, history: VmHistory | null): CurrentDisks {
+  const files = [...declared.sharedFiles, ...declared.localFiles];
+  const isOverruled = declared.areCurrent && declared.revision >= (history?.revision ?? 0);
+  if (history === null || isOverruled || files.length === 0) return { type: 'known', followed: [] };
+  const { images, unreportedOn } = history;
+  if (unreportedOn !== null) return { type: 'unreported', host: unreportedOn };
+  const imageOf = (file: string): CurrentImage | undefined =>
+    images.find((image) => image.file === file) ??
+    images.find((image) => image.formerFiles.includes(file));
+  const strangers = images.filter(
+    (image) => image.drive !== null && !files.some((file) => imageOf(file) === image),
+  );
+  const followed: FollowedDisk[] = [];
+  for (const declaredFile of files) {
+    const image = imageOf(declaredFile);
+    if (image === undefined) {
+      const suspect = strangers.find((other) => maySucceed(other, declaredFile, declared, history));
+      if (suspect !== undefined) return { type: 'unmatched', declaredFile, image: suspect };
+    } else if (!isAsDeclared(image, declaredFile, declared, history)) {
+      followed.push({ declaredFile, image });
+    }
+  }
+  return { type: 'known', followed };
+}
+
+function isAsDeclared(
+  image: CurrentImage,
+  file: string,
+  { sharedFiles, localFiles, revision }: DeclaredDisks,
+  history: VmHistory,
+): boolean {
+  // The definition names the top image too, so it has this file as a backing file.
+  if (image.file !== file) return [...sharedFiles, ...localFiles].includes(image.file);
+  // A VM that was adopted without `--shared-disk` reports a shared volume as local.
+  if (sharedFiles.includes(file)) return image.host === null || image.movedAt <= revision;
+  // Defining a VM says that its local disks are on the defining host, as after copying them by hand.
+  return image.host === null || (image.movedAt === 0 && revision >= history.revision);
+}
+
+/** The definition may spell a file differently from the running VM, or the disk may have moved before the log kept images. */
+function maySucceed(
+  image: CurrentImage,
+  file: string,
+  { sharedFiles, revision }: DeclaredDisks,
+  history: VmHistory,
+): boolean {
+  if (revision >= history.revision) return false;
+  return image.movedAt > revision || (image.host !== null && sharedFiles.includes(file));
+}

@@ -1,0 +1,150 @@
+/**
+ * The replicated table of VM histories: the facts that decide whether a VM may run, and that must survive the VM's stop
+ * and the loss of any host's records. The table exists from the upgrade entry on.
+ */
+import type { ByteReader, ByteWriter } from '../bytes.ts';
+import type { OwnershipRefusal, VmOwnership } from '../types.ts';
+import { readHistory, writeHistory } from './codec.ts';
+import { imagesAfter, isReported } from './images.ts';
+import type { CurrentImage, RanCommand, VmHistory } from './types.ts';
+
+/** Sizes count characters. Every snapshot holds all histories. */
+export interface HistoryLimits {
+  /** Histories of VMs that are neither running nor defined. The oldest go first. */
+  readonly unusedMax: number;
+  readonly vmImagesSizeMax: number;
+  readonly imagesSizeMax: number;
+}
+
+const HISTORY_LIMITS: HistoryLimits = {
+  unusedMax: 1024,
+  vmImagesSizeMax: 32 << 10,
+  imagesSizeMax: 8 << 20,
+};
+/** Counted for each name, so that empty names are bounded too. */
+const NAME_OVERHEAD = 16;
+
+const NO_HISTORY: VmHistory = {
+  lastEpoch: 0,
+  lastOwner: '',
+  migratedFrom: null,
+  claimedFrom: null,
+  ranEpoch: 0,
+  copyingMigration: null,
+  images: [],
+  isSameRun: false,
+  unreportedOn: null,
+  revision: 0,
+};
+
+export class VmHistories {
+  readonly #isInUse: (vm: string) => boolean;
+  readonly #limits: HistoryLimits;
+  /** In the order of their last change of owner, which follows from the log. */
+  #byVm = new Map<string, VmHistory>();
+  #lastRevision = 0;
+  #imagesSize = 0;
+
+  /** `isInUse` tells whether the VM has an owner or a definition. */
+  constructor(isInUse: (vm: string) => boolean, limits: HistoryLimits = HISTORY_LIMITS) {
+    this.#isInUse = isInUse;
+    this.#limits = limits;
+  }
+
+  get(vm: string): VmHistory | null {
+    return this.#byVm.get(vm) ?? null;
+  }
+
+  /** The VM has a new owner, or a new epoch. */
+  ownerChanged({ vm, owner, epoch, by }: VmOwnership): void {
+    const before = this.get(vm) ?? NO_HISTORY;
+    const hasCopiedDisks = by.type === 'migrated' && by.migrationId === before.copyingMigration;
+    this.#byVm.delete(vm);
+    this.#byVm.set(vm, {
+      ...before,
+      lastEpoch: epoch,
+      lastOwner: owner,
+      migratedFrom: by.type === 'migrated' ? by.from : null,
+      claimedFrom: by.type === 'claimed' ? by.from : before.claimedFrom,
+      copyingMigration: null,
+      isSameRun: before.isSameRun && by.type === 'migrated',
+    });
+    if (hasCopiedDisks) this.#change(vm, { unreportedOn: owner, revision: ++this.#lastRevision });
+  }
+
+  stopped(): void {
+    const unused = [...this.#byVm].filter(([vm]) => !this.#isInUse(vm));
+    for (const [vm, { images }] of unused.slice(0, -this.#limits.unusedMax)) {
+      this.#byVm.delete(vm);
+      this.#imagesSize -= sizeOf(images);
+    }
+  }
+
+  /** From the commit of this migration on, the source's images are out of date. */
+  copyPrepared(vm: string, migrationId: string): void {
+    this.#change(vm, { copyingMigration: migrationId });
+  }
+
+  /** A report may come after the VM's stop, but not after its next owner. Null when the report is noted. */
+  ran(report: RanCommand): OwnershipRefusal | null {
+    const { vm, epoch, host } = report;
+    const history = this.get(vm);
+    if (history === null) return 'unknownVm';
+    if (history.lastEpoch !== epoch) return 'otherEpoch';
+    if (history.lastOwner !== host) return 'otherOwner';
+    if (isReported(history, report) && history.unreportedOn === null) return null;
+    const revision = ++this.#lastRevision;
+    const images = imagesAfter(history, report, revision);
+    const size = this.#imagesSize - sizeOf(history.images) + sizeOf(images);
+    const { vmImagesSizeMax, imagesSizeMax } = this.#limits;
+    if (sizeOf(images) > vmImagesSizeMax || size > imagesSizeMax) {
+      this.#change(vm, { ranEpoch: epoch, unreportedOn: host, revision });
+      return 'full';
+    }
+    this.#imagesSize = size;
+    this.#change(vm, { ranEpoch: epoch, images, isSameRun: true, unreportedOn: null, revision });
+    return null;
+  }
+
+  hostStarted(host: string): void {
+    for (const [vm, { claimedFrom }] of this.#byVm) {
+      if (claimedFrom === host) this.#change(vm, { claimedFrom: null });
+    }
+  }
+
+  /** The VMs in use of which only `host` has the current disks, or a frozen copy that may be the last. */
+  lastCopiesOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
+    return [...this.#byVm].flatMap(([vm, history]) => {
+      const { images, unreportedOn, migratedFrom, ranEpoch, lastEpoch } = history;
+      const hasDisks =
+        unreportedOn === host ||
+        images.some((image) => image.drive !== null && image.host === host);
+      const hasFrozenCopy = migratedFrom === host && ranEpoch < lastEpoch && isOwned(vm);
+      return (hasDisks && this.#isInUse(vm)) || hasFrozenCopy ? vm : [];
+    });
+  }
+
+  write(writer: ByteWriter): void {
+    writer.number(this.#lastRevision);
+    writer.list([...this.#byVm], ([vm, history]) => writeHistory(writer.name(vm), history));
+  }
+
+  /** A state that ends here has no histories. */
+  read(reader: ByteReader): void {
+    const isAbsent = reader.isWhole;
+    this.#lastRevision = isAbsent ? 0 : reader.number();
+    this.#byVm = new Map(isAbsent ? [] : reader.list(() => [reader.name(), readHistory(reader)]));
+    this.#imagesSize = sizeOf([...this.#byVm.values()].flatMap(({ images }) => images));
+  }
+
+  #change(vm: string, change: Partial<VmHistory>): void {
+    const history = this.get(vm);
+    if (history !== null) this.#byVm.set(vm, { ...history, ...change });
+  }
+}
+
+function sizeOf(images: readonly CurrentImage[]): number {
+  return images
+    .flatMap(({ drive, file, format, formerFiles }) => [drive ?? '', file, format, ...formerFiles])
+    .reduce((sum, { length }) => sum + NAME_OVERHEAD + length, 0);
+}

@@ -1,0 +1,70 @@
+/** How a VM's current images follow from its owner's report. */
+import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
+
+/** A definition names either the first file of a disk or a recent one, so the middle of a long list goes. */
+const FORMER_FILES_KEPT = { newest: 8, oldest: 8 };
+const DETACHED_MAX = 16;
+
+/** `revision` is the revision of the history that will hold the result. */
+export function imagesAfter(
+  history: VmHistory,
+  { host, images }: RanCommand,
+  revision: number,
+): readonly CurrentImage[] {
+  const { isSameRun } = history;
+  const unmatched = new Set(history.images);
+  const attached = images.map((open) => {
+    const before =
+      history.images.find((known) => isSameRun && known.drive === open.drive) ??
+      history.images.find((known) => isSameDisk(known, open));
+    if (before !== undefined) unmatched.delete(before);
+    const current = followed(before, open, open.isShared ? null : host);
+    // A file that keeps its name on another host is a copy only if the migration copied disks.
+    const isCopy =
+      history.unreportedOn !== null && current.host !== null && current.host !== before?.host;
+    const hasMoved = isSameRun && before !== undefined && (before.file !== open.file || isCopy);
+    return hasMoved ? { ...current, movedAt: revision } : current;
+  });
+  const isWorthKeeping = (known: CurrentImage): boolean =>
+    known.formerFiles.length > 0 && !images.some((open) => isSameDisk(known, open));
+  const detached = [...unmatched].filter(isWorthKeeping).slice(0, DETACHED_MAX);
+  return [...attached, ...detached.map((known) => ({ ...known, drive: null }))];
+}
+
+/** True when the history says all that the report says. */
+export function isReported(history: VmHistory, report: RanCommand): boolean {
+  if (history.ranEpoch !== report.epoch) return false;
+  const next = imagesAfter(history, report, history.revision + 1);
+  return (
+    next.length === history.images.length && next.every((a, at) => isEqual(a, history.images[at]))
+  );
+}
+
+function isSameDisk({ file, formerFiles }: CurrentImage, open: OpenImage): boolean {
+  return file === open.file || open.backingFiles.includes(file) || formerFiles.includes(open.file);
+}
+
+function followed(
+  before: CurrentImage | undefined,
+  { drive, file, format, backingFiles }: OpenImage,
+  host: string | null,
+): CurrentImage {
+  if (before === undefined) {
+    return { drive, file, format, host, formerFiles: bounded(backingFiles), movedAt: 0 };
+  }
+  const former = new Set([before.file, ...before.formerFiles]);
+  const all = [...backingFiles.filter((backing) => !former.has(backing)), ...former];
+  const formerFiles = before.file === file ? before.formerFiles : bounded(all, file);
+  return { ...before, drive, file, format, host, formerFiles };
+}
+
+function bounded(files: readonly string[], current: string | null = null): readonly string[] {
+  const { newest, oldest } = FORMER_FILES_KEPT;
+  const others = files.filter((file) => file !== current);
+  return others.filter((_, at) => at < newest || at >= others.length - oldest);
+}
+
+/** Former files change only together with the file. */
+function isEqual(a: CurrentImage, b: CurrentImage | undefined): boolean {
+  return a.drive === b?.drive && a.file === b.file && a.format === b.format && a.host === b.host;
+}

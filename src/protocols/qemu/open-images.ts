@@ -1,0 +1,69 @@
+/** The writable images of a running VM, from QEMU's answer to `query-block`. */
+import type { OpenImage } from '../ownership/history/types.ts';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** QEMU lists a filter above its image as if the image were its backing file. */
+const FILTERS: ReadonlySet<unknown> = new Set([
+  ...['throttle', 'copy-on-read', 'copy-before-write', 'preallocate', 'compress'],
+  ...['blkdebug', 'mirror_top', 'commit_top'],
+]);
+/** The overlay of `snapshot=on`, whose writes are meant to be lost. */
+const TEMPORARY = /\/vl\.\w{6}$/;
+/** An image with any other option, such as a secret or another backing file, does not open by its name alone. */
+const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
+
+export interface ImagePlaces {
+  /** Resolves a relative name against QEMU's working directory. */
+  readonly resolve: (file: string) => string;
+  readonly sharedFiles: ReadonlySet<string>;
+}
+
+export function openImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
+  return (Array.isArray(answer) ? answer : []).flatMap((entry: unknown) => {
+    const block = fieldsOf(entry);
+    const inserted = fieldsOf(block?.['inserted']);
+    const [top, ...backing] = chainOf(fieldsOf(inserted?.['image']));
+    if (top === undefined || inserted?.['ro'] !== false) return [];
+    const { name, isPlain } = nameOf(top);
+    if (TEMPORARY.test(name)) return [];
+    const file = places.resolve(name);
+    return {
+      drive: String(block?.['device'] || block?.['qdev']),
+      file,
+      format: isPlain ? String(top['format']) : '',
+      backingFiles: backing.map((image) => places.resolve(nameOf(image).name)),
+      isShared: places.sharedFiles.has(file),
+    };
+  });
+}
+
+function chainOf(top: Fields | null): readonly Fields[] {
+  const chain: Fields[] = [];
+  for (let image = top; image !== null; image = fieldsOf(image['backing-image'])) chain.push(image);
+  return chain.filter((image, at) => !FILTERS.has(image['format']) || at === chain.length - 1);
+}
+
+/** QEMU names an image by its options in JSON when a file name cannot express them. */
+function nameOf(image: Fields): { readonly name: string; readonly isPlain: boolean } {
+  const name = String(image['filename']);
+  if (!name.startsWith('json:')) return { name, isPlain: true };
+  let isPlain = !FILTERS.has(image['format']);
+  for (let node = parse(name.slice(5)); node !== null; node = fieldsOf(node['file'])) {
+    isPlain &&= Object.keys(node).every((key) => PLAIN_OPTIONS.has(key));
+    if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
+  }
+  return { name, isPlain: false };
+}
+
+function parse(text: string): Fields | null {
+  try {
+    return fieldsOf(JSON.parse(text));
+  } catch {
+    return null;
+  }
+}
+
+function fieldsOf(value: unknown): Fields | null {
+  return typeof value === 'object' && value !== null ? (value as Fields) : null;
+}

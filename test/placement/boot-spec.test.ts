@@ -1,0 +1,177 @@
+/** A definition follows its VM's disks through snapshots and migrations, by the log alone. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { bootSpec, definitionOf, diskHost } from '../../src/actors/placement/vms/boot-spec.ts';
+import type { Definition } from '../../src/actors/placement/vms/definition.ts';
+import type { VmSpec } from '../../src/ports/vms.ts';
+import { openImages } from '../../src/protocols/qemu/open-images.ts';
+import { image, LoggedVm, VM } from '../protocols/ownership/logged-vm.ts';
+
+type QemuSpec = Extract<VmSpec, { kind: 'qemu' }>;
+
+const BASE = image('/san/base', { isShared: true });
+const OVERLAY = image('/san/top', { format: 'qcow2', backingFiles: [BASE.file], isShared: true });
+
+function spec(file: string, place: 'shared' | 'local', more: Partial<QemuSpec> = {}): QemuSpec {
+  const [sharedDisks, localDisks] = place === 'shared' ? [[file], []] : [[], [file]];
+  const args = ['-drive', `file=${file},format=raw,if=virtio,discard=unmap`];
+  return { kind: 'qemu', args, sharedDisks, localDisks, ...more };
+}
+
+/** No host has any records of images. */
+const factsOf = ({ machine }: LoggedVm, self: string) => ({
+  self,
+  machine,
+  lastImageEpoch: () => 0,
+});
+const define = (log: LoggedVm, said: VmSpec, host = 'a') =>
+  definitionOf(VM, said, factsOf(log, host));
+const boot = (log: LoggedVm, definition: Definition, host: string) =>
+  bootSpec(VM, definition, host, factsOf(log, host)) as QemuSpec;
+const drive = (log: LoggedVm, definition: Definition, host: string) =>
+  boot(log, definition, host).args[1];
+
+test('a VM whose local disk migrated starts at its destination, from the copy, and nowhere else', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec('/a/db', 'local'));
+  log.start('a', image('/a/db')).migrate('b', true).report(image('/b/db')).stop();
+  for (const current of [definition, define(log, spec('/a/db', 'local'))]) {
+    assert.equal(diskHost(VM, current, factsOf(log, 'c')), 'b');
+    assert.equal(drive(log, current, 'b'), 'if=virtio,discard=unmap,file=/b/db,format=raw');
+    assert.throws(() => boot(log, current, 'a'), /last writes in \/b\/db on "b", not on "a"/);
+  }
+  log.start('b', image('/b/db')).stop();
+  assert.match(drive(log, definition, 'b') ?? '', /file=\/b\/db/);
+});
+
+test('a disk that migrated to the same path is current only at its destination', () => {
+  const log = new LoggedVm()
+    .start('a', image('/db'))
+    .migrate('b', true)
+    .report(image('/db'))
+    .stop();
+  assert.throws(() => boot(log, define(log, spec('/db', 'local')), 'a'), /on "b"/);
+});
+
+test('no host boots a volume that the VM has left, even if the destination never reported', () => {
+  const log = new LoggedVm().start('a', image(BASE.file));
+  const definition = define(log, spec(BASE.file, 'shared'));
+  assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+  log.migrate('b', true);
+  assert.throws(() => boot(log, definition, 'c'), /on "b", and the log does not know/);
+  log.report(image('/b/db')).claim('c');
+  assert.throws(() => boot(log, definition, 'c'), { code: 'ERR_DWCP_LOCAL_DISK' });
+  assert.equal(diskHost(VM, definition, factsOf(log, 'c')), 'b');
+});
+
+test('a volume that was never declared to the running VM stays shared while no migration copies it', () => {
+  const log = new LoggedVm().start('a', image(BASE.file));
+  const definition = define(log, spec(BASE.file, 'shared'));
+  log.migrate('b').report(image(BASE.file));
+  assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+});
+
+test('a volume that was left before the log kept images is refused too', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec(BASE.file, 'shared'));
+  log.start('b', image('/b/db')).claim('c');
+  assert.throws(() => boot(log, definition, 'c'), /last wrote to \/b\/db/);
+});
+
+test('a start after a snapshot boots the overlay: anywhere if it is shared, else on its host', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec(BASE.file, 'shared'));
+  log.start('a', BASE).report({ ...OVERLAY, isShared: false });
+  assert.throws(() => boot(log, definition, 'c'), /\/san\/top on "a"/);
+  log.report(OVERLAY).stop();
+  const booted = boot(log, definition, 'c');
+  assert.match(booted.args[1] ?? '', /file=\/san\/top,format=qcow2$/);
+  assert.deepEqual(booted.sharedDisks, [BASE.file, OVERLAY.file]);
+});
+
+test('under PBFT one host does not choose the file that another opens', () => {
+  const log = new LoggedVm('pbft').start('a', BASE).report(OVERLAY).stop();
+  assert.throws(
+    () => boot(log, define(log, spec(BASE.file, 'shared')), 'c'),
+    /\/san\/top, by the word of one host/,
+  );
+  assert.match(
+    drive(log, define(log, spec(OVERLAY.file, 'shared')), 'c') ?? '',
+    /^file=\/san\/top/,
+  );
+});
+
+test('the operator can overrule the log, until the VM has run again', () => {
+  const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
+  const plain = spec(BASE.file, 'shared');
+  const definition = define(log, { ...plain, disksAreCurrent: true });
+  assert.deepEqual(boot(log, definition, 'c'), plain);
+  log.start('c', BASE).stop();
+  assert.deepEqual(boot(log, definition, 'c'), plain);
+  log.start('c', BASE).report(OVERLAY).stop();
+  assert.match(drive(log, definition, 'c') ?? '', /\/san\/top/);
+});
+
+test('a local disk that was copied by hand starts where it was defined again', () => {
+  const log = new LoggedVm().start('a', image('/db')).stop();
+  const definition = define(log, spec('/db', 'local'), 'b');
+  assert.deepEqual(boot(log, definition, 'b'), definition.spec);
+  assert.throws(() => boot(log, definition, 'a'), /are on "b"/);
+});
+
+test('another disk on the same drive is not taken for the first, whose overlay is remembered', () => {
+  const other = image('/san/other', { isShared: true });
+  const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
+  assert.match(
+    drive(log, define(log, spec(other.file, 'shared')), 'c') ?? '',
+    /^file=\/san\/other/,
+  );
+  log.start('a', other).migrate('b').report(other).stop();
+  assert.match(drive(log, define(log, spec(BASE.file, 'shared')), 'c') ?? '', /\/san\/top/);
+});
+
+test('a definition that spells its file differently boots until the disk has moved', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec('/link/base', 'shared'));
+  log.start('a', BASE).migrate('b').report(BASE);
+  assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+  log.report(OVERLAY);
+  assert.throws(() => boot(log, definition, 'c'), /last wrote to \/san\/top/);
+});
+
+test('a chain of block nodes is replaced under the name that its device uses', () => {
+  const args = [
+    ...['-blockdev', `driver=file,node-name=f,filename=${BASE.file},cache.direct=on`],
+    ...['-blockdev', 'driver=raw,node-name=disk,file=f', '-device', 'virtio-blk,drive=disk'],
+  ];
+  const log = new LoggedVm().start('a', BASE).report(OVERLAY);
+  const [option, node = '', ...rest] = boot(
+    log,
+    define(log, spec(BASE.file, 'shared', { args })),
+    'c',
+  ).args;
+  const cache = { direct: true };
+  const file = { driver: 'file', filename: OVERLAY.file, cache };
+  assert.deepEqual(JSON.parse(node), { driver: 'qcow2', 'node-name': 'disk', cache, file });
+  assert.deepEqual([option, ...rest], ['-blockdev', '-device', 'virtio-blk,drive=disk']);
+});
+
+test("QEMU's filters, temporary overlays and read-only media are no snapshots", () => {
+  const json = (options: object) => `json:${JSON.stringify(options)}`;
+  const file = (filename: string) => ({ driver: 'file', filename });
+  const base = { filename: 'base', format: 'raw' };
+  const over = (filename: string, format: string) => ({ filename, format, 'backing-image': base });
+  const answer = [
+    over(json({ driver: 'throttle', file: { driver: 'raw', file: file('base') } }), 'throttle'),
+    over('top', 'qcow2'),
+    over(json({ driver: 'qcow2', backing: {}, file: file('detached') }), 'qcow2'),
+    over(json({ driver: 'qcow2', backing: {}, file: file('/var/tmp/vl.A1B2C3') }), 'qcow2'),
+  ].map((each, at) => ({ device: `d${at}`, inserted: { ro: false, image: each } }));
+  const others = [{ device: 'cd', inserted: { ro: true, image: base } }, { device: 'empty' }, null];
+  const places = { resolve: (name: string) => `/san/${name}`, sharedFiles: new Set([BASE.file]) };
+  assert.deepEqual(openImages([...answer, ...others], places), [
+    BASE,
+    { ...OVERLAY, drive: 'd1', isShared: false },
+    { ...OVERLAY, drive: 'd2', file: '/san/detached', format: '', isShared: false },
+  ]);
+});
