@@ -225,7 +225,8 @@ export class QemuGuest implements Guest {
       yield* call<void>((done) => this.settings.begin(null, done));
       return yield* openOutgoing(vm, this.#describer.found, options);
     } catch (error) {
-      this.#runner.send({ type: 'noted', isDone: true });
+      // The note may say that the VM migrates. The next poll corrects it.
+      this.#runner.send({ type: 'noted', isDone: false });
       this.settings.end();
       yield* this.settings.restore();
       throw error;

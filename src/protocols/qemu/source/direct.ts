@@ -193,6 +193,7 @@ export class DirectSource {
   }
 
   #happened(event: QmpEvent): Effects {
+    if (event.name === 'RESUME') return this.#resumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
       this.#phases.enter('lastRound');
@@ -202,6 +203,12 @@ export class DirectSource {
     if (status !== 'failed' && status !== 'cancelled') return [];
     this.#endedAs = status;
     return [execute('whyEnded', 'query-migrate')];
+  }
+
+  /** QEMU resumes a VM by itself when its migration fails. What the destination has is then out of date. */
+  #resumed(): Effects {
+    if (this.#phases.is('confirming', 'freezing')) return this.#fail(stillRuns(this.#vm));
+    return this.#phases.is('frozen') ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
   }
 
   get #isPausing(): boolean {

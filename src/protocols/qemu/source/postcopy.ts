@@ -1,16 +1,18 @@
 /** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect } from '../machine.ts';
+import { execute, isRefusal, type ProcessEffect } from '../machine.ts';
 import { migrationInfo } from '../status.ts';
 import { granted, refused, type SourceEffect } from './requests.ts';
+
+const RETRY_MS = 1_000;
 
 type Phase = 'unstarted' | 'starting' | 'serving' | 'left' | 'broken';
 
 const TRANSITIONS: Transitions<Phase> = {
   unstarted: ['starting'],
   starting: ['serving', 'left', 'broken'],
-  serving: ['left', 'broken'],
+  serving: ['starting', 'left', 'broken'],
   left: [],
   broken: [],
 };
@@ -27,12 +29,17 @@ export class SourcePostcopy {
 
   start(): Effects {
     this.#phases.enter('starting');
-    return [execute('startPostcopy', 'migrate-start-postcopy')];
+    return this.ask();
+  }
+
+  /** The command is idempotent. */
+  ask(): Effects {
+    return this.isUnderWay ? [execute('startPostcopy', 'migrate-start-postcopy')] : [];
   }
 
   answered(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
     if (!this.isUnderWay) return [];
-    if (!outcome.ok) return this.fail(outcome.error);
+    if (!outcome.ok) return isRefusal(outcome.error) ? this.fail(outcome.error) : this.#retry();
     if (tag === 'postcopyStatus') return this.statusChanged(migrationInfo(outcome.value).status);
     this.#phases.enter('serving');
     // QEMU may have finished the migration before it was asked, and then sends no further event.
@@ -50,7 +57,14 @@ export class SourcePostcopy {
   }
 
   fail(error: DwcpError): Effects {
+    if (!this.isUnderWay) return [];
     this.#phases.enter('broken');
     return [refused('postcopy', error)];
+  }
+
+  /** The destination owns the VM and needs these pages, so giving up on a silent QEMU would lose the VM. */
+  #retry(): Effects {
+    if (this.#phases.is('serving')) this.#phases.enter('starting');
+    return [{ type: 'setTimer', tag: 'startPostcopy', afterMs: RETRY_MS }];
   }
 }

@@ -143,12 +143,17 @@ export class RunState {
       case 'cancelling':
         return this.#wait(POLL_MS);
       case 'deciding':
-        if (isPausedByUs(statusOf(outcome.value), this.#cause))
-          return this.#ask('resuming', 'cont');
-        return this.#finish(succeeded(undefined));
+        return this.#decide(statusOf(outcome.value));
       default:
         return this.#finish(succeeded(undefined));
     }
+  }
+
+  #decide(status: string): Effects {
+    // QEMU reports a failed migration before it leaves this state, and refuses `cont` until it has.
+    if (status === 'finish-migrate' && this.#polls++ < POLLS_MAX) return this.#wait(POLL_MS);
+    if (isPausedByUs(status, this.#cause)) return this.#ask('resuming', 'cont');
+    return this.#finish(succeeded(undefined));
   }
 
   /** A time-out is not a refusal: a QEMU with a lost destination or slow disks may be silent for minutes. */

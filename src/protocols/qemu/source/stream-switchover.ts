@@ -36,7 +36,7 @@ export type SwitchoverPhase =
 const AFTER_PAUSE = ['liftingLimit', 'reconfirming'] as const;
 const TRANSITIONS: Transitions<SwitchoverPhase> = {
   copying: ['checking', ...AFTER_PAUSE],
-  checking: ['notingPause', ...AFTER_PAUSE, 'failed'],
+  checking: ['notingPause', 'notingOwn', 'liftingLimit', 'failed'],
   notingPause: ['pausing', 'failed'],
   pausing: ['attributing', 'failed'],
   attributing: ['notingOwn', ...AFTER_PAUSE, 'failed'],
@@ -83,7 +83,6 @@ export class StreamSwitchover {
     return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
   }
 
-  /** For post-copy our `stop` precedes QEMU's own, so QEMU never resumes the VM by itself. */
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
     this.#request = request;
     return this.#isPausedByOperator ? this.#afterPause() : this.#ask('checking', 'query-status');
@@ -94,13 +93,22 @@ export class StreamSwitchover {
     return this.#ask('reconfirming', 'query-status');
   }
 
+  /** QEMU resumes a VM by itself when its stream breaks. What the destination has is then out of date. */
+  resumed(): Effects {
+    if (this.#phases.is('reconfirming', 'comparing', 'freezing'))
+      return this.#fail(stillRuns(this.#vm));
+    const isGranted = this.#phases.is('frozen', 'readyForPostcopy');
+    return isGranted ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
+  }
+
   /** Takes the answer that the current phase waits for. */
   answered(outcome: Outcome<unknown>): Effects {
     if (!outcome.ok) return this.#fail(outcome.error);
     const status = statusOf(outcome.value);
     switch (this.phase) {
       case 'checking':
-        if (isPausedByMigration(status)) return this.#afterPause();
+        if (isPausedByMigration(status)) return this.#afterQemuPaused();
+        if (!isLive(status)) return this.#leavePaused(status);
         // The note comes first, so that an agent that dies now leaves a VM that its successor resumes.
         this.#phases.enter('notingPause');
         return [{ type: 'note', tag: 'notingPause', cause: 'stopped' }];
@@ -109,9 +117,8 @@ export class StreamSwitchover {
       case 'pausing':
         return this.#ask('attributing', 'query-status');
       case 'attributing':
-        if (isPausedByUs(status, 'stopped')) return this.#afterPause();
-        this.#phases.enter('notingOwn');
-        return this.observe(status, 'notingOwn');
+        if (isPausedByMigration(status)) return this.#afterQemuPaused();
+        return isPausedByUs(status, 'stopped') ? this.#afterPause() : this.#leavePaused(status);
       case 'notingOwn':
         return this.#afterPause();
       case 'liftingLimit':
@@ -130,6 +137,22 @@ export class StreamSwitchover {
         this.#phases.enter('frozen');
         return [granted('fence')];
     }
+  }
+
+  #leavePaused(status: string): Effects {
+    this.#phases.enter('notingOwn');
+    return this.observe(status, 'notingOwn');
+  }
+
+  /**
+   * A QEMU that paused the VM itself resumes it when the stream breaks, and a later `stop` does not prevent that. Only
+   * the freeze does, which post-copy cannot use.
+   */
+  #afterQemuPaused(): Effects {
+    if (this.#request !== 'stopForPostcopy') return this.#afterPause();
+    const what = `QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
+    const hint = 'The VM has calmed down: migrate it again.';
+    return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }
 
   #afterPause(): Effects {

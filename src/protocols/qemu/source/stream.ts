@@ -46,6 +46,8 @@ export class StreamSource {
   readonly #postcopy = new SourcePostcopy();
   #pauseAskedUs = 0;
   #isSampling = false;
+  /** The last attempt to read the run state failed, and no event will prompt another. */
+  #isRunStateStale = false;
   #endedAs = '';
   #isClosed = false;
 
@@ -86,13 +88,14 @@ export class StreamSource {
       case 'answer':
         return this.#answered(input.tag, input.outcome);
       case 'timer':
+        if (input.tag === 'startPostcopy') return this.#postcopy.ask();
         return input.tag === 'feed' ? [{ type: 'setReading', isReading: true }] : this.#sample();
       case 'event':
         return this.#happened(input.event);
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
-        return [NO_MORE_SAMPLES];
+        return [NO_MORE_SAMPLES, ...this.#postcopy.fail(input.error)];
       case 'close':
         this.#isClosed = true;
         return [NO_MORE_SAMPLES, { type: 'cancelTimer', tag: 'feed' }];
@@ -110,6 +113,7 @@ export class StreamSource {
         if (outcome.ok) this.#rounds.info = migrationInfo(outcome.value);
         return [];
       case 'runState':
+        this.#isRunStateStale = !outcome.ok;
         return outcome.ok ? this.#runStateRead(statusOf(outcome.value)) : [];
       case 'roundCounts':
         return this.#rounds.counted(outcome);
@@ -136,7 +140,8 @@ export class StreamSource {
   #happened(event: QmpEvent): Effects {
     const { name, data } = event;
     if (name === 'MIGRATION_PASS') return this.#rounds.passed(Number(data['pass']) || 0);
-    if (name === 'STOP' || name === 'RESUME') return this.#readRunState();
+    if (name === 'STOP') return this.#readRunState();
+    if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.resumed()];
     const status = migrationStatus(event);
     if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.statusChanged(status);
     if (status !== 'failed' && status !== 'cancelled') return [];
@@ -150,7 +155,7 @@ export class StreamSource {
     this.#isSampling = true;
     // QEMU sends no STOP event for a VM that is already paused, so its state is polled.
     const isPolled = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
-    const poll = isPolled ? this.#readRunState() : [];
+    const poll = isPolled || this.#isRunStateStale ? this.#readRunState() : [];
     return [NEXT_SAMPLE, execute('sample', 'query-migrate'), ...poll];
   }
 

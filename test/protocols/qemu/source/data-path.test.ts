@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  awaitsSwitchover,
+  chooseDataPath,
+  type DataPathFacts,
+  type PreparedFacts,
+} from '../../../../src/protocols/qemu/source/data-path.ts';
+import { stagingBytes } from '../../../../src/protocols/qemu/staging.ts';
+
+const MEMORY_BYTES = 2 ** 30;
+const PLAIN: DataPathFacts = {
+  copiesDisks: false,
+  obstacle: null,
+  isFlagOn: () => true,
+  mayThrottle: false,
+  mayPostcopy: false,
+  prepared: null,
+};
+const STAGED: PreparedFacts = {
+  offer: { path: 'stream', stagingBytes: stagingBytes(MEMORY_BYTES), reason: 'its own reason' },
+  memoryBytes: MEMORY_BYTES,
+  isRaw: false,
+  comparesAfter: false,
+  hasRoom: true,
+  awaitsSwitchover: true,
+};
+
+test('each obstacle to the direct path is named, and the flag is evaluated last', () => {
+  const isFlagOn = (): boolean => assert.fail('the flag was evaluated');
+  const reason = (facts: Partial<DataPathFacts>): string =>
+    chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
+  assert.equal(reason({}), 'direct');
+  assert.match(reason({ isFlagOn, copiesDisks: true }), /local disks/);
+  assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayThrottle: true }), 'private RAM');
+  assert.match(reason({ isFlagOn, mayPostcopy: true }), /post-copy/);
+  assert.match(reason({ isFlagOn, mayThrottle: true }), /throttling/);
+  assert.match(reason({ isFlagOn: () => false }), /flag direct-memory/);
+  assert.equal(reason({ prepared: STAGED }), 'its own reason');
+  const older = { path: 'stream', stagingBytes: null, reason: null } as const;
+  assert.match(reason({ prepared: { ...STAGED, offer: older } }), /its release is older/);
+});
+
+test('pages are staged only where both hosts can and it pays', () => {
+  const byPages = (prepared: Partial<PreparedFacts>, mayPostcopy = false): boolean =>
+    chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...STAGED, ...prepared } }).byPages;
+  assert.equal(byPages({}), true);
+  assert.equal(byPages({}, true), false);
+  assert.equal(byPages({ isRaw: true }), false);
+  assert.equal(byPages({ isRaw: true, comparesAfter: true }), true);
+  assert.equal(byPages({ hasRoom: false }), false);
+  assert.equal(byPages({ awaitsSwitchover: false }), false);
+  assert.equal(byPages({ memoryBytes: 2 * MEMORY_BYTES }), false);
+});
+
+test('QEMU leaves the switchover to us from 8.1 on, until machine version 11.1', () => {
+  const modern = ['events', 'switchover-ack'];
+  assert.equal(awaitsSwitchover(['events'], 'pc-q35-7.2', []), false, 'before 8.1');
+  assert.equal(awaitsSwitchover(modern, 'pc-q35-10.0', []), true);
+  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.0', []), true, 'also on 11.1');
+  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', []), false);
+  assert.equal(awaitsSwitchover(modern, 'pc-i440fx-12.0', []), false);
+  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
+  const args = ['-global', 'migration.switchover-ack-legacy=on'];
+  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', args), true);
+});

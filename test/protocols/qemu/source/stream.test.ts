@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  type StreamInput,
+  StreamSource,
+  type StreamTag,
+} from '../../../../src/protocols/qemu/source/stream.ts';
+import { DwcpError } from '../../../../src/util/errors.ts';
+import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
+
+type Stream = Bench<StreamTag, StreamInput>;
+
+const STOP_AND_COPY = { type: 'stopAndCopy', nowUs: 0 } as const;
+
+function opened(): Stream {
+  const options = { socketPath: '/out', byPages: true, maxDowntimeMs: 100 };
+  const bench: Stream = new Bench(new StreamSource('vm', false, options));
+  return bench.send({ type: 'opened' });
+}
+
+function measure(bench: Stream, loadMs = 0): Stream {
+  const measurement = { nowUs: 1_000, waitingBytes: 0, loadMs };
+  return bench.answer('query-migrate').send({ type: 'measured', measurement });
+}
+
+function finishPause(bench: Stream, status: string): Stream {
+  return measure(bench.answer('migrate-set-parameters').status(status));
+}
+
+function pause(bench: Stream): Stream {
+  return bench.status('running').answer('note stopped').answer('stop').status('paused');
+}
+
+function paused(): Stream {
+  return finishPause(pause(opened().send(STOP_AND_COPY)), 'paused');
+}
+
+function inPostcopy(): Stream {
+  const bench = pause(opened().send({ type: 'stopForPostcopy' }));
+  return bench.status('paused').answer('checkUnchanged').send({ type: 'postcopy' });
+}
+
+test('the switchover notes, pauses, confirms, compares and freezes, in this order', () => {
+  const bench = paused().send({ type: 'fence' }).status('finish-migrate');
+  assert.deepEqual(bench.pending, ['checkUnchanged']);
+  bench.answer('checkUnchanged').answer('freeze');
+  assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok', 'fence ok']]);
+});
+
+test('a VM is not paused when the note cannot be written, or after an abort', () => {
+  const full = new DwcpError('ERR_DWCP_GUEST_FAILED', 'ENOSPC');
+  const bench = opened().send(STOP_AND_COPY).status('running').answer('note stopped', full);
+  assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_FAILED']]);
+  const aborted = opened().send(STOP_AND_COPY).send({ type: 'close' }).status('running');
+  assert.deepEqual(aborted.tick().pending, []);
+});
+
+test('a VM that its operator paused a moment ago arrives paused', () => {
+  const bench = opened().send(STOP_AND_COPY).status('paused').answer('note own');
+  const outcome = finishPause(bench, 'paused').effects.at(-1)?.outcome;
+  assert.ok(outcome?.ok);
+  assert.equal(Reflect.get(Object(outcome.value), 'isHeld'), true);
+});
+
+test('a VM that runs, or has run again, is not frozen for switchover', () => {
+  const expected = ['stopAndCopy ok', 'fence ERR_DWCP_GUEST_STATE'];
+  assert.deepEqual(paused().send({ type: 'fence' }).status('running').results, expected);
+  const resumed = paused().send({ type: 'fence' }).status('finish-migrate').event('RESUME');
+  assert.deepEqual([resumed.answer('checkUnchanged').pending, resumed.results], [[], expected]);
+});
+
+test('post-copy is refused when QEMU paused the VM itself, because it would also resume it', () => {
+  const before = opened().send({ type: 'stopForPostcopy' }).status('finish-migrate');
+  const between = opened().send({ type: 'stopForPostcopy' }).status('running');
+  between.answer('note stopped').answer('stop').status('finish-migrate');
+  for (const { results } of [before, between]) {
+    assert.deepEqual(results, ['stopForPostcopy ERR_DWCP_GUEST_STATE']);
+  }
+});
+
+test('post-copy outlasts a silent QEMU, but neither a refusal nor a lost stream', () => {
+  const bench = inPostcopy().answer('migrate-start-postcopy', TIMEOUT).tick();
+  bench.answer('migrate-start-postcopy').event('MIGRATION', { status: 'completed' });
+  assert.equal(bench.results.at(-1), 'postcopy ok');
+  const refused = inPostcopy().answer('migrate-start-postcopy', REFUSAL);
+  assert.equal(refused.results.at(-1), 'postcopy ERR_DWCP_QMP');
+  const lost = inPostcopy().event('MIGRATION', { status: 'postcopy-paused' });
+  assert.equal(lost.results.at(-1), 'postcopy ERR_DWCP_GUEST_FAILED');
+});
+
+test("samples of a silent QEMU do not fill the monitor's queue", () => {
+  const bench = opened();
+  for (let ticks = 0; ticks < 100; ticks += 1) bench.tick();
+  assert.deepEqual(bench.pending, ['query-migrate']);
+});
+
+test("QEMU's own pause ends the round, also when the first query about it timed out", () => {
+  const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate').event('STOP');
+  bench.answer('query-status', TIMEOUT).tick().answer('query-migrate').status('finish-migrate');
+  assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
+});
+
+test("a round goes on while the destination's backlog is too large, until passes stop helping", () => {
+  const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate');
+  let pass = 1;
+  while (bench.results.length === 0 && pass < 100) {
+    pass += 1;
+    measure(bench.event('MIGRATION_PASS', { pass }).send({ type: 'carried' }), 80);
+    bench.send({ type: 'loadKnown', loadMs: 80 });
+  }
+  assert.deepEqual([pass, bench.results], [13, ['round ok']]);
+});
