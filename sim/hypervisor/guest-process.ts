@@ -50,6 +50,8 @@ export class GuestProcess implements GuestInstance {
   readonly operationUs: number;
   /** The pages that post-copy has yet to bring. The guest waits when it touches one. */
   readonly missingPages: Set<number> = new Set();
+  /** An agent has marked the process as a recorded VM. */
+  isProtected = false;
   readonly #host: SimHost;
   readonly #log: GuestLog;
   /** The share of the guest's time that a throttling hypervisor takes. */

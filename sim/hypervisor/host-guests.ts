@@ -134,6 +134,11 @@ export class HostGuests {
   }
 
   /** Kills the guests that earlier attempts left behind, except those in `keep`. */
+  protect(reference: GuestReference): void {
+    const process = this.find(reference);
+    if (process) process.isProtected = true;
+  }
+
   removeOrphans(
     kind: GuestKind,
     keep: ReadonlySet<string>,
@@ -141,7 +146,8 @@ export class HostGuests {
   ): void {
     this.answer(done, () => {
       const orphans = [...this.processes].filter(
-        ([path, process]) => process.kind === kind && process.isAlive && !keep.has(path),
+        ([path, process]) =>
+          process.kind === kind && process.isAlive && !process.isProtected && !keep.has(path),
       );
       for (const [, process] of orphans) process.kill();
       return succeeded(orphans.map(([path]) => path));

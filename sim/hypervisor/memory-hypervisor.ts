@@ -41,6 +41,10 @@ export class MemoryHypervisorModel implements Hypervisor {
     });
   }
 
+  protect(reference: GuestReference): void {
+    this.#guests.protect(reference);
+  }
+
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     this.#guests.removeOrphans(this.kind, keep, done);
   }

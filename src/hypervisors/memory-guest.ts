@@ -133,11 +133,18 @@ class MemoryHypervisor implements Hypervisor {
     setImmediate(() => done(refusal === null ? succeeded(undefined) : failed(refusal)));
   }
 
+  protect({ socketPath }: GuestReference): void {
+    const file = readGuestFile(socketPath);
+    if (file !== null && !file.isProtected) note(socketPath, { ...file, isProtected: true });
+  }
+
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     // An earlier agent may have reached the folder by another path.
     const kept = new Set([...keep].map((path) => basename(path)));
     const all = [...listGuestFiles(this.#dataDir), ...listUnfiledGuests(this.#dataDir)];
-    const orphans = all.filter(({ socketPath }) => !kept.has(basename(socketPath)));
+    const orphans = all.filter(
+      (guest) => !kept.has(basename(guest.socketPath)) && !(guest.isProtected && isAlive(guest)),
+    );
     let left = orphans.length;
     const removed: string[] = [];
     const finish = (): void => done(succeeded(removed));

@@ -34,7 +34,9 @@ export interface Hypervisor {
     done: Completion<void>,
     mayPostcopy?: boolean,
   ): void;
-  /** Kills incoming guests that earlier attempts of this host left behind, except those in `keep`. */
+  /** The process is a recorded VM now, and never counts as an orphan, even if the record is lost. Never throws. */
+  protect?(reference: GuestReference): void;
+  /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
 

@@ -118,6 +118,15 @@ test('a guest whose agent died before writing its file is an orphan too', async 
   assert.ok(!isAlive(reference));
 });
 
+test('a guest that was recorded as a VM is no orphan, even without its record', async () => {
+  const guest = await startGuest(0);
+  hypervisor.protect?.(guest.reference);
+  await ask((done) => hypervisor.removeOrphans(new Set(), done));
+  const hasSurvived = isAlive(guest.reference);
+  await ask((done) => guest.kill(done));
+  assert.ok(hasSurvived);
+});
+
 test('orphans are found and removed, except those that are still wanted', async () => {
   const [kept, orphan] = [await startGuest(0), await startGuest(0)];
   const keep = new Set([kept.reference.socketPath]);

@@ -47,13 +47,17 @@ class SimLauncher implements QemuLauncher {
     return new SimSlot(this.#guests, options);
   }
 
+  protect(reference: GuestReference): void {
+    this.#guests.protect(reference);
+  }
+
   runDirectories(): readonly RunDirectory[] {
     const qemus = this.#guests.living.filter((process) => process instanceof SimQemu);
     return qemus.map((qemu) => {
       const { socketPath } = qemu.reference;
       const destroy: RunDirectory['destroy'] = (done) =>
         this.#guests.kill(qemu, () => done(succeeded(socketPath)));
-      return { socketPath, isReleasedAndAlive: false, destroy };
+      return { socketPath, isProtected: qemu.isProtected, destroy };
     });
   }
 

@@ -88,15 +88,18 @@ export class GuestTable {
       return context.effect(() => done(failed(error)));
     }
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
-    // The record is written before `manage` drops the note, so that a crash leaves one of the two.
+    // The record is written before the note is dropped, so that a crash leaves one of the two.
     context.effect(() => this.#store(guest, epoch, noted));
-    this.manage(guest, epoch, context);
+    this.#track(guest, epoch, 'running', context);
   }
 
   /** Without a stored record a restarted agent would not find the guest. The adoption fails, and takes the guest back. */
   #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
     const { name } = guest.reference;
-    if (outcome.ok) return this.afterReport(name, () => done(succeeded(name)), context);
+    if (outcome.ok) {
+      this.#protect(guest, context);
+      return this.afterReport(name, () => done(succeeded(name)), context);
+    }
     this.forget(name);
     context.effect(() => {
       // A write that failed may have reached the disk all the same.
@@ -150,8 +153,18 @@ export class GuestTable {
     context.effect(() => ownership.propose(unregister, RELEASE_PATIENCE_MS, onReleased));
   }
 
-  /** `state` is shown until the guest has answered. */
+  /** For a guest that has a durable record. `state` is shown until the guest has answered. */
   manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
+    this.#protect(guest, context);
+    this.#track(guest, epoch, state, context);
+  }
+
+  /** An agent on an emptied or restored data directory must not kill a VM merely because it lacks the record. */
+  #protect({ reference }: Guest, context: NodeContext): void {
+    context.effect(() => this.#options.hypervisors.get(reference.kind)?.protect?.(reference));
+  }
+
+  #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     const { name } = guest.reference;
     this.#options.view.machines.set(name, guest.description.machine);
     const idle = { migrationId: null, isGone: false, isUnwoken: false };

@@ -24,6 +24,8 @@ export interface GuestFile {
   readonly startTicks: number;
   /** Null until the guest first answered. */
   readonly process: GuestProcess | null;
+  /** The guest was recorded as a VM. */
+  readonly isProtected?: boolean | undefined;
 }
 
 export interface FoundGuest extends GuestFile {
@@ -35,6 +37,7 @@ const schema: z.ZodType<GuestFile> = z.object({
   pid: z.number().int().positive(),
   startTicks: z.number().int().nonnegative(),
   process: descriptionSchema.nullable(),
+  isProtected: z.boolean().optional(),
 });
 
 export function guestDirectory(dataDir: string): string {

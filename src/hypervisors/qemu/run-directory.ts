@@ -40,6 +40,7 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
 
 const RECORD = 'guest.json';
 const RELEASED = 'released.json';
+const PROTECTED = 'protected';
 
 export function makeRunDirectory(dataDir: string): string {
   const path = join(guestsDirectory(dataDir), randomBytes(4).toString('hex'));
@@ -109,8 +110,12 @@ export function releaseRunDirectory(runDirectory: string): void {
   renameSync(join(runDirectory, RECORD), join(runDirectory, RELEASED));
 }
 
-export function isReleased(runDirectory: string): boolean {
-  return existsSync(join(runDirectory, RELEASED));
+export function protectRunDirectory(runDirectory: string): void {
+  writeFileSync(join(runDirectory, PROTECTED), '', { mode: 0o600 });
+}
+
+export function isProtected(runDirectory: string): boolean {
+  return [PROTECTED, RELEASED].some((name) => existsSync(join(runDirectory, name)));
 }
 
 /** The record of a released guest. A new adoption needs the original arguments, which the process no longer shows. */

@@ -17,6 +17,8 @@ export interface QemuLauncher {
    * still lives. Throws a preflight error when the host cannot take the VM.
    */
   reserve(options: IncomingOptions): DestinationSlot;
+  /** Marks the QEMU's run directory, as far as the disk allows. */
+  protect(reference: GuestReference): void;
   /** One entry for each QEMU that an agent of this data directory has started or adopted. */
   runDirectories(): readonly RunDirectory[];
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
@@ -26,8 +28,8 @@ export interface QemuLauncher {
 export interface RunDirectory {
   /** The QMP socket of the VM's `GuestReference`. Null when the QEMU never became a VM, or was released. */
   readonly socketPath: string | null;
-  /** The VM was released from management, and its QEMU still lives. */
-  readonly isReleasedAndAlive: boolean;
+  /** The QEMU lives, and was once recorded as a VM: it was released since, or its record may have been lost. */
+  readonly isProtected: boolean;
   /**
    * Kills the QEMUs that dwcp started here, and removes the directory. Completes with their socket path, or with null
    * when there was none. An adopted QEMU is left to its owner.

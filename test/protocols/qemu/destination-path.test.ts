@@ -40,8 +40,8 @@ test('a malformed endpoint offers only the whole stream', () => {
 
 test('a recorded VM and a released one are no orphans', () => {
   const keep = new Set(['/kept']);
-  assert.equal(isOrphan({ socketPath: '/kept', isReleasedAndAlive: false }, keep), false);
-  assert.equal(isOrphan({ socketPath: null, isReleasedAndAlive: true }, keep), false);
-  assert.equal(isOrphan({ socketPath: '/other', isReleasedAndAlive: false }, keep), true);
-  assert.equal(isOrphan({ socketPath: null, isReleasedAndAlive: false }, keep), true);
+  assert.equal(isOrphan({ socketPath: '/kept', isProtected: false }, keep), false);
+  assert.equal(isOrphan({ socketPath: null, isProtected: true }, keep), false);
+  assert.equal(isOrphan({ socketPath: '/other', isProtected: false }, keep), true);
+  assert.equal(isOrphan({ socketPath: null, isProtected: false }, keep), true);
 });

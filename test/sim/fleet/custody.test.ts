@@ -263,6 +263,17 @@ describe('a claim', () => {
   });
 });
 
+describe('an agent whose records are older than its VM', () => {
+  it('leaves the VM running, and starts no second copy', () => {
+    const site = new Site();
+    const restore = site.backUp('a');
+    site.start('a');
+    restore();
+    assert.equal(site.copies(), 'a');
+    assert.equal(site.start('a'), 'ERR_DWCP_GUEST_STATE');
+  });
+});
+
 describe('voters that are removed', () => {
   /** The disk of `slow` stalls once all removals are decided, so the change of the configuration takes seconds. */
   function leave(group: Group, names: readonly string[], slow: string): readonly string[] {

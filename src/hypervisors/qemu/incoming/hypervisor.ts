@@ -68,6 +68,10 @@ export class QemuHypervisor implements Hypervisor {
     });
   }
 
+  protect(reference: GuestReference): void {
+    this.#parts.launcher.protect(reference);
+  }
+
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     const { launcher } = this.#parts;
     const orphans = launcher.runDirectories().filter((each) => isOrphan(each, keep));

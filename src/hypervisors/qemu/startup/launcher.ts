@@ -13,8 +13,9 @@ import { markUnrestored } from '../real/files.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import {
   findRecord,
-  isReleased,
+  isProtected,
   makeRunDirectory,
+  protectRunDirectory,
   readRecord,
   removeRunDirectory,
   runDirectories,
@@ -68,10 +69,15 @@ export class RealLauncher implements QemuLauncher {
     }
   }
 
+  protect({ socketPath }: GuestReference): void {
+    const found = findRecord(this.#host.dataDir, socketPath);
+    if (found !== null) attempt(() => protectRunDirectory(found.runDirectory));
+  }
+
   runDirectories(): readonly RunDirectory[] {
     return runDirectories(this.#host.dataDir).map((path) => ({
       socketPath: readRecord(path)?.qmpPath ?? null,
-      isReleasedAndAlive: isReleased(path) && isInUse(path),
+      isProtected: isProtected(path) && isInUse(path),
       destroy: (done) =>
         complete(async () => {
           const killed = await killAll(path);

@@ -1,11 +1,11 @@
 /** Which of the QEMUs that earlier agents left are killed. */
 import type { RunDirectory } from '../../../ports/qemu/launch.ts';
 
-/** `keep` holds the sockets of the VMs that the agent has a record of. A released VM belongs to its operator. */
+/** `keep` holds the sockets of the VMs that the agent has a record of. Any other VM belongs to its operator. */
 export function isOrphan(
-  { socketPath, isReleasedAndAlive }: Omit<RunDirectory, 'destroy'>,
+  { socketPath, isProtected }: Omit<RunDirectory, 'destroy'>,
   keep: ReadonlySet<string>,
 ): boolean {
   if (socketPath !== null && keep.has(socketPath)) return false;
-  return !isReleasedAndAlive;
+  return !isProtected;
 }
