@@ -16,6 +16,7 @@ import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-
 import { openSimGuest } from '../hypervisor/launcher/guest.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
+import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
 import { SimQemu } from '../hypervisor/qemu/qemu.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
@@ -52,6 +53,8 @@ export interface AgentOptions {
   readonly meshHostsMax?: number;
   /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
   readonly vms: (host: SimHost) => VmPorts;
+  /** Default: QEMU has no faults. */
+  readonly allowsQemuFault: AllowsFault;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
   /** Asked before each change of a record. */
@@ -72,6 +75,7 @@ const WAY_LASTS_US: readonly [number, number] = [1_000_000, 8_000_000];
 
 /** Small, so that little memory takes many chunks, streams and acknowledgements. */
 const DEFAULT_OPTIONS: AgentOptions = {
+  allowsQemuFault: () => false,
   streams: 2,
   windowBytes: 96 * 1024,
   chunkBytes: 16 * 1024,
@@ -142,6 +146,7 @@ export class SimAgents {
     this.#guestWorld = {
       log: this.log,
       nextInstance: 1,
+      allowsQemuFault: this.#options.allowsQemuFault,
       hashes,
       held: (process, page) => this.#held(process, page),
       missing: (process, page) => this.#missing(process, page),

@@ -14,6 +14,8 @@ import type { Fault } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { type AgentOptions, SimAgents } from './agents.ts';
+import { slowDown, tendQemus } from './qemu-chores.ts';
+import { judgeReceipt } from './receipts.ts';
 
 export const SLOTS: readonly {
   readonly name: string;
@@ -36,6 +38,9 @@ const SETTLED_FOR_US = 2_000_000;
 /** Bytes per second of every few moves, until that is lifted. */
 const SLOW = 60_000;
 const SLOW_EVERY = 3;
+const POSTCOPY_EVERY = 4;
+/** No pre-copy meets this limit. */
+const POSTCOPY = { allowPostcopy: true, maxDowntimeMs: 1, verify: 'off' } as const;
 const SLOW_US = 1_000_000;
 const INTERRUPTED_US = 700_000;
 /** The time after healing within which every running move must end. */
@@ -57,6 +62,10 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasSharedRam?: boolean | 'drawn';
   /** In every third world single records fail until the healing. Default false. */
   readonly hasBadRecords?: boolean;
+  /** QEMU and its monitor misbehave until the healing. Default false. */
+  readonly hasQemuFaults?: boolean;
+  /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */
+  readonly hasPostcopy?: boolean;
 }
 
 /** The state that the scenario's hooks share, per world. */
@@ -69,6 +78,7 @@ export class MigrationRun {
   readonly #world: World;
   readonly #hasDisk: boolean;
   readonly #hasSharedRam: boolean;
+  readonly #hasPostcopy: boolean;
   #generation = 1;
   #settledSinceUs: number | null = null;
   #healedUs: number | null = null;
@@ -81,11 +91,14 @@ export class MigrationRun {
       wish === 'drawn' ? world.random(label).below(2) === 0 : wish;
     this.#hasDisk = has('local disk', options.hasDisk);
     this.#hasSharedRam = !this.#hasDisk && has('shared RAM', options.hasSharedRam);
+    this.#hasPostcopy = !this.#hasDisk && options.hasPostcopy === true;
     this.#world = world;
     const records = world.random('bad records');
     const permyriad = options.hasBadRecords && records.below(3) === 0 ? BAD_RECORD_PERMYRIAD : 0;
     const failsRecord = (): boolean => this.#healedUs === null && records.chance(permyriad);
-    this.agents = new SimAgents(world, { failsRecord, ...options });
+    const allowsQemuFault = (): boolean =>
+      options.hasQemuFaults === true && this.#healedUs === null;
+    this.agents = new SimAgents(world, { failsRecord, allowsQemuFault, ...options });
     this.oneRunner = new OneRunner(this.agents.log);
     this.guestWrites = new GuestWrites(this.agents.log);
     world.faultHandlers.set('reset', (fault) => this.#reset(fault));
@@ -143,7 +156,9 @@ export class MigrationRun {
   #claimLater(): void {
     const world = this.#world;
     world.schedule(world.nowUs + CLAIM_EVERY_US, 'claim', 'operator', null, () => {
-      for (const [vm, { lostBecause, last }] of this.agents.log.vms) {
+      for (const [vm, history] of this.agents.log.vms) {
+        tendQemus(history, this.agents.processesOf(vm));
+        const { lostBecause, last } = history;
         const [copy, ...others] = this.agents.processesOf(vm);
         if (lostBecause === null || copy === undefined || others.length > 0) continue;
         // A claim on an older copy would discard the newer copy's work.
@@ -187,14 +202,24 @@ export class MigrationRun {
           this.#liftLater(vm, `m${id}`, SLOW_US + (id % 7) * 500_000);
           this.#interruptLater(host, this.#world.hostAt(input.to), id);
         }
+        const mayPostcopy = this.#hasPostcopy && vm.startsWith('vm-q') && id % POSTCOPY_EVERY === 1;
+        if (mayPostcopy) slowDown(this.agents.processesOf(vm));
         node.actor.tell({
           type: 'migrate',
           guestName: vm,
           migrationId: `m${id}`,
           transferId,
-          options: { to, verify, maxDowntimeMs, ...(isSlow ? { maxBandwidth: SLOW } : {}) },
+          options: {
+            to,
+            verify,
+            maxDowntimeMs,
+            ...(isSlow ? { maxBandwidth: SLOW } : {}),
+            ...(mayPostcopy
+              ? { ...POSTCOPY, throttlePercentMax: input.to % 2 === 0 ? 50 : 0 }
+              : {}),
+          },
           done: (outcome: Outcome<MigrationReceipt>) => {
-            this.#moved(outcome);
+            judgeReceipt(this.#world, outcome);
             answer(outcome);
           },
         });
@@ -261,31 +286,6 @@ export class MigrationRun {
     const peer = others[input.to % others.length]?.name ?? '';
     const policy = POLICIES[Math.floor(input.to / 8) % POLICIES.length] ?? 'auto';
     actor.tell({ type: 'setLinkMode', peer, policy, done });
-  }
-
-  #moved(outcome: Outcome<MigrationReceipt>): void {
-    this.#world.sometimes('a migration committed', outcome.ok);
-    this.#world.sometimes('a move went on after a cut', outcome.ok && outcome.value.cuts > 0);
-    const regained = outcome.ok && outcome.value.restarts > 0;
-    this.#world.sometimes('a move went on after an agent died', regained);
-    const isAnew = regained && outcome.value.guest.startsWith('vm-q');
-    this.#world.sometimes('a QEMU was sent anew after an agent died', isAnew);
-    const isQemu = outcome.ok && outcome.value.guest.startsWith('vm-q');
-    this.#world.sometimes(
-      'a QEMU arrived by the direct path',
-      isQemu && outcome.ok && outcome.value.memory === 'direct',
-    );
-    this.#world.sometimes('memory was compared', outcome.ok && outcome.value.verified === true);
-    this.#world.sometimes('a disk was compared', outcome.ok && !!outcome.value.disks[0]?.verified);
-    if (outcome.ok && outcome.value.differentPages > 0) {
-      this.#world.violate('verification', `${outcome.value.guest} was moved and differs`);
-    }
-    const code = outcome.ok ? null : outcome.error.code;
-    if (!outcome.ok && code === 'ERR_DWCP_VERIFY_FAILED') {
-      this.#world.violate('verification', outcome.error.message);
-    }
-    this.#world.sometimes('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
-    this.#world.sometimes('a migration lost its peer', code === 'ERR_DWCP_PEER_UNREACHABLE');
   }
 
   #hostOf(vm: string): SimHost | null {

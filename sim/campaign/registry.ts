@@ -14,6 +14,8 @@ export const EVERY_GUEST = {
   hasDisk: 'drawn',
   hasSharedRam: 'drawn',
   hasBadRecords: true,
+  hasQemuFaults: true,
+  hasPostcopy: true,
 } as const;
 
 /** A thread loads only its own scenario, because the modules of whole agents take most of a second. */

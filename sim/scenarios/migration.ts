@@ -9,6 +9,7 @@ import {
 import { checkers } from '../checkers/checkers.ts';
 import { frozenTooEarly } from '../checkers/devices-left.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
+import { QEMU_FAULTS } from '../hypervisor/qemu/faults.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
@@ -32,6 +33,7 @@ const MODELS: readonly (readonly FaultKind[])[] = [
   ['guest-kill'],
   ['power-loss'],
 ];
+const POSTCOPY_PROBES = ['a QEMU arrived by post-copy', 'a guest waited for a page in post-copy'];
 const SHARED_RAM_PROBES = [
   'a QEMU arrived by the direct path',
   'a destination QEMU was started again on its RAM',
@@ -105,6 +107,8 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
       ...(change.hasDisk ? ['a disk was compared'] : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
+      ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
+      ...(change.hasQemuFaults ? Object.values(QEMU_FAULTS) : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

@@ -2,6 +2,8 @@
 import { PAGE_BYTES, SimMemory, SimPageSet } from '../memory.ts';
 
 export class SimRamFile extends SimMemory {
+  /** The pages of finished reads. QEMU's own dirty log has them, and an outside tracker does not. */
+  readonly readPages: Set<number> = new Set();
   readonly #touched = new Uint8Array(this.pageCount);
   #reading: { readonly page: number; readonly value: number } | null = null;
 
@@ -26,6 +28,7 @@ export class SimRamFile extends SimMemory {
   drain(): void {
     if (this.#reading === null) return;
     this.words[(this.#reading.page * PAGE_BYTES) / 4] = this.#reading.value;
+    this.readPages.add(this.#reading.page);
     this.#reading = null;
   }
 

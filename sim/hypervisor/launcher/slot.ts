@@ -24,7 +24,8 @@ import type { SimQemu } from '../qemu/qemu.ts';
 import { SimFeeder } from './feeder.ts';
 import { openSimGuest } from './guest.ts';
 
-const EARLY_DEATH_US = [100, 100_000] as const;
+const EARLY_DEATH_PERMYRIAD = 2_000;
+const EARLY_DEATH_US = [5_000, 100_000] as const;
 
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
@@ -82,7 +83,7 @@ export class SimSlot implements DestinationSlot {
     const isAgain = this.#started.length > 0;
     world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
     this.#started.push(qemu);
-    if (world.buggify('a waiting destination QEMU dies')) this.#dieEarly(qemu);
+    this.#maybeDieEarly(qemu);
     return {
       guest: openSimGuest(guests, qemu),
       streamPath: `${qemu.reference.socketPath}-incoming`,
@@ -93,8 +94,12 @@ export class SimSlot implements DestinationSlot {
   }
 
   /** Only before the commit, so that the VM is never lost. In post-copy the commit does not wait for QEMU. */
-  #dieEarly(qemu: SimQemu): void {
-    if (this.#options.mayPostcopy === true) return;
+  #maybeDieEarly(qemu: SimQemu): void {
+    const { host, world } = this.#guests;
+    const dies = world.allowsQemuFault?.('destinationDeath')
+      ? host.random('early death').chance(EARLY_DEATH_PERMYRIAD)
+      : host.world.buggify('a waiting destination QEMU dies');
+    if (!dies || this.#options.mayPostcopy === true) return;
     this.#guests.later(EARLY_DEATH_US, () => {
       if (qemu.runState === 'inmigrate') qemu.kill();
     });

@@ -30,7 +30,8 @@ export class RamSender {
       qemu.catchUp();
       const dirty = new SimPageSet(qemu.memory.pageCount);
       qemu.memory.scan(dirty);
-      for (const page of this.left) dirty.add(page);
+      for (const page of [...this.left, ...(qemu.ram?.readPages ?? [])]) dirty.add(page);
+      qemu.ram?.readPages.clear();
       this.left = dirty.sorted();
     }
     this.#passes += 1;

@@ -123,6 +123,7 @@ export class SimBulkLink implements BulkLink {
     chunksResealed: 0,
   };
   #rdma = NO_RDMA_COUNTERS;
+  #lastByteReceiver: ByteReceiving | null = null;
 
   constructor(host: SimHost, options: BulkLinkOptions, around: LinkSurroundings) {
     this.#host = host;
@@ -294,7 +295,14 @@ export class SimBulkLink implements BulkLink {
       const message = `cannot open the local socket ${connectPath}`;
       throw new DwcpError('ERR_DWCP_NATIVE', message, { errno: 'ECONNREFUSED' });
     }
-    return this.#opened(new ByteReceiving(this.#transferHost, nameOf(options), local, listener));
+    const receiver = new ByteReceiving(this.#transferHost, nameOf(options), local, listener);
+    const former = this.#lastByteReceiver;
+    this.#lastByteReceiver = receiver;
+    if (former !== null && isSame(former.name, receiver.name) && former.counters().wireBytes > 0) {
+      const what = 'a new QEMU waits for a stream whose beginning went to a dead one';
+      this.#host.world.violate('devices-left', what);
+    }
+    return this.#opened(receiver);
   }
 
   close(): void {

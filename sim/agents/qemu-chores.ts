@@ -1,0 +1,32 @@
+/** What scenario `migration` does to QEMU processes behind the agents' backs. */
+
+import type { VmHistory } from '../hypervisor/guest-log.ts';
+import type { GuestProcess } from '../hypervisor/guest-process.ts';
+import { SimQemu } from '../hypervisor/qemu/qemu.ts';
+
+const SLOW_PAGE_US = 4_000;
+
+/** Makes pre-copy fall behind the guest's writes, so that a migration needs its last resorts. */
+export function slowDown(copies: readonly GuestProcess[]): void {
+  for (const copy of copies) if (copy instanceof SimQemu) copy.pageUs = SLOW_PAGE_US;
+}
+
+/** The operator's work at QEMU's own monitor, once the faults are over. */
+export function tendQemus(history: VmHistory, copies: readonly GuestProcess[]): void {
+  const qemus = copies.filter((copy) => copy instanceof SimQemu);
+  // No host has the whole VM after a broken post-copy, and dwcp leaves both halves to the operator.
+  if (qemus.some(isPostcopyBroken)) {
+    history.lostBecause = 'its post-copy broke';
+    for (const qemu of qemus) qemu.kill();
+    return;
+  }
+  const [only, ...others] = qemus;
+  if (!history.isPausedByOperator || only === undefined || others.length > 0) return;
+  if (only.isFrozen || only.runState !== 'paused') return;
+  history.isPausedByOperator = false;
+  only.run('cont');
+}
+
+function isPostcopyBroken({ sending, receiving }: SimQemu): boolean {
+  return (sending ?? receiving)?.status === 'postcopy-paused';
+}
