@@ -59,7 +59,7 @@ export type StewardMessage =
   | { readonly type: 'convicted'; readonly convictions: Convictions }
   | { readonly type: 'collected'; readonly outcome: Outcome<readonly VoterCard[]> }
   | { readonly type: 'answered'; readonly outcome: Outcome<void> }
-  | { readonly type: 'look' | 'review' };
+  | { readonly type: 'look' | 'lookForOwnEnd' | 'review' };
 
 interface UnderWay {
   readonly draft: Draft;
@@ -119,6 +119,8 @@ class Steward {
         return message.outcome.ok ? this.#look(context) : this.#end(message.outcome);
       case 'look':
         return this.#look(context);
+      case 'lookForOwnEnd':
+        return this.#lookForOwnEnd(context);
       case 'suspected':
         this.#reputation.suspect(message.host, message.reason, context.nowUs());
         return this.#review(context);
@@ -199,6 +201,18 @@ class Steward {
       { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, cards } },
       answered,
     );
+    this.#lookForOwnEnd(context);
+  }
+
+  /**
+   * A host that removes itself has no part in the next era. It never sees that era's leader, and its consent is never
+   * answered if the era ends before this host has applied it.
+   */
+  #lookForOwnEnd(context: Context): void {
+    const { host, log } = this.#options;
+    if (this.#underWay?.draft.removes?.host !== host) return;
+    if (log.isLeaving) return this.#end(succeeded(undefined));
+    context.setTimer('ownEnd', context.nowUs() + LOOK_EVERY_US, { type: 'lookForOwnEnd' });
   }
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
@@ -214,8 +228,6 @@ class Steward {
     const { host, log } = this.#options;
     const missing = consentMissing(host, log.machine);
     if (missing !== null) return this.#end(failed(missing));
-    // A host that removed itself never sees a leader of the next era.
-    if (log.isLeaving && draft.removes?.host === host) return this.#end(succeeded(undefined));
     if (log.machine.charter.era.number > era && log.group().leader !== null) {
       return this.#end(
         isInForce(draft, log.machine) ? succeeded(undefined) : failed(notTaken('eraOver')),
