@@ -157,6 +157,8 @@ tests:
       - { series: 'dwcp_group_tolerated_liars{job="dwcp",instance="a"}', values: '1x20' }
       - { series: 'dwcp_host_suspicion{job="dwcp",instance="a",host="b"}', values: '3x20' }
       - { series: 'dwcp_group_stuck{job="dwcp",instance="a"}', values: '1x20' }
+      - { series: 'dwcp_group_state_mismatches{job="dwcp",instance="a"}', values: '0 1x20' }
+      - { series: 'dwcp_group_outvoted{job="dwcp",instance="a"}', values: '0x20' }
       - { series: 'dwcp_plan_left_vms{job="dwcp",instance="a",plan="p1",goal="evacuate"}', values: '_ 2x130' }
       - { series: 'dwcp_link_forecast_bytes_per_second{job="dwcp",instance="a",peer="b",estimate="expected"}', values: '100x59 40x40' }
     alert_rule_test:
@@ -192,6 +194,14 @@ tests:
             exp_annotations:
               summary: 'Every voter was primary in turn, and no command ran.'
               description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+      - { eval_time: 0s, alertname: DwcpStateDiffers }
+      - eval_time: 30s
+        alertname: DwcpStateDiffers
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: 'Two hosts hold different states at the same index of the log.'
+              description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/operating.md.'
       - { eval_time: 0s, alertname: DwcpPlanLeftVms }
       - { eval_time: 61m, alertname: DwcpPlanLeftVms }
       - eval_time: 30s

@@ -111,6 +111,12 @@ groups:
         annotations:
           summary: 'Every voter was primary in turn, and no command ran.'
           description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+      - alert: DwcpStateDiffers
+        expr: max(dwcp_group_state_mismatches{job="dwcp"} + dwcp_group_outvoted{job="dwcp"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'Two hosts hold different states at the same index of the log.'
+          description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/operating.md.'
       - alert: DwcpPlanLeftVms
         expr: dwcp_plan_left_vms{job="dwcp"} > 0 unless dwcp_plan_left_vms{job="dwcp"} offset 1h
         labels: { severity: warning }

@@ -174,6 +174,16 @@ export class SimDisk implements Disk {
     this.#lastUs = 0;
   }
 
+  /** Puts `files` in the place of everything, as an operator does while the host's software is down. */
+  replace(files: Readonly<Record<string, Uint8Array>>): void {
+    this.#names = new Map();
+    for (const [name, bytes] of Object.entries(files)) {
+      this.#names.set(name, { bytes: bytes.slice(), durable: bytes.slice(), dirty: new Set() });
+    }
+    this.#durableNames = new Map(this.#names);
+    this.#nameChanges = [];
+  }
+
   /** Flips one random durable bit. Returns false if no file has durable bytes. */
   rot(): boolean {
     const files = [...this.#names].filter(([, file]) => file.durable.length > 0);

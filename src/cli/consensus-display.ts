@@ -26,12 +26,12 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
 export function describeCluster(cluster: ClusterView | undefined): readonly string[] {
   if (cluster === undefined) return [];
   const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;
-  const waiting =
+  const missing =
     upgradeWaitsFor.length === 0
-      ? 'the upgrade to data format 3 waits for a quorum'
-      : `the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: start each with this release, or remove it`;
+      ? 'cluster identity not known yet'
+      : `cluster without an identity: the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: start each with this release, or remove it`;
   return [
-    identity === null ? `cluster without an identity: ${waiting}` : `cluster ${identity}`,
+    identity === null ? missing : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),
     ...(problem === null ? [] : [`  ${problem}`]),
   ];

@@ -56,6 +56,9 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_group_stuck', 0],
   ['dwcp_group_tolerated_liars', 0],
   ['dwcp_group_convicted_voters', 0],
+  ['dwcp_group_upgraded', 0],
+  ['dwcp_group_state_mismatches', 0],
+  ['dwcp_group_outvoted', 0],
   ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="expected"}', 1e6],
   ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="low"}', 9e5],
   ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="high"}', 2e6],
@@ -184,13 +187,23 @@ test('liars, suspects, a stuck group and a plan under way have their series', as
     isOutside: false,
     haltedBy: null,
   });
-  node.groupView = { ...node.groupView, voters, consensus: CONSENSUS, problem };
+  const cluster = {
+    identity: 'ab'.repeat(16),
+    upgradeWaitsFor: [],
+    disagreeing: ['b', 'c'],
+    isOutvoted: true,
+    problem: null,
+  };
+  node.groupView = { ...node.groupView, voters, consensus: CONSENSUS, cluster, problem };
   node.placement.plans = () => [{ ...PLAN, state: 'running' }];
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
   t.after(() => server.close());
   const { series } = await scrape(server.port);
   const expected = {
     dwcp_group_stuck: 1,
+    dwcp_group_upgraded: 1,
+    dwcp_group_state_mismatches: 2,
+    dwcp_group_outvoted: 1,
     dwcp_group_tolerated_liars: 2,
     dwcp_group_convicted_voters: 1,
     'dwcp_host_convicted{host="b"}': 0,

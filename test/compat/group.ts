@@ -37,6 +37,13 @@ export class Group {
   readonly #agents = new Map<Host, ChildProcess>();
   #ports: readonly number[] = [];
 
+  /** On empty data directories. */
+  static async fresh(more: object = {}): Promise<Group> {
+    const group = await Group.onSaved('group.tar.gz', more);
+    rmSync(join(group.folder, 'data'), { recursive: true });
+    return group;
+  }
+
   /** On data directories that the release wrote, with certificates issued anew by its authority. */
   static async onSaved(archive: string, more: object = {}): Promise<Group> {
     const group = new Group();
@@ -55,14 +62,25 @@ export class Group {
 
   /** In the group's folder, which has the authority's; never rejects. */
   dwcp(...words: readonly string[]): Promise<Reply> {
+    return this.#run(DWCP, words);
+  }
+
+  #run(program: string, words: readonly string[]): Promise<Reply> {
     const options = { cwd: this.folder, timeout: ENDED_WITHIN_MS, env: environment() };
     return new Promise((resolve) => {
-      execFile(process.execPath, [DWCP, ...words, '--json'], options, (error, stdout, stderr) => {
-        const documents = stdout.split('\n').flatMap((line) => {
-          return line.startsWith('{') || line.startsWith('[') ? [JSON.parse(line) as unknown] : [];
-        });
-        resolve({ status: error === null ? 0 : Number(error.code), stderr, documents });
-      });
+      execFile(
+        process.execPath,
+        [program, ...words, '--json'],
+        options,
+        (error, stdout, stderr) => {
+          const documents = stdout.split('\n').flatMap((line) => {
+            return line.startsWith('{') || line.startsWith('[')
+              ? [JSON.parse(line) as unknown]
+              : [];
+          });
+          resolve({ status: error === null ? 0 : Number(error.code), stderr, documents });
+        },
+      );
     });
   }
 
@@ -84,6 +102,17 @@ export class Group {
     const lines = createInterface({ input: agent.stdout ?? process.stdin });
     const [line] = (await once(lines, 'line')) as [string];
     return JSON.parse(line);
+  }
+
+  /** Runs an agent that is expected to end by itself. */
+  refusedStart(host: Host, program: string): Promise<Reply> {
+    return this.#run(program, ['agent', '--config', `${host}.yaml`]);
+  }
+
+  async status(host: Host): Promise<AgentStatus> {
+    const { documents, stderr } = await this.ask(host, 'status');
+    if (documents.length === 0) throw new Error(`${host} gave no status: ${stderr}`);
+    return documents[0] as AgentStatus;
   }
 
   admin(host: Host): SavedAdmin {
@@ -118,8 +147,7 @@ export class Group {
   async gathered(): Promise<void> {
     for (const host of HOSTS) {
       await until(`${host} has a leader and all links`, async () => {
-        const { documents } = await this.ask(host, 'status');
-        const { group, peers } = documents[0] as Pick<AgentStatus, 'group' | 'peers'>;
+        const { group, peers } = await this.status(host);
         return group.leader !== null && peers.every(({ connected }) => connected) ? true : null;
       });
     }

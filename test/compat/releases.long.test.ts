@@ -1,7 +1,9 @@
-/** Hosts of release 3fe6deb and of this checkout in one group, as while operators bring in the new one host by host. */
+/** Hosts of an earlier release and of this checkout in one group, as while operators bring in the new one host by host. */
 import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { AgentStatus } from '../../src/agent/admin-wire.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/hosts.ts';
 import { Group, HOSTS, type Host, until } from './group.ts';
@@ -74,4 +76,73 @@ test("a QEMU guest moves from the release to this checkout and back, within QEMU
   const back = await move('host-b', 'host-a');
   assert.equal(back['memory'], 'stream');
   assert.match(String(back['memoryReason']), /its release is older|direct-memory is off/);
+});
+
+test('a cluster of 35eca741 is upgraded host by host under running VMs, and cannot go back', async (context) => {
+  const program = releaseProgram('35eca741');
+  if (typeof program !== 'string') return context.skip(program.whyNot);
+  const group = await Group.fresh();
+  context.after(() => group.close());
+  const must = async (host: Host, ...words: readonly string[]): Promise<unknown> => {
+    const { status, stderr, documents } = await group.ask(host, ...words);
+    assert.equal(status, 0, stderr);
+    return documents.at(-1);
+  };
+  const statusOnce = (host: Host, what: string, holds: (status: AgentStatus) => boolean) =>
+    until(what, () => group.status(host).then((status) => (holds(status) ? status : null)));
+  const upgrade = async (host: Host): Promise<void> => {
+    await group.stop(host);
+    await group.start(host);
+  };
+  await Promise.all(HOSTS.map((host) => group.start(host, program)));
+  await group.gathered();
+  for (const vm of ['off', 'web']) {
+    await must('host-a', 'vm', 'define', vm, '--memory-guest', '16MiB', '--dirty-rate', '4KiB/s');
+  }
+  await must('host-a', 'vm', 'start', 'web', '--on', 'host-a');
+  await must('host-a', 'migrate', 'web', '--to', 'host-b');
+  await group.guest('host-c', 'db');
+  const vmsOf = ({ guests }: AgentStatus) =>
+    guests.map(({ name, pid, epoch, state }) => [name, pid, epoch, state]);
+  const before = await Promise.all(HOSTS.map((host) => group.status(host)));
+
+  for (const [at, host] of HOSTS.slice(0, -1).entries()) {
+    await upgrade(host);
+    const rest = HOSTS.slice(at + 1).join();
+    const { group: view } = await statusOnce(
+      host,
+      `the upgrade waits for ${rest}`,
+      (status) => status.group.cluster?.upgradeWaitsFor.join() === rest,
+    );
+    assert.equal(view.cluster?.identity, null);
+  }
+  // The last host of the release still reads what the others write.
+  await must('host-a', 'vm', 'define', 'late', '--memory-guest', '16MiB');
+  assert.equal((await group.status('host-a')).group.cluster?.identity, null);
+  await upgrade('host-c');
+
+  const after = await Promise.all(
+    HOSTS.map((host) =>
+      statusOnce(host, `${host} has the identity`, (status) =>
+        Boolean(status.group.cluster?.identity),
+      ),
+    ),
+  );
+  assert.equal(new Set(after.map((status) => status.group.cluster?.identity)).size, 1);
+  assert.deepEqual(after.map(vmsOf), before.map(vmsOf));
+  for (const { owners } of after) assert.deepEqual(owners, before[2]?.owners);
+  await must('host-b', 'vm', 'start', 'off', '--on', 'host-b');
+  await must('host-c', 'migrate', 'db', '--to', 'host-b');
+  assert.deepEqual((await group.status('host-b')).group.cluster?.disagreeing, []);
+
+  await group.stop('host-a');
+  assert.match(JSON.stringify(await group.refusedStart('host-a', program)), /ERR_DWCP_CORRUPT/);
+  rmSync(join(group.folder, 'data/host-a'), { recursive: true });
+  await group.start('host-a', program);
+  for (const host of ['host-a', 'host-b'] as const) {
+    await statusOnce(host, `${host} says why there is no link`, ({ peers }) =>
+      peers.some(({ problem }) => problem?.message.includes('"host-a" runs an older release')),
+    );
+  }
+  assert.equal((await group.status('host-a')).group.appliedIndex, 0);
 });

@@ -93,9 +93,11 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
-    const machine = this.#log?.machine;
+    // A log that has not accepted this start may only be behind. It answers no command before it has.
+    if (this.#log?.hasCaughtUp !== true) return null;
+    const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
-      if (introduction === null || machine === undefined) continue;
+      if (introduction === null) continue;
       if (machine.lifeOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
       const { founders } = machine.hosts;
       const sharesFounder = founders.some((each) => startOf(introduction, each) !== null);

@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { DigestComparison, type LogPoint } from '../../../src/protocols/consensus/digests.ts';
+
+/** Host a, which is told digests as "host index digest"; returns the types of the effects. */
+function hostAmong(voters: readonly string[], outvotedAt: LogPoint | null = null) {
+  const core = new DigestComparison('a', outvotedAt);
+  return (...lines: readonly string[]): readonly string[] =>
+    lines.flatMap((line) => {
+      const [peer = '', index, digest = ''] = line.split(' ');
+      const state = { era: 1, index: Number(index), digest };
+      const type = peer === 'a' ? 'computed' : 'reported';
+      return core.step({ type, peer, state, voters }).map((effect) => effect.type);
+    });
+}
+
+test('digests are compared at equal indexes only, in whatever order they come', () => {
+  const tell = hostAmong(['a', 'b', 'c']);
+  assert.deepEqual(tell('b 7 y', 'c 7 y', 'a 6 x'), []);
+  assert.deepEqual(tell('a 7 x'), ['mismatch', 'mismatch', 'outvoted']);
+});
+
+test('a liar, however often it speaks, and hosts without a vote outvote nobody', () => {
+  const tell = hostAmong(['a', 'b', 'c', 'd']);
+  const effects = tell('a 7 x', 'b 7 y', 'b 7 y', 'b 7 y', 'e 7 y', 'f 7 y', 'c 7 y');
+  assert.deepEqual(effects, ['mismatch', 'mismatch', 'mismatch', 'mismatch']);
+  assert.deepEqual(tell('d 7 y'), ['mismatch', 'outvoted']);
+});
+
+test('a host decides again only when a majority agrees with it at or after the difference', () => {
+  const tell = hostAmong(['a', 'b', 'c'], { era: 1, index: 7 });
+  assert.deepEqual(tell('a 6 x', 'b 6 x', 'a 8 x'), []);
+  assert.deepEqual(tell('b 8 x'), ['agreed']);
+});

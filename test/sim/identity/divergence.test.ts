@@ -1,0 +1,53 @@
+/** A planted divergence: one host applies a command that is in no log. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { DIGEST_EVERY_ENTRIES } from '../../../src/protocols/consensus/digests.ts';
+import { WatchedCluster } from './watched-cluster.ts';
+
+const HOSTS = ['a', 'b', 'c', 'd'];
+
+function diverged(engine: 'raft' | 'pbft'): WatchedCluster {
+  const cluster = new WatchedCluster(HOSTS, engine);
+  cluster.identityOf(HOSTS);
+  cluster.log('d').machine.apply({ type: 'register', vm: 'phantom', host: 'a' });
+  return cluster;
+}
+
+for (const engine of ['raft', 'pbft'] as const) {
+  it(`under ${engine} a host whose state differs is shown by all, and alone stops deciding`, () => {
+    const cluster = diverged(engine);
+    assert.equal(cluster.register('d', 'vm1'), 'done');
+    cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
+    cluster.pass(1);
+    assert.deepEqual(cluster.view('d')?.disagreeing, ['a', 'b', 'c']);
+    assert.deepEqual(
+      [cluster.view('a')?.disagreeing, cluster.view('a')?.isOutvoted],
+      [['d'], false],
+    );
+    assert.ok(cluster.logged.includes(`a: the replicated state of "d" differs from this host's`));
+    assert.equal(cluster.register('d', 'vm2'), 'ERR_DWCP_CORRUPT');
+
+    // News of a VM is what makes a host kill its copy.
+    const heard: string[] = [];
+    cluster.group.node('d').ownership.onChange((vm) => heard.push(vm));
+    assert.equal(cluster.register('a', 'vm3'), 'done');
+    cluster.pass(2);
+    assert.deepEqual(heard, []);
+
+    cluster.group.agents.restart(cluster.group.host('d'));
+    cluster.group.until(() => cluster.group.runs('d'), 'd runs');
+    assert.equal(cluster.view('d')?.isOutvoted, true);
+    cluster.group.until(() => cluster.view('d')?.isOutvoted === false, 'd agrees');
+    assert.equal(cluster.register('d', 'vm2'), 'done');
+    cluster.group.until(() => cluster.view('a')?.disagreeing.length === 0, 'a agrees with d');
+  });
+}
+
+it('a log that never rests is compared too', () => {
+  const cluster = diverged('raft');
+  const { ownership } = cluster.group.node('a');
+  const busy = (): void => ownership.propose({ type: 'barrier', host: 'a' }, null, busy);
+  for (let each = 0; each < 7; each += 1) busy();
+  cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
+  assert.equal(cluster.log('d').outvotedAt?.index, DIGEST_EVERY_ENTRIES);
+});
