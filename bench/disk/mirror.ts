@@ -2,10 +2,10 @@
 import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { killVm, launchVm, migrated, type VmHandle } from '../migration/qemu-vm.ts';
+import { queryMigration } from '../migration/query-migration.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 import { WriteWatch } from './write-watch.ts';
 

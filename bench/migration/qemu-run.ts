@@ -7,13 +7,13 @@ import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { commandLine, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
-import { queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 import type { VmContender } from './qemu-lab.ts';
 import { type BenchVm, killVm, launchTwin, migrated, serialFolderOf, startVm } from './qemu-vm.ts';
+import { queryMigration } from './query-migration.ts';
 
 export interface VmMove {
   /** The time from the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */

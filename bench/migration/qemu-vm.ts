@@ -13,12 +13,12 @@ import {
   qmpArgument,
   type RunningQemu,
 } from '../../src/hypervisors/qemu/launch.ts';
-import { type MigrationInfo, queryMigration } from '../../src/hypervisors/qemu/migrate.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { MemoryRoad, QemuBinary } from '../../src/ports/hypervisor.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
+import { type MigrationInfo, queryMigration } from './query-migration.ts';
 
 export interface SavedVm {
   readonly qemu: QemuBinary;

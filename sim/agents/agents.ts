@@ -13,11 +13,11 @@ import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
-import { openSimGuest } from '../hypervisor/launcher/guest.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
 import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
 import { SimQemu } from '../hypervisor/qemu/qemu.ts';
+import { simQemuGuest } from '../hypervisor/source/guest.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -336,7 +336,7 @@ export class SimAgents {
         process.setRunning(true);
         const guest =
           process instanceof SimQemu
-            ? openSimGuest(guests, process)
+            ? simQemuGuest(guests, process)
             : memoryGuestIn(guests, process);
         opened(succeeded(guest));
       });

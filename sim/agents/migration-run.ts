@@ -8,6 +8,7 @@ import { GuestWrites } from '../checkers/guest-writes.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
 import { SimRamFile } from '../hypervisor/direct/ram-file.ts';
+import { installDisk, maybeSnapshot } from '../hypervisor/disk/operator.ts';
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';
@@ -25,7 +26,6 @@ export const SLOTS: readonly {
   { name: 'vm-m', kind: 'memory', pages: 64 },
   { name: 'vm-q', kind: 'qemu', pages: 64 },
 ];
-const DISK_PAGES = 16;
 const BAD_RECORD_PERMYRIAD = 300;
 /** Mostly left alone, so that links follow their ways. */
 const POLICIES = ['auto', 'auto', 'internet', 'auto', 'hybrid', 'datacenter', 'auto'] as const;
@@ -197,6 +197,7 @@ export class MigrationRun {
         const { maxDowntimeMs } = input;
         const isStream = vm.startsWith('vm-q') && !this.#hasSharedRam;
         const verify = input.verify === 'after' && isStream ? 'strict' : input.verify;
+        maybeSnapshot(this.agents.guests(host), vm, id);
         const isSlow = id % SLOW_EVERY === 0;
         if (isSlow) {
           this.#liftLater(vm, `m${id}`, SLOW_US + (id % 7) * 500_000);
@@ -213,6 +214,7 @@ export class MigrationRun {
             to,
             verify,
             maxDowntimeMs,
+            disks: 'copy',
             ...(isSlow ? { maxBandwidth: SLOW } : {}),
             ...(mayPostcopy
               ? { ...POSTCOPY, throttlePercentMax: input.to % 2 === 0 ? 50 : 0 }
@@ -304,9 +306,7 @@ export class MigrationRun {
     if (this.agents.node(host) === null) return;
     const ram = kind === 'qemu' && this.#hasSharedRam ? new SimRamFile(pageCount) : null;
     const vm = this.vms[slot] as string;
-    const diskFiles = kind === 'qemu' && this.#hasDisk ? [`/images/${vm}.raw`] : [];
-    for (const file of diskFiles) storageOf(host).install(file, DISK_PAGES);
-    storageOf(host).lastWrites.forget(vm);
+    const diskFiles = kind === 'qemu' && this.#hasDisk ? [installDisk(host, vm)] : [];
     this.agents.launch(host, { kind, vm, pageCount, diskFiles, ram, epoch });
   }
 

@@ -13,7 +13,6 @@ import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';
 import { type AllowsFault, QemuFaults } from './qemu/faults.ts';
 import { type QemuOptions, SimQemu } from './qemu/qemu.ts';
-import { QemuProcess } from './qemu-process.ts';
 
 /** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];
@@ -68,7 +67,7 @@ export class HostGuests {
     const operationUs = world.operationUs(options.vm);
     const all = { ...options, host, log: world.log, instance, operationUs };
     const process =
-      options.kind === 'qemu' ? new QemuProcess(all, this.sockets) : new GuestProcess(all);
+      options.kind === 'qemu' ? new SimQemu(all, this.sockets) : new GuestProcess(all);
     this.processes.set(process.reference.socketPath, process);
     this.#living.push(process);
     if (process instanceof SimQemu) this.faults?.started(process);

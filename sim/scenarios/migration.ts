@@ -40,6 +40,13 @@ const SHARED_RAM_PROBES = [
   'a destination QEMU took over former RAM',
 ];
 
+const DISK_PROBES = [
+  'a disk was compared',
+  'a target was surveyed',
+  'a VM returned to the image that it left',
+  'a snapshot was taken during a migration',
+];
+
 export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
   const runs = new WeakMap<World, MigrationRun>();
   const runOf = (world: World): MigrationRun => {
@@ -105,7 +112,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a refused page was sent whole', 'a link got the keys of a later session'],
       ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
       ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
-      ...(change.hasDisk ? ['a disk was compared'] : []),
+      ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? Object.values(QEMU_FAULTS) : []),

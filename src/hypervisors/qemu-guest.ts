@@ -5,12 +5,12 @@ import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
-import { complete, promised } from '../util/promised.ts';
+import { complete } from '../util/promised.ts';
 import { readStartTicks } from './process-fence.ts';
 import { readCommandLine } from './qemu/command-line.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
+import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
-import { prepareWithDisks } from './qemu/disks/prepare-incoming.ts';
 import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
 import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
 import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
@@ -110,14 +110,7 @@ export function qemuHypervisor(options: GuestHost): Hypervisor {
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
     clock: systemClock(),
-    addDisks: (incoming, prepareMemory, done) =>
-      complete(
-        () =>
-          prepareWithDisks(host, incoming, (placed) =>
-            promised((ready) => prepareMemory(placed, ready)),
-          ),
-        done,
-      ),
+    disks: realDiskHost(host),
     checkIncoming: (description, done, mayPostcopy = false) =>
       complete(() => checkDestination(host, description, mayPostcopy), done),
   });

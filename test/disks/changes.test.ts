@@ -4,26 +4,19 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, type TestContext, test } from 'node:test';
-import { recordSinceArrival } from '../../src/hypervisors/qemu/disks/dirty-bitmaps.ts';
-import { DiskReceiver } from '../../src/hypervisors/qemu/disks/disk-receiver.ts';
-import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
-import { startDiskServer } from '../../src/hypervisors/qemu/disks/disk-server.ts';
-import type { CopiedDisk } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
-import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
-import { openTarget } from '../../src/hypervisors/qemu/disks/images/open-image.ts';
 import {
   OutgoingWithDisks,
   type OutgoingWithDisksParts,
 } from '../../src/hypervisors/qemu/disks/outgoing.ts';
-import { laneOf } from '../../src/hypervisors/qemu/disks/page-batches.ts';
-import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { IncomingOptions, RoundReport } from '../../src/ports/hypervisor.ts';
+import type { RoundReport } from '../../src/ports/hypervisor.ts';
+import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { complete, promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/waiting.ts';
-import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
+import { pairUp } from '../transports/bulk-pair.ts';
+import { type Copy, CopySource } from './copying.ts';
 import { asGuest, MIB, makeQcow2, testQemu } from './images.ts';
 
 const MEMORY_LEFT: RoundReport = {
@@ -35,6 +28,7 @@ const MEMORY_LEFT: RoundReport = {
 let folder: string;
 let running: RunningQemu;
 let qmp: Qmp;
+let vm: CopySource;
 
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'dwcp-changes-'));
@@ -46,6 +40,7 @@ beforeEach(async () => {
   ];
   running = await launchQemu(testQemu(), args, folder);
   qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
+  vm = new CopySource(qmp, folder);
 });
 
 afterEach(async () => {
@@ -55,34 +50,19 @@ afterEach(async () => {
 });
 
 async function findDisk(): Promise<CopiedDisk> {
-  const { copied } = await findDisks(qmp, await readDrives(qmp, folder), new Set(), {
-    disks: 'copy',
-  });
+  const { copied } = await vm.find({ disks: 'copy' });
   assert.ok(copied[0] !== undefined);
   return copied[0];
 }
 
 /** A sender of the disk, with a real link and a raw image behind it. */
-async function openSender(t: TestContext): Promise<DiskSender> {
+async function openSender(t: TestContext): Promise<Copy['sender']> {
   const [disk, pair] = await Promise.all([findDisk(), pairUp({ streams: 1 })]);
   const file = join(folder, 'target.raw');
   writeFileSync(file, Buffer.alloc(disk.sizeBytes));
-  const plain = { base: null, hasMedium: false, isOversized: false, record: null };
-  const opened = await openTarget(
-    { dataDir: folder, qemu: testQemu(), digestKey: DIGEST_KEY },
-    { ...plain, disk: { ...disk, format: 'raw' }, file, holds: 'zeros' },
-  );
-  const name = { transferId: 1, epoch: 3, digestKey: DIGEST_KEY };
-  const incoming: Partial<IncomingOptions> = { ...name, link: pair.target, onFailure: assert.fail };
-  const receiver = new DiskReceiver(opened, 0, incoming as IncomingOptions);
-  const socketPath = await startDiskServer(qmp, folder);
-  const lane = laneOf({ ...name, link: pair.source }, 0);
-  const sender = new DiskSender({ qmp, disk, offer: receiver.offer, socketPath, lane });
-  t.after(async () => {
-    sender.close();
-    await receiver.close().finally(() => pair.close());
-  });
-  return sender;
+  const copy = await vm.open(pair, { disk: { ...disk, format: 'raw' }, file, holds: 'zeros' });
+  t.after(() => copy.close().finally(() => pair.close()));
+  return copy.sender;
 }
 
 /** The memory is a fake whose round lasts as long as `meanwhile`, and whose QEMU stands before its switch at once. */
@@ -92,19 +72,12 @@ async function openMove(t: TestContext) {
   let switches = 0;
   const report = (done: Completion<RoundReport>): void =>
     complete(() => meanwhile().then(() => MEMORY_LEFT), done);
-  const ask: (command: string) => Promise<unknown> = async (command) => {
-    if (command === 'query-migrate') return { status: 'pre-switchover' };
-    if (command !== 'migrate-continue') return qmp.ask(command);
-    switches += 1;
-    return {};
-  };
-  const guest = {
-    reference: { name: 'vm1' },
-    description: { memoryBytes: 32 * MIB, pageBytes: 4096 },
-    runDirectory: join(folder, 'qemu-guests', 'vm1'),
+  const execute = (command: string, _: unknown, done: Completion<unknown>): void => {
+    if (command === 'migrate-continue') switches += 1;
+    complete(async () => ({ status: 'pre-switchover' }), done);
   };
   const memory = { round: report, stopAndCopy: report };
-  const parts = { memory, guest, qmp: { ask }, senders: [sender], options: {} };
+  const parts = { ...vm, memory, process: { execute }, senders: [sender], options: {} };
   const move = new OutgoingWithDisks(parts as unknown as OutgoingWithDisksParts);
   return {
     round: (during = async () => {}) => {
@@ -117,14 +90,14 @@ async function openMove(t: TestContext) {
 }
 
 test('the home bitmap counts only while it records', async () => {
-  await recordSinceArrival(qmp, await findDisk(), 2);
+  await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('block-dirty-bitmap-disable', { node: 'disk0', name: 'dwcp-home-2-vda' });
   assert.equal((await findDisk()).recordedEpoch, null);
 });
 
 test('the home bitmap counts only while its node is the active layer', async () => {
-  await recordSinceArrival(qmp, await findDisk(), 2);
+  await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('blockdev-snapshot-sync', {
     'node-name': 'disk0',

@@ -5,22 +5,15 @@ import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { recordSinceArrival } from '../../src/hypervisors/qemu/disks/dirty-bitmaps.ts';
-import { DiskReceiver } from '../../src/hypervisors/qemu/disks/disk-receiver.ts';
-import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
-import { startDiskServer, stopDiskServer } from '../../src/hypervisors/qemu/disks/disk-server.ts';
-import type { Holding } from '../../src/hypervisors/qemu/disks/disk-terms.ts';
-import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
-import { openTarget } from '../../src/hypervisors/qemu/disks/images/open-image.ts';
-import { laneOf } from '../../src/hypervisors/qemu/disks/page-batches.ts';
-import { proveShared } from '../../src/hypervisors/qemu/disks/shared-storage.ts';
-import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
-import type { DiskWishes, IncomingOptions } from '../../src/ports/hypervisor.ts';
+import type { Holding } from '../../src/ports/qemu/disk-terms.ts';
+import { proveShared } from '../../src/protocols/qemu/disks/targets.ts';
+import { promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/waiting.ts';
-import { DIGEST_KEY, type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { type Copy, CopySource } from './copying.ts';
 import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';
 
 /** Ends within a page. */
@@ -30,6 +23,7 @@ const folder = mkdtempSync(join(tmpdir(), 'dwcp-passes-'));
 const source = join(folder, 'source.raw');
 let running: RunningQemu;
 let qmp: Qmp;
+let vm: CopySource;
 let pair: Pair;
 let moves = 0;
 
@@ -44,6 +38,7 @@ before(async () => {
   ];
   running = await launchQemu(testQemu(), args, folder);
   qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
+  vm = new CopySource(qmp, folder);
   pair = await pairUp({ streams: 2 });
   pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
 });
@@ -61,40 +56,20 @@ const write = (command: string): Promise<void> => asGuest(qmp, 'vda', command);
 async function move(
   format: string,
   holds: Holding,
-  meanwhile = async (_: DiskSender) => {},
+  meanwhile = async (_: Copy) => {},
 ): Promise<number> {
   const disk = copiedDisk({ format, sizeBytes: DISK_BYTES });
   const file = join(folder, `target.${format}`);
   if (holds === 'zeros') writeFileSync(file, '');
   if (holds === 'zeros' && format === 'raw') truncateSync(file, DISK_BYTES);
-  const target = {
-    disk,
-    file,
-    holds,
-    base: null,
-    hasMedium: false,
-    isOversized: false,
-    record: null,
-  };
-  const opened = await openTarget(
-    { dataDir: folder, qemu: testQemu(), digestKey: DIGEST_KEY },
-    target,
-  );
   moves += 1;
-  const name = { transferId: moves, epoch: 3, digestKey: DIGEST_KEY };
-  const incoming: Partial<IncomingOptions> = { ...name, link: pair.target, onFailure: assert.fail };
-  const receiver = new DiskReceiver(opened, 0, incoming as IncomingOptions);
-  const socketPath = await startDiskServer(qmp, folder);
-  const lane = laneOf({ ...name, link: pair.source }, 0);
-  const sender = new DiskSender({ qmp, disk, offer: receiver.offer, socketPath, lane });
+  const copy = await vm.open(pair, { disk, file, holds });
   try {
-    await Promise.all([receiver.survey(Promise.resolve()), sender.firstPass()]);
-    await meanwhile(sender);
-    await sender.pass();
-    await sender.landed();
+    await Promise.all([copy.survey(), copy.run('firstPass')]);
+    await meanwhile(copy);
+    await copy.run('pass');
   } finally {
-    sender.close();
-    await receiver.close();
+    await copy.close();
   }
   await qmp.ask('blockdev-add', {
     driver: format,
@@ -104,16 +79,17 @@ async function move(
   const content = await contentOf(qmp, 'copy', join(folder, 'look'));
   await qmp.ask('blockdev-del', { 'node-name': 'copy' });
   assert.ok(content.equals(readFileSync(source)), 'the target holds what the source does');
-  return sender.sentPages;
+  return copy.sender.reader.sentPages;
 }
 
 for (const format of ['raw', 'qcow2']) {
   test(`a disk lands in a sparse ${format} image, with what is written and discarded meanwhile`, async () => {
     await write('write -P 7 2M 128k');
-    await move(format, 'zeros', async (sender) => {
+    await move(format, 'zeros', async (copy) => {
       await write(`write -P ${moves} ${DISK_BYTES - 512} 512`);
       await write('discard 2M 68k');
-      await assert.rejects(sender.checkAllSent(), /written after its guest had stopped/);
+      await copy.run('measure');
+      assert.ok(copy.sender.remainingBytes > 68 * 1024);
     });
     assert.ok(statSync(join(folder, `target.${format}`)).blocks * 512 < 3 * MIB);
   });
@@ -126,7 +102,7 @@ for (const format of ['raw', 'qcow2']) {
 }
 
 test('the way back takes what was recorded since the arrival, also after a move that failed', async () => {
-  await recordSinceArrival(qmp, copiedDisk({ sizeBytes: DISK_BYTES }), 2);
+  await vm.addHomeBitmap(copiedDisk({ sizeBytes: DISK_BYTES }), 2);
   await write('write -P 9 5M 4k');
   await move('raw', 'unknown');
   await write('write -P 9 6M 4k');
@@ -137,16 +113,23 @@ test('the way back takes what was recorded since the arrival, also after a move 
   );
 });
 
+test('a write after the last pass is noticed before the fence', async () => {
+  const written = async (copy: Copy): Promise<void> => {
+    await write('write -P 3 7M 4k');
+    await copy.run('checkAllSent');
+  };
+  await assert.rejects(move('qcow2', 'unknown', written), /written after its guest had stopped/);
+});
+
 test("the destination's own medium is never written", async () => {
   await assert.rejects(move('raw', 'medium'), /differs between the two hosts/);
 });
 
 test('memory that lies on the disk goes by name, and whole where the disk has changed', async () => {
-  await move('qcow2', 'unknown', async (disk) => {
-    disk.startNaming();
+  await move('qcow2', 'unknown', async (copy) => {
+    copy.sender.reader.startNaming();
     await write('write -P 1 0 8k');
-    await disk.pass();
-    await disk.landed();
+    await copy.run('pass');
     const [from, to] = [
       createRegion({ name: 'from', sizeBytes: MIB }),
       createRegion({ name: 'to', sizeBytes: MIB }),
@@ -171,9 +154,7 @@ test('memory that lies on the disk goes by name, and whole where the disk has ch
   });
 });
 
-async function find(wishes: DiskWishes, declared: readonly string[] = []) {
-  return findDisks(qmp, await readDrives(qmp, folder), new Set(declared), wishes);
-}
+const find: CopySource['find'] = (...args) => vm.find(...args);
 
 test('the choice for a disk counts over the policy, and copies nothing that was declared shared', async () => {
   const names = async (...args: Parameters<typeof find>) =>
@@ -199,18 +180,27 @@ test('internal snapshots are refused by name', async () => {
 test('a file counts as shared only with the inode and the lock that its QEMU has', () => {
   const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
   const replica = join(folder, 'target.raw');
-  proveShared({ file: source, inode: inodeOf(source) });
-  assert.throws(() => proveShared({ file: source, inode: inodeOf(replica) }), /does not see/);
-  assert.throws(() => proveShared({ file: replica, inode: inodeOf(replica) }), /does not see/);
+  proveShared({ file: source, inode: inodeOf(source) }, vm.host.files);
+  assert.throws(
+    () => proveShared({ file: source, inode: inodeOf(replica) }, vm.host.files),
+    /does not see/,
+  );
+  assert.throws(
+    () => proveShared({ file: replica, inode: inodeOf(replica) }, vm.host.files),
+    /does not see/,
+  );
 });
 
 test("a move leaves no bitmap of a pass behind, and somebody else's export alone", async () => {
-  await stopDiskServer(qmp, folder);
+  await promised<void>((done) => vm.disks.stopServer(done));
   assert.doesNotMatch(JSON.stringify(await qmp.ask('query-named-block-nodes')), /"dwcp-pass/);
   await qmp.ask('nbd-server-start', {
     addr: { type: 'unix', data: { path: join(folder, 'theirs') } },
   });
   await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'disk0' });
-  await stopDiskServer(qmp, folder);
-  await assert.rejects(startDiskServer(qmp, folder), /export "backup"/);
+  await promised<void>((done) => vm.disks.stopServer(done));
+  await assert.rejects(
+    promised<void>((done) => vm.disks.startServer(done)),
+    /export "backup"/,
+  );
 });

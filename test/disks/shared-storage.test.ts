@@ -7,8 +7,13 @@ import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
 import type { DriveDefinition } from '../../src/hypervisors/qemu/definition.ts';
 import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { IMAGE_FILES } from '../../src/hypervisors/qemu/disks/images/files.ts';
+import { runSteps } from '../../src/hypervisors/steps.ts';
 import type { DiskWishes } from '../../src/ports/hypervisor.ts';
+import type { DiskTerms } from '../../src/ports/qemu/disk-terms.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { promised } from '../../src/util/promised.ts';
 
 const NETWORK = {
   nfs: 0x6969,
@@ -29,13 +34,17 @@ after(() => fs.rmSync(folder, { recursive: true, force: true }));
 async function findOn(type: number, wishes: DiskWishes) {
   const medium = { file, format: 'raw', sizeBytes: 4096, nodeName: 'disk0', backingFiles: [] };
   const drives = [{ name: 'vda', medium }] as unknown as DriveDefinition[];
-  const qmp = { ask: async () => [{ 'node-name': 'disk0', image: { filename: file } }] };
+  const nodes = [{ 'node-name': 'disk0', image: { filename: file } }];
+  const execute = (_: string, __: unknown, done: Completion<unknown>) => done(succeeded(nodes));
+  const source = { process: { execute }, files: IMAGE_FILES, drives, declared: new Set<string>() };
   const statfs = mock.method(fs, 'statfsSync', (path: string) => ({
     type: path === file ? type : 0,
   }));
   syncBuiltinESMExports();
   try {
-    const { copied, shared } = await findDisks(qmp as unknown as Qmp, drives, new Set(), wishes);
+    const { copied, shared } = await promised<DiskTerms>((done) =>
+      runSteps(systemClock(), findDisks(source, wishes), done),
+    );
     return { copied: copied.map(({ name }) => name), shared };
   } finally {
     statfs.mock.restore();

@@ -15,41 +15,43 @@ import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { diskWishes } from '../../src/cli/disk-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
-import {
-  type CopiedDisk,
-  readDiskTerms,
-  readOffers,
-} from '../../src/hypervisors/qemu/disks/disk-terms.ts';
-import { claim, keepForRetry, unclaim } from '../../src/hypervisors/qemu/disks/images/claims.ts';
-import { Departure } from '../../src/hypervisors/qemu/disks/images/departure.ts';
-import { withoutSizeLimit } from '../../src/hypervisors/qemu/disks/images/devices.ts';
-import { likenessOf } from '../../src/hypervisors/qemu/disks/images/files.ts';
+import { withoutSizeLimit } from '../../src/hypervisors/qemu/definition.ts';
+import { readDiskTerms, readOffers } from '../../src/hypervisors/qemu/disk-terms.ts';
+import { applyChanges } from '../../src/hypervisors/qemu/disks/image-changes.ts';
+import { IMAGE_FILES as files } from '../../src/hypervisors/qemu/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
-import {
-  type Arrival,
-  chooseTargets,
-  lookFor,
-  type Target,
-} from '../../src/hypervisors/qemu/disks/images/targets.ts';
-import { withImages } from '../../src/hypervisors/qemu/disks/twin-images.ts';
+import { withImages } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { droppingCache } from '../../src/hypervisors/qemu/launch/page-cache.ts';
-import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/launch.ts';
+import type { ImageStore, Likenesses, Target } from '../../src/ports/qemu/disk-images.ts';
+import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
+import {
+  claim,
+  depart,
+  type ImageChange,
+  keepForRetry,
+  settle,
+  unclaim,
+} from '../../src/protocols/qemu/disks/records.ts';
+import { chooseTargets, lookFor, offerOf } from '../../src/protocols/qemu/disks/targets.ts';
+import { promised } from '../../src/util/promised.ts';
 import { copiedDisk, MIB } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
 let folder: string;
-let arrival: Arrival;
+let store: ImageStore;
+const MIGRATION = { vm: 'vm1', migrationId: 'm', epoch: 3 };
+const apply = (changes: readonly ImageChange[]): void => applyChanges(store, changes);
 
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
-  arrival = { records: new ImageRecords(folder), vm: 'vm1', migrationId: 'm', epoch: 3 };
+  store = { files, records: new ImageRecords(folder) };
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
   const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
-  return chooseTargets(coming, arrival)[0] as Target;
+  return chooseTargets(coming, { ...store, ...MIGRATION })[0] as Target;
 }
 
 function image(name = 'own.raw', content: Buffer = OLD): string {
@@ -59,8 +61,7 @@ function image(name = 'own.raw', content: Buffer = OLD): string {
 
 /** The VM ran here with this image, and went on elsewhere. */
 function left(file: string, epoch = 2, vm = 'vm1'): string {
-  const host = { dataDir: folder, qemu: DEFAULT_QEMU, digestKey: null };
-  new Departure(host, { vm, migrationId: 'm', epoch }, [copiedDisk({ file })]).note();
+  apply(depart([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
   return file;
 }
 
@@ -69,8 +70,8 @@ const start = (file: string) => () => refuseStaleArguments(folder, ['-drive', `f
 describe('a target', () => {
   it('is a read-only copy only where that is named, and nobody wrote to it since', () => {
     const disc = { likeness: '', target: join(folder, 'a.iso') };
-    claim(choose(disc), arrival);
-    arrival.records.settle('vm1', [disc.target]);
+    apply(claim(choose(disc), MIGRATION, files));
+    apply(settle('vm1', [disc.target], store));
     assert.notEqual(choose({ likeness: '' }).file, disc.target);
     assert.equal(choose(disc).holds, 'unknown');
     utimesSync(disc.target, 1, 1);
@@ -79,13 +80,13 @@ describe('a target', () => {
 
   it('is a new sparse image, which is gone again when no block came', () => {
     const target = choose({});
-    claim(target, arrival);
+    apply(claim(target, MIGRATION, files));
     const { size, blocks } = statSync(target.file);
     assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
     assert.throws(start(target.file), /did not arrive whole/);
-    unclaim(target, arrival);
+    apply(unclaim(target, files));
     assert.ok(!existsSync(target.file));
-    assert.deepEqual(arrival.records.of('vm1'), []);
+    assert.deepEqual(store.records.of('vm1'), []);
   });
 
   it('is trusted to lack only what was recorded if it was left one epoch ago', () => {
@@ -97,14 +98,22 @@ describe('a target', () => {
     assert.equal(choose({ recordedEpoch: 1 }).holds, 'unknown');
   });
 
+  it('is surveyed when it is an overlay, whose base may have changed', () => {
+    left(image());
+    const target = choose({ recordedEpoch: 2 });
+    const holds = (...backingFiles: string[]) =>
+      offerOf(target, { backingFiles, secret: '' }, false).holds;
+    assert.deepEqual([holds(), holds('/base')], ['departure', 'unknown']);
+  });
+
   it('is surveyed after a move that may have written it, and only then', () => {
     left(image());
     const target = choose({ recordedEpoch: 2 });
-    claim(target, arrival);
+    apply(claim(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
-    keepForRetry(target, arrival);
+    apply(keepForRetry(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
-    unclaim(target, arrival);
+    apply(unclaim(target, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');
     assert.ok(readFileSync(target.file).equals(OLD));
   });
@@ -112,7 +121,7 @@ describe('a target', () => {
   it('is made anew for a disk that grew, and beside the old image for another format', () => {
     const file = left(image());
     assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
-    claim(choose({ format: 'qcow2' }), arrival);
+    apply(claim(choose({ format: 'qcow2' }), MIGRATION, files));
     assert.ok(readFileSync(file).equals(OLD));
     assert.throws(start(file), /went on elsewhere/);
   });
@@ -130,7 +139,7 @@ describe('a target', () => {
     const file = left(image());
     utimesSync(file, 1, 1);
     assert.throws(() => choose({}), /somebody wrote to it/);
-    arrival.records.settle('vm1', [file]);
+    apply(settle('vm1', [file], store));
     assert.throws(() => choose({}), /writes that are nowhere else/);
   });
 
@@ -166,8 +175,10 @@ describe('a target', () => {
 
   it('lies over a base only if this host has that base, and no move may write it', async () => {
     const file = image();
-    const base = { file, format: 'raw', likeness: (await likenessOf(file)) ?? '' };
-    const found = async () => (await lookFor(copiedDisk({ bases: [base] }), arrival.records)).base;
+    const sample = () => promised<Likenesses>((done) => files.sample([file], done));
+    const base = { file, format: 'raw', likeness: (await sample()).get(file) ?? '' };
+    const found = async () =>
+      lookFor(copiedDisk({ bases: [base] }), await sample(), store.records).base;
     assert.equal(await found(), base);
     image('own.raw', Buffer.alloc(3 * MIB, 6));
     assert.equal(await found(), null);
@@ -189,8 +200,8 @@ describe('a stale image', () => {
   it('stays stale when its VM comes back to another image', () => {
     const file = left(image());
     const target = choose({ target: join(folder, 'new.raw') });
-    claim(target, arrival);
-    arrival.records.settle('vm1', [target.file]);
+    apply(claim(target, MIGRATION, files));
+    apply(settle('vm1', [target.file], store));
     assert.doesNotThrow(start(target.file));
     assert.throws(start(file), /went on elsewhere/);
   });

@@ -66,6 +66,15 @@ export class HostStorage {
     return image;
   }
 
+  /** Replaces the contents of a file, which stays the same file. */
+  rewrite(spec: ImageSpec): SimImage {
+    const before = this.find(spec.path) ?? this.create(spec);
+    const image = new SimImage(spec, before.identity);
+    image.version = before.version + 1;
+    this.#volumeOf(spec.path).set(spec.path, image);
+    return image;
+  }
+
   /** Creates the disk of a new VM: most blocks hold data, and some are zero. */
   install(path: string, pageCount: number, format: ImageFormat = 'raw'): SimImage {
     const image = this.create({ path, format, pageCount });

@@ -12,10 +12,10 @@ import type {
   RunDirectory,
 } from '../../../src/ports/qemu/launch.ts';
 import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
-import { addSimDisks } from '../disk/incoming.ts';
+import { simDiskHost } from '../disk/host.ts';
 import { gone, type HostGuests } from '../host-guests.ts';
 import { SimQemu } from '../qemu/qemu.ts';
-import { openSimGuest } from './guest.ts';
+import { simQemuGuest } from '../source/guest.ts';
 import { SimSlot } from './slot.ts';
 
 const TURN_US = [1, 50] as const;
@@ -24,7 +24,7 @@ export function simQemuHypervisor(guests: HostGuests): Hypervisor {
   return new QemuHypervisor({
     launcher: new SimLauncher(guests),
     clock: guests.host.clock,
-    addDisks: (options, prepareMemory, done) => addSimDisks(guests, options, prepareMemory, done),
+    disks: simDiskHost(guests),
   });
 }
 
@@ -38,7 +38,7 @@ class SimLauncher implements QemuLauncher {
   attach(reference: GuestReference, done: Completion<Guest>): void {
     this.#guests.adopt(reference, done, (qemu) =>
       qemu instanceof SimQemu
-        ? succeeded(openSimGuest(this.#guests, qemu))
+        ? succeeded(simQemuGuest(this.#guests, qemu))
         : failed(gone(reference.name)),
     );
   }

@@ -21,8 +21,8 @@ import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
+import { simQemuGuest } from '../source/guest.ts';
 import { SimFeeder } from './feeder.ts';
-import { openSimGuest } from './guest.ts';
 
 const EARLY_DEATH_PERMYRIAD = 2_000;
 const EARLY_DEATH_US = [5_000, 100_000] as const;
@@ -47,7 +47,7 @@ export class SimSlot implements DestinationSlot {
     this.#guests = guests;
     this.#options = options;
     this.#settings = terms.settings;
-    this.#diskFiles = (description.launch['diskFiles'] ?? []) as string[];
+    this.#diskFiles = terms.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
     this.isDirectOffered = terms.isDirectOffered;
     this.keepsRam = description.launch['hasSharedRam'] === true;
     this.hasFormerRam = formerRam !== null;
@@ -85,7 +85,7 @@ export class SimSlot implements DestinationSlot {
     this.#started.push(qemu);
     this.#maybeDieEarly(qemu);
     return {
-      guest: openSimGuest(guests, qemu),
+      guest: simQemuGuest(guests, qemu),
       streamPath: `${qemu.reference.socketPath}-incoming`,
       hasSharedRam: this.#ram !== null,
       hasRoomToStage: !world.buggify('a destination has no room to stage'),

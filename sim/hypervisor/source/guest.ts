@@ -1,16 +1,15 @@
 /** The shipped `QemuGuest` on a simulated QEMU, with the run directory and the inspector beneath it. */
+
+import { GuestDisks } from '../../../src/hypervisors/qemu/disks/guest-disks.ts';
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { attempt } from '../../../src/hypervisors/steps.ts';
+import { attempt, runSteps } from '../../../src/hypervisors/steps.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
-import type {
-  GuestFiles,
-  QemuInspector,
-  SavedSettings,
-  SourceDisks,
-} from '../../../src/ports/qemu/guest.ts';
+import type { GuestFiles, QemuInspector, SavedSettings } from '../../../src/ports/qemu/guest.ts';
 import { refuseOtherMigration } from '../../../src/protocols/qemu/source/prepare.ts';
 import { migrationInfo } from '../../../src/protocols/qemu/status.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import type { Completion } from '../../../src/util/errors.ts';
+import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
+import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { SimQemuProcess } from '../qemu/connection.ts';
@@ -20,6 +19,7 @@ import { simSourceMemory } from './memory.ts';
 const SETTINGS_NOTE = 'settings.json';
 
 export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
+  const { clock } = guests.host;
   const process = new SimQemuProcess(guests, qemu);
   const description: GuestDescription = {
     kind: 'qemu',
@@ -31,12 +31,18 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
   };
   return new QemuGuest({
     process,
-    clock: guests.host.clock,
+    clock,
     description,
     files: filesOf(guests, qemu),
-    inspector: inspectorOf(process, description),
+    inspector: inspectorOf(guests, process, description),
     memory: simSourceMemory(guests, process),
-    disks: noDisks(guests),
+    disks: new GuestDisks({
+      process,
+      clock,
+      description,
+      host: simDiskHost(guests),
+      kernel: simProcessDisks(qemu),
+    }),
   });
 }
 
@@ -55,7 +61,12 @@ function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles 
 }
 
 /** Every answer takes a round trip to QEMU, as the real inspector's do, and so fails when QEMU is silent. */
-function inspectorOf(process: SimQemuProcess, description: GuestDescription): QemuInspector {
+function inspectorOf(
+  guests: HostGuests,
+  process: SimQemuProcess,
+  description: GuestDescription,
+): QemuInspector {
+  const { clock } = guests.host;
   const { name, launch, memoryBytes } = description;
   const ask = <T>(done: Completion<T>, read: (answer: unknown) => T): void =>
     process.execute('query-migrate', {}, (query) =>
@@ -65,27 +76,17 @@ function inspectorOf(process: SimQemuProcess, description: GuestDescription): Qe
   return {
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
-    describeLaunch: (_wishes, done) => ask(done, () => ({ launch, disks: [] })),
+    describeLaunch: (wishes, done) =>
+      runSteps(clock, describeDrives(guests, process, launch, wishes), done),
     checkSource: (_options, _isDirect, done) =>
       ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
-    checkUnchanged: (_launch, done) => ask(done, () => {}),
+    checkUnchanged: (described, done) =>
+      runSteps(clock, checkDrivesUnchanged(process, described), done),
     commandLine: () => [],
     imagePlaces: () => {
       const files = process.qemu.block.images.map(({ path }) => path);
       const sharedFiles = new Set(files.filter((file) => file.startsWith('/shared/')));
       return { resolve: (file) => file, sharedFiles };
     },
-  };
-}
-
-function noDisks(guests: HostGuests): SourceDisks {
-  const nothing = (done: Completion<void>): void => guests.answer(done, () => succeeded(undefined));
-  const error = new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM has no disk to copy');
-  return {
-    openOutgoing: (_options, _openMemory, done) => guests.answer(done, () => failed(error)),
-    stopServer: nothing,
-    tryServer: nothing,
-    removeLeftovers: nothing,
-    settle: () => {},
   };
 }

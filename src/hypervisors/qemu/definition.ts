@@ -119,3 +119,19 @@ export function asDefinition(value: unknown): VmDefinition | null {
   const checked = schema.safeParse(value);
   return checked.success ? checked.data : null;
 }
+
+const limitedDevice = z.strictObject({
+  driver: z.literal('raw'),
+  size: z.union([z.string(), z.number()]),
+  file: z.strictObject({ driver: z.literal('host_device'), filename: z.string() }),
+});
+
+/** The path of a device that QEMU calls `json:{...}` only because of `size=`. Every other name stays unchanged. */
+export function withoutSizeLimit(name: string): string {
+  if (!name.startsWith('json:')) return name;
+  try {
+    return limitedDevice.parse(JSON.parse(name.slice('json:'.length))).file.filename;
+  } catch {
+    return name;
+  }
+}

@@ -1,7 +1,11 @@
 /** Queries for the current configuration of a running QEMU. */
 import { resolve } from 'node:path';
-import type { DeviceDefinition, DriveDefinition, VmDefinition } from './definition.ts';
-import { withoutSizeLimit } from './disks/images/devices.ts';
+import {
+  type DeviceDefinition,
+  type DriveDefinition,
+  type VmDefinition,
+  withoutSizeLimit,
+} from './definition.ts';
 import type { Qmp } from './qmp.ts';
 
 interface BlockImage {
@@ -57,8 +61,12 @@ export async function readDevices(qmp: Qmp): Promise<readonly DeviceDefinition[]
 }
 
 export async function readDrives(qmp: Qmp, folder: string): Promise<readonly DriveDefinition[]> {
-  const blocks = await qmp.ask<readonly BlockInfo[]>('query-block');
-  return blocks.map((block) => driveOf(block, folder));
+  return drivesIn(await qmp.ask('query-block'), folder);
+}
+
+/** `answer` is that of `query-block`. Throws when it is malformed. */
+export function drivesIn(answer: unknown, folder: string): readonly DriveDefinition[] {
+  return (answer as readonly BlockInfo[]).map((block) => driveOf(block, folder));
 }
 
 export async function childrenOf(qmp: Qmp, path: string): Promise<readonly DeviceDefinition[]> {

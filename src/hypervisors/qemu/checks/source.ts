@@ -10,7 +10,7 @@ import { refuseOtherMigration } from '../../../protocols/qemu/source/prepare.ts'
 import { type MigrationInfo, migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { openRamDigests } from '../digests/ram-digests.ts';
-import { readDiskTerms } from '../disks/disk-terms.ts';
+import { readDiskTerms } from '../disk-terms.ts';
 import { folderOf, textOf } from '../find-process.ts';
 import { readDrives } from '../inventory.ts';
 import { checkDisks, checkJobs, checkNames } from '../preflight.ts';

@@ -2,9 +2,9 @@
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import { readDiskTerms } from '../disks/disk-terms.ts';
+import { readDiskTerms } from '../disk-terms.ts';
 import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
-import { type PlacedImage, withImages } from '../disks/twin-images.ts';
+import { type PlacedImage, withImages } from '../disks/placed-images.ts';
 
 /** The VM's launch with sparse images in `folder`, which the caller removes. No real target is touched. */
 export async function withTrialImages(

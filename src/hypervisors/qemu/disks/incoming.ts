@@ -1,4 +1,5 @@
-/** The destination's end of a VM that brings disks along. */
+/** The destination's end of a migration with disks. It wraps the incoming memory, and runs `IncomingDisks`. */
+import type { Clock, Timer } from '../../../ports/clock.ts';
 import type {
   Guest,
   GuestReference,
@@ -6,127 +7,179 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { Closable, DiskHost, DiskWriter } from '../../../ports/qemu/disk-host.ts';
+import type { Target } from '../../../ports/qemu/disk-images.ts';
+import type { DiskOffer } from '../../../ports/qemu/disk-terms.ts';
 import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
-import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
-import { readDrives } from '../inventory.ts';
-import type { RealQemuProcess } from '../process.ts';
-import { mayHaveHomeBitmap, recordSinceArrival } from './dirty-bitmaps.ts';
-import type { DiskReceiver } from './disk-receiver.ts';
-import { keepForRetry } from './images/claims.ts';
-import type { Arrival } from './images/targets.ts';
-import { laneOf } from './page-batches.ts';
-import { SurveyReceiver } from './survey.ts';
+import {
+  IncomingDisks,
+  type IncomingEffect,
+  type IncomingInput,
+  type IncomingTask,
+  type Takeover,
+} from '../../../protocols/qemu/disks/incoming.ts';
+import { keepForRetry, type MigrationName, settle } from '../../../protocols/qemu/disks/records.ts';
+import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { converse } from '../converse.ts';
+import { MachineRunner } from '../machine-runner.ts';
+import { forAll, forAllSettled } from './fan-out.ts';
+import { addHomeBitmaps } from './home-bitmaps.ts';
+import { applyChanges } from './image-changes.ts';
+
+/** A target that is claimed and open. */
+export interface OpenTarget {
+  readonly target: Target;
+  readonly writer: DiskWriter;
+  readonly offer: DiskOffer;
+}
 
 export interface IncomingWithDisksParts {
   readonly memory: IncomingQemu;
-  readonly receivers: readonly DiskReceiver[];
-  readonly arrival: Arrival;
+  readonly disks: readonly OpenTarget[];
+  readonly migration: MigrationName;
   readonly options: IncomingOptions;
+  readonly host: DiskHost;
+  readonly clock: Clock;
 }
 
 export class IncomingWithDisks implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly #parts: IncomingWithDisksParts;
   readonly #stretches: readonly Stretch[];
-  readonly #cue: SurveyReceiver | null = null;
-  /** The images are the VM's, or were given up: their records are not this move's to write any more. */
-  #isDecided = false;
+  readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
+  readonly #waiting = { loaded: [] as Completion<void>[], discarded: [] as Completion<void>[] };
+  readonly #cue: Closable | null = null;
+  #arrived: Completion<Guest> = () => {};
+  #flushTimer: Timer | null = null;
 
+  /** Begins to receive. Throws when the link is closed. */
   constructor(parts: IncomingWithDisksParts) {
-    const { memory, receivers, options } = parts;
+    const { memory, disks, options, host, clock } = parts;
+    const offers = disks.map(({ offer }) => offer);
     this.#parts = parts;
-    this.endpoint = { ...memory.endpoint, disks: receivers.map(({ offer }) => offer) };
+    this.endpoint = { ...memory.endpoint, disks: offers };
     this.#stretches = stretchesOf(options.description);
-    if (!receivers.some(({ offer }) => offer.isSurveyed)) return;
-    this.#cue = new SurveyReceiver(laneOf(options, receivers.length), 0);
-    const cue = this.#cue.whole();
-    for (const receiver of receivers) void receiver.survey(cue);
+    const perform = (effect: IncomingEffect): void => this.#perform(effect);
+    const machine = new IncomingDisks();
+    this.#runner = new MachineRunner({ machine, process: memory.process, clock, perform });
+    const onFailure = (error: DwcpError): void =>
+      this.#runner.send({ type: 'transferFailed', error });
+    for (const [index, { writer }] of disks.entries())
+      writer.receive(laneOf(options, index), onFailure);
+    if (offers.some(({ isSurveyed }) => isSurveyed)) {
+      this.#cue = host.awaitCue(laneOf(options, disks.length), (cue) => {
+        return cue.ok ? this.#runner.send({ type: 'cue' }) : onFailure(cue.error);
+      });
+    }
+    this.#runner.send({ type: 'start' });
   }
 
   get reference(): GuestReference {
     return this.#parts.memory.reference;
   }
 
-  /** The commit waits until the images are closed, because QEMU cannot stop dwcp's writes under a running guest. */
   loaded(done: Completion<void>): void {
-    complete(async () => {
-      const memory = promised<void>((loaded) => this.#parts.memory.loaded(loaded));
-      await Promise.all([memory.then(() => this.#recordFromHere()), ...this.#close()]);
-    }, done);
+    this.#waiting.loaded.push(done);
+    this.#runner.send({ type: 'load' });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    const { disks, memory, clock } = this.#parts;
     const index = stretchAt(this.#stretches, firstPage);
-    const receiver = this.#parts.receivers[index - 1];
-    const stretch = this.#stretches[index];
-    if (receiver === undefined || stretch === undefined) {
-      return this.#parts.memory.digests(firstPage, pageCount, done);
+    const [disk, stretch] = [disks[index - 1], this.#stretches[index]];
+    if (disk === undefined || stretch === undefined)
+      return memory.digests(firstPage, pageCount, done);
+    if (firstPage + pageCount <= stretch.endPage) {
+      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
     }
-    complete(async () => {
-      if (firstPage + pageCount <= stretch.endPage) {
-        return receiver.digests(firstPage - stretch.firstPage, pageCount);
-      }
-      throw new DwcpError('ERR_DWCP_PROTOCOL', 'a block of digests for more than one disk');
-    }, done);
+    const error = new DwcpError('ERR_DWCP_PROTOCOL', 'a block of digests for more than one disk');
+    clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 
   resume(done: Completion<Guest>): void {
-    this.#arrive((arrived) => this.#parts.memory.resume(arrived), done);
+    this.#arrive('resume', done);
   }
 
   arriveHeld(done: Completion<Guest>): void {
-    this.#arrive((arrived) => this.#parts.memory.arriveHeld(arrived), done);
+    this.#arrive('arriveHeld', done);
   }
 
   detach(): void {
-    void Promise.allSettled(this.#close());
+    this.#runner.send({ type: 'detach' });
     this.#parts.memory.detach();
   }
 
   discard(done: Completion<void>): void {
-    const { memory, receivers, arrival } = this.#parts;
-    const targets = this.#isDecided ? [] : receivers.map(({ target }) => target);
-    this.#isDecided = true;
-    complete(async () => {
-      const closed = Promise.allSettled(this.#close());
-      await promised<void>((gone) => memory.discard(gone));
-      await closed;
-      // A full disk takes no record, and the record of the claim serves as well.
-      await Promise.allSettled(targets.map(async (target) => keepForRetry(target, arrival)));
-    }, done);
+    this.#waiting.discarded.push(done);
+    this.#runner.send({ type: 'discard' });
   }
 
-  /** The records say `here` before the guest writes: a later move may overwrite an image that is only arriving. */
-  #arrive(take: (done: Completion<Guest>) => void, done: Completion<Guest>): void {
-    const { receivers, arrival } = this.#parts;
-    this.#isDecided = true;
-    complete(async () => {
-      arrival.records.settle(
-        arrival.vm,
-        receivers.map(({ target }) => target.file),
-      );
-      return promised(take);
-    }, done);
+  #arrive(takeover: Takeover, done: Completion<Guest>): void {
+    this.#arrived = done;
+    this.#runner.send({ type: 'arrive', takeover });
   }
 
-  /** The home bitmaps must start before the guest runs. A disk without a home bitmap is surveyed on its way back. */
-  async #recordFromHere(): Promise<void> {
-    const { memory, receivers, arrival } = this.#parts;
-    const qmp = await (memory.process as RealQemuProcess).qmp();
-    const media = (await readDrives(qmp, '/')).flatMap(({ medium }) => medium ?? []);
-    for (const { target } of receivers) {
-      const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
-      if (medium === undefined || !mayHaveHomeBitmap(medium)) continue;
-      await recordSinceArrival(qmp, { ...medium, name: target.disk.name }, arrival.epoch).catch(
-        () => {},
-      );
+  #perform(effect: IncomingEffect): void {
+    const { memory, disks, migration, options, host, clock } = this.#parts;
+    switch (effect.type) {
+      case 'run':
+        return this.#run(effect.task, (outcome) => {
+          this.#runner.send({ type: 'done', task: effect.task, outcome });
+        });
+      case 'scheduleFlush':
+        this.#flushTimer = clock.setTimer(clock.nowUs() + effect.afterMs * 1000, () => {
+          this.#runner.send({ type: 'flushDue' });
+        });
+        return;
+      case 'keepForRetry':
+        // A full disk takes no record, and the record of the claim serves as well.
+        for (const { target } of disks) {
+          attempt(() => applyChanges(host, keepForRetry(target, migration, host.files)));
+        }
+        return;
+      case 'takeOver':
+        return memory[effect.takeover](this.#arrived);
+      case 'notArrived':
+        return this.#arrived(effect.outcome);
+      case 'failure':
+        return options.onFailure(effect.error);
+      case 'loaded':
+      case 'discarded':
+        for (const done of this.#waiting[effect.type].splice(0)) done(effect.outcome);
     }
   }
 
-  #close(): readonly Promise<void>[] {
-    this.#cue?.close();
-    return this.#parts.receivers.map((receiver) => receiver.close());
+  #run(task: IncomingTask, done: Completion<void>): void {
+    const { memory, disks, migration, host } = this.#parts;
+    const targets = disks.map(({ target }) => target);
+    switch (task) {
+      case 'survey':
+        return forAll(disks, survey, done);
+      case 'flush':
+        return forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+      case 'closeImages':
+        this.#flushTimer?.cancel();
+        this.#cue?.close();
+        return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
+      case 'loadMemory':
+        return memory.loaded(done);
+      case 'addHomeBitmaps':
+        return converse(memory.process, addHomeBitmaps(targets, migration.epoch), done);
+      case 'settleRecords': {
+        const files = targets.map(({ file }) => file);
+        return done(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
+      }
+      case 'discardMemory':
+        return memory.discard(done);
+    }
   }
+}
+
+/** The source needs no hashes of an image that holds its departure, because its home bitmap names the changes. */
+function survey({ writer, offer }: OpenTarget, done: Completion<void>): void {
+  if (offer.isSurveyed) writer.survey(offer.holds !== 'departure', done);
+  else done(succeeded(undefined));
 }

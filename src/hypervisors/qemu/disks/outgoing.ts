@@ -1,39 +1,41 @@
-/**
- * The source's end of a move with disks. Whole disks go first, because memory sent meanwhile would be dirtied again.
- * Later rounds cover both disks and memory. After the guest stops, QEMU delays its switchover until the last block is
- * read.
- */
-import { setTimeout as delay } from 'node:timers/promises';
+/** The source's end of a migration with disks. It wraps the migration of the memory, and runs `OutgoingDisks`. */
+import type { Clock } from '../../../ports/clock.ts';
 import type {
+  GuestDescription,
   MemoryRoad,
   OutgoingMigration,
   OutgoingOptions,
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Closable, DiskHost, SourceImage } from '../../../ports/qemu/disk-host.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
-import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
-import type { QemuGuest } from '../guest.ts';
-import { isOver, queryMigration } from '../migrate.ts';
-import type { Qmp } from '../qmp.ts';
-import { dataDirectoryOf } from '../run-directory.ts';
+import {
+  OutgoingDisks,
+  type OutgoingEffect,
+  type OutgoingInput,
+  type OutgoingTag,
+} from '../../../protocols/qemu/disks/outgoing.ts';
+import { depart, settle } from '../../../protocols/qemu/disks/records.ts';
+import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
+import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
-import { stopDiskServer } from './disk-server.ts';
-import { checkStillCopied } from './find-disks.ts';
-import { Departure } from './images/departure.ts';
-import { laneOf } from './page-batches.ts';
-import { SurveySender } from './survey.ts';
+import { forAll } from './fan-out.ts';
+import { applyChanges } from './image-changes.ts';
 
 export interface OutgoingWithDisksParts {
   readonly memory: OutgoingMigration;
-  readonly guest: QemuGuest;
-  readonly qmp: Qmp;
   readonly senders: readonly DiskSender[];
+  readonly description: GuestDescription;
   readonly options: OutgoingOptions;
+  readonly process: QemuProcess;
+  readonly clock: Clock;
+  readonly host: DiskHost;
+  readonly stopServer: (done: Completion<void>) => void;
 }
-
-const POLL_MS = 2;
 
 export class OutgoingWithDisks implements OutgoingMigration {
   readonly memory: MemoryRoad;
@@ -41,36 +43,29 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly uncompared: string | null;
   readonly #parts: OutgoingWithDisksParts;
   readonly #stretches: readonly Stretch[];
-  readonly #departure: Departure;
-  #cue: SurveySender | null = null;
-  /** The senders' current work, which an abort must wait for. Never rejects. */
-  #working: Promise<unknown> = Promise.resolve();
-  #areDisksWhole = false;
-  #isClosed = false;
+  readonly #machine: OutgoingDisks;
+  readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
+  readonly #images = new Map<DiskSender, SourceImage>();
+  readonly #aborts: Completion<void>[] = [];
+  #reported: Completion<RoundReport> = () => {};
+  #fenced: Completion<void> = () => {};
+  #cue: Closable | null = null;
 
   constructor(parts: OutgoingWithDisksParts) {
-    const { memory, guest, senders, options } = parts;
+    const { memory, senders, description, process, clock } = parts;
     this.#parts = parts;
     this.memory = memory.memory ?? { road: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
-    const disks = senders.map(({ disk }) => disk);
-    this.#stretches = stretchesOf({ ...guest.description, disks });
-    const { migrationId, epoch, digestKey } = options;
-    const host = { dataDir: dataDirectoryOf(guest.runDirectory), qemu: guest.qemu, digestKey };
-    this.#departure = new Departure(host, { vm: guest.reference.name, migrationId, epoch }, disks);
+    this.#stretches = stretchesOf({ ...description, disks: senders.map(({ disk }) => disk) });
+    this.#machine = new OutgoingDisks(senders.some(({ offer }) => offer.isSurveyed));
+    const perform = (effect: OutgoingEffect): void => this.#perform(effect);
+    this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
   }
 
   round(done: Completion<RoundReport>): void {
-    const work = async (): Promise<RoundReport> => {
-      const [memory] = await Promise.all([
-        promised<RoundReport>((reported) => this.#parts.memory.round(reported)),
-        this.#each((sender) => sender.pass().then(() => sender.landed())),
-      ]);
-      await this.#each((sender) => sender.measure());
-      return memory;
-    };
-    this.#report(() => (this.#areDisksWhole ? work() : this.#sendWholeDisks().then(work)), done);
+    this.#reported = this.#withDisks(done);
+    this.#runner.send({ type: 'round' });
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -78,66 +73,48 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const { senders, memory, guest } = this.#parts;
-    const disks = senders.map((sender) => {
-      return { file: sender.offer.file, wireBytes: sender.counters().wireBytes };
+    const { senders, memory, description } = this.#parts;
+    const disks = senders.map(({ offer, reader }) => {
+      return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
     // QEMU reports remaining memory only after its migration starts.
-    const waiting = this.#areDisksWhole ? {} : { remainingBytes: guest.description.memoryBytes };
+    const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: description.memoryBytes };
     return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    const { memory, senders, qmp } = this.#parts;
-    // Naming ends here, because a refused name would add a round trip to the downtime.
-    for (const sender of senders) sender.stopNaming();
-    this.#report(async () => {
-      const stopped = await promised<RoundReport>((reported) => memory.stopAndCopy(reported));
-      await this.#awaitSwitchover();
-      await this.#each((sender) => sender.pass().then(() => checkStillCopied(qmp, sender.disk)));
-      await qmp.ask('migrate-continue', { state: 'pre-switchover' });
-      await this.#each((sender) => sender.landed());
-      return stopped;
-    }, done);
+    this.#reported = this.#withDisks(done);
+    this.#runner.send({ type: 'stopAndCopy' });
   }
 
   fence(done: Completion<void>): void {
-    complete(async () => {
-      await this.#each((sender) => sender.checkAllSent());
-      await promised<void>((fenced) => this.#parts.memory.fence(fenced));
-      if (!this.#isClosed) this.#departure.note();
-    }, done);
+    this.#fenced = done;
+    this.#runner.send({ type: 'fence' });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    const { senders, memory, host, options } = this.#parts;
     const index = stretchAt(this.#stretches, firstPage);
-    const sender = this.#parts.senders[index - 1];
-    if (sender === undefined) return this.#parts.memory.digests(firstPage, pageCount, done);
-    const first = firstPage - (this.#stretches[index]?.firstPage ?? 0);
-    complete(() => this.#departure.digests(sender.disk, first, pageCount), done);
+    const sender = senders[index - 1];
+    if (sender === undefined) return memory.digests(firstPage, pageCount, done);
+    const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
+    this.#images.set(sender, image);
+    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
   }
 
   abort(done: Completion<void>): void {
-    const { memory, guest, qmp } = this.#parts;
-    const closed = this.#close();
-    complete(async () => {
-      try {
-        this.#departure.revoke();
-      } finally {
-        await promised<void>((runs) => memory.abort(runs));
-      }
-      await Promise.all([closed, this.#working]);
-      // A failure is harmless: the guest runs, and the next move cleans up.
-      await stopDiskServer(qmp, guest.runDirectory).catch(() => {});
-    }, done);
+    this.#aborts.push(done);
+    this.#runner.send({ type: 'abort' });
   }
 
   destroySource(done: Completion<void>): void {
-    void this.#close().then(() => this.#parts.memory.destroySource(done));
+    this.#runner.send({ type: 'close' });
+    this.#closeImages(() => this.#parts.memory.destroySource(done));
   }
 
   detach(): void {
-    void this.#close();
+    this.#runner.send({ type: 'close' });
+    this.#closeImages(() => {});
     this.#parts.memory.detach?.();
   }
 
@@ -145,63 +122,87 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#parts.memory.writeReturn(bytes);
   }
 
-  async #sendWholeDisks(): Promise<void> {
-    const { senders, options } = this.#parts;
-    if (senders.some(({ offer }) => offer.isSurveyed)) {
-      this.#cue = new SurveySender(laneOf(options, senders.length), 0);
-      await this.#cue.end();
-    }
-    await this.#each((sender) => sender.firstPass());
-    for (const sender of senders) sender.startNaming();
-    this.#areDisksWhole = true;
-  }
-
-  /** Before its switch QEMU has drained its disks, still owns them, and lets nobody run the guest. */
-  async #awaitSwitchover(): Promise<void> {
-    const { qmp } = this.#parts;
-    for (;;) {
-      const info = await queryMigration(qmp);
-      if (info.status === 'pre-switchover') return;
-      if (isOver(info)) {
-        const what = `QEMU's migration is ${info.status} before the last block was sent`;
-        throw new DwcpError('ERR_DWCP_GUEST_FAILED', what);
+  #perform(effect: OutgoingEffect): void {
+    const { memory, senders, host, options, description, stopServer } = this.#parts;
+    const answer = (outcome: Outcome<unknown>): void => {
+      if ('tag' in effect) this.#runner.send({ type: 'answer', tag: effect.tag, outcome });
+    };
+    const disks = senders.map(({ disk }) => disk);
+    const migration = {
+      vm: description.name,
+      migrationId: options.migrationId,
+      epoch: options.epoch,
+    };
+    switch (effect.type) {
+      case 'memory':
+        return memory[effect.request](answer);
+      case 'disks':
+        return forAll(senders, (sender, done) => sender.run(effect.task, done), answer);
+      case 'sendCue':
+        return this.#sendCue(answer);
+      case 'noteDeparture':
+        return answer(attempt(() => applyChanges(host, depart(disks, migration, host.files))));
+      case 'revokeDeparture': {
+        const files = disks.map(({ file }) => file);
+        return answer(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
       }
-      await delay(POLL_MS);
+      case 'cleanUp':
+        return this.#closeImages(() => stopServer(answer));
+      case 'startNaming':
+      case 'stopNaming':
+        for (const { reader } of senders) reader[effect.type]();
+        return;
+      case 'closeTransfers':
+        this.#cue?.close();
+        for (const sender of senders) sender.close();
+        return;
+      case 'report':
+        return this.#reported(effect.outcome);
+      case 'fenced':
+        return this.#fenced(effect.outcome);
+      case 'aborted':
+        for (const done of this.#aborts.splice(0)) done(effect.outcome);
     }
   }
 
-  async #each(work: (sender: DiskSender) => Promise<void>): Promise<void> {
-    const all = this.#isClosed ? [] : this.#parts.senders.map(work);
-    if (all.length > 0) this.#working = Promise.allSettled(all);
-    await Promise.all(all);
-    if (this.#isClosed) throw new DwcpError('ERR_DWCP_CANCELLED', 'the move has ended');
+  #sendCue(done: Completion<void>): void {
+    const { host, options, senders } = this.#parts;
+    const cue = attempt(() => host.sendCue(laneOf(options, senders.length), done));
+    if (cue.ok) this.#cue = cue.value;
+    else done(cue);
   }
 
-  /** Adds the disks' figures to the memory report of `work`. */
-  #report(work: () => Promise<RoundReport>, done: Completion<RoundReport>): void {
-    const sumOf = (key: 'sentPages' | 'remainingBytes'): number =>
-      this.#parts.senders.reduce((sum, sender) => sum + sender[key], 0);
-    const startedMs = performance.now();
-    const pagesBefore = sumOf('sentPages');
-    const report = (memory: RoundReport): RoundReport => ({
-      ...memory,
-      sentPages: memory.sentPages + sumOf('sentPages') - pagesBefore,
-      remainingBytes: memory.remainingBytes + sumOf('remainingBytes'),
-      elapsedUs: Math.max(1, Math.round((performance.now() - startedMs) * 1000)),
-    });
-    complete(() => work().then(report), done);
+  /** Adds the disks' figures, from now on, to the memory's report. */
+  #withDisks(done: Completion<RoundReport>): Completion<RoundReport> {
+    const { senders, clock } = this.#parts;
+    const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);
+    const startedUs = clock.nowUs();
+    const pagesBefore = sentPages();
+    return (outcome) => {
+      if (!outcome.ok) return done(outcome);
+      const memory = outcome.value;
+      const report = {
+        ...memory,
+        sentPages: memory.sentPages + sentPages() - pagesBefore,
+        remainingBytes: senders.reduce(
+          (sum, disk) => sum + disk.remainingBytes,
+          memory.remainingBytes,
+        ),
+        elapsedUs: Math.max(1, clock.nowUs() - startedUs),
+      };
+      done(succeeded(report));
+    };
   }
 
-  #close(): Promise<void> {
-    this.#isClosed = true;
-    this.#cue?.close();
-    for (const sender of this.#parts.senders) sender.close();
-    return this.#departure.close();
+  #closeImages(done: Completion<void>): void {
+    const images = [...this.#images.values()];
+    this.#images.clear();
+    forAll(images, (image, closed) => image.close(closed), done);
   }
 }
 
 function withDisk(sum: TransferProgress, sender: DiskSender): TransferProgress {
-  const disk = sender.counters();
+  const disk = sender.reader.counters();
   return {
     ...sum,
     zeroPages: sum.zeroPages + disk.zeroPages,

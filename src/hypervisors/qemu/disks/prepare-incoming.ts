@@ -1,105 +1,180 @@
-/** Makes the targets of the disks that a VM brings along, and its twin with them. */
-import { constants, existsSync } from 'node:fs';
-import { access } from 'node:fs/promises';
-import { dirname } from 'node:path';
-import type {
-  GuestDescription,
-  IncomingGuest,
-  IncomingOptions,
-} from '../../../ports/hypervisor.ts';
+/** Prepares the targets of the disks that a VM brings along, and its destination QEMU with them. */
+import type { Clock } from '../../../ports/clock.ts';
+import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
+import type { ImageView, Likenesses, Target } from '../../../ports/qemu/disk-images.ts';
+import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { promised } from '../../../util/promised.ts';
-import { DiskReceiver } from './disk-receiver.ts';
-import { concernsDestination, readDiskTerms } from './disk-terms.ts';
-import { claim, unclaim } from './images/claims.ts';
-import { isDevice } from './images/files.ts';
-import { type OpenTarget, openTarget } from './images/open-image.ts';
-import type { ImageHost } from './images/qcow2-server.ts';
-import { ImageRecords } from './images/records.ts';
-import { chooseTargets, lookFor } from './images/targets.ts';
-import { IncomingWithDisks } from './incoming.ts';
-import { proveShared } from './shared-storage.ts';
-import { type PlacedImage, withImages } from './twin-images.ts';
+import {
+  DiskPreparation,
+  type PreparationEffect,
+} from '../../../protocols/qemu/disks/preparation.ts';
+import { claim, type MigrationName, unclaim } from '../../../protocols/qemu/disks/records.ts';
+import {
+  chooseTargets,
+  filesToLookFor,
+  lookFor,
+  offerOf,
+  proveShared,
+} from '../../../protocols/qemu/disks/targets.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { forAllSettled } from './fan-out.ts';
+import { applyChanges } from './image-changes.ts';
+import { IncomingWithDisks, type OpenTarget } from './incoming.ts';
+import { type PlacedImage, withImages } from './placed-images.ts';
 
-export async function prepareWithDisks(
-  host: ImageHost,
-  options: IncomingOptions,
-  prepareTwin: (options: IncomingOptions) => Promise<IncomingQemu>,
-): Promise<IncomingGuest> {
-  const { description, migrationId, epoch } = options;
-  const terms = readDiskTerms(description);
-  if (!concernsDestination(terms)) return prepareTwin(options);
-  const records = new ImageRecords(host.dataDir);
-  const arrival = { records, vm: description.name, migrationId, epoch };
-  const undo: (() => Promise<void>)[] = [];
-  try {
-    terms.shared.forEach(proveShared);
-    const coming = await Promise.all(terms.copied.map((disk) => lookFor(disk, records)));
-    // Choice and claim are one step, so that no other move takes the same target in between.
-    const targets = chooseTargets(coming, arrival);
-    for (const target of targets) {
-      undo.push(async () => unclaim(target, arrival));
-      claim(target, arrival);
-    }
-    const opened: OpenTarget[] = [];
-    for (const target of targets) {
-      const image = await openTarget({ ...host, digestKey: options.digestKey }, target);
-      undo.push(() => image.close());
-      opened.push(image);
-    }
-    const launch = withImages(description.launch, opened.map(placedImage));
-    const memory = await prepareTwin({ ...options, description: { ...description, launch } });
-    // The empty offer tells the source that its shared disks were proven.
-    if (opened.length === 0)
-      return Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } });
-    undo.push(() => promised((gone) => memory.discard(gone)));
-    const receivers = opened.map((image, index) => {
-      const receiver = new DiskReceiver(image, index, options);
-      undo.push(() => receiver.close());
-      return receiver;
-    });
-    return new IncomingWithDisks({ memory, receivers, arrival, options });
-  } catch (error) {
-    for (const step of undo.reverse()) await step().catch(() => {});
-    throw error instanceof Error && 'syscall' in error ? unusable(error) : error;
-  }
+export interface PreparationParts {
+  readonly host: DiskHost;
+  readonly clock: Clock;
+  readonly terms: DiskTerms;
+  readonly options: IncomingOptions;
+  /** Starts the destination QEMU. The options that it gets name this host's images. */
+  readonly prepareMemory: (options: IncomingOptions, done: Completion<IncomingQemu>) => void;
 }
 
-/** The refusals of a move, for a dry run: nothing is changed. */
-export async function checkTargets(dataDir: string, description: GuestDescription): Promise<void> {
-  const { copied, shared } = readDiskTerms(description);
-  const records = new ImageRecords(dataDir);
-  shared.forEach(proveShared);
-  const coming = await Promise.all(copied.map((disk) => lookFor(disk, records)));
-  // Any epoch will do: the epoch selects the blocks to send, and never makes a target unfit.
-  const arrival = { records, vm: description.name, migrationId: '', epoch: 0 };
-  for (const { file, hasMedium } of chooseTargets(coming, arrival)) {
-    let nearest = file;
-    while (!existsSync(nearest)) nearest = dirname(nearest);
-    await access(nearest, hasMedium ? constants.R_OK : constants.W_OK).catch((error: Error) => {
-      throw unusable(error);
-    });
-  }
+export function prepareWithDisks(parts: PreparationParts, done: Completion<IncomingGuest>): void {
+  new Preparation(parts, done).step(succeeded(undefined));
 }
 
-function placedImage({
-  target: { disk, file, isOversized },
-  backingFiles,
-}: OpenTarget): PlacedImage {
-  return {
-    sourceFile: disk.file,
-    file,
-    format: disk.format,
-    isDevice: isDevice(file),
-    limitBytes: isOversized ? disk.sizeBytes : null,
-    backingFiles,
-  };
+/** Throws every refusal that a migration would get for its disks, and changes nothing. */
+export function findTargets(
+  { copied, shared }: DiskTerms,
+  likenesses: Likenesses,
+  { files, records }: ImageView,
+  { vm, epoch }: Pick<MigrationName, 'vm' | 'epoch'>,
+): readonly Target[] {
+  for (const disk of shared) proveShared(disk, files);
+  const incoming = copied.map((disk) => lookFor(disk, likenesses, records));
+  return chooseTargets(incoming, { files, records, vm, epoch });
 }
 
-function unusable(cause: Error): DwcpError {
+/** Gives a failed system call on a target its code and hint. Other errors stay as they are. */
+export function targetError(error: DwcpError): DwcpError {
+  const { cause } = error;
+  const isUncoded = error.code === 'ERR_DWCP_GUEST_FAILED';
+  if (!isUncoded || !(cause instanceof Error) || !('syscall' in cause)) return error;
   return new DwcpError('ERR_DWCP_STORAGE', `the target of a disk: ${cause.message}`, {
     cause,
     hint: "The destination's agent must be able to write there; --disk NAME=PATH names another place.",
   });
+}
+
+class Preparation {
+  readonly #parts: PreparationParts;
+  readonly #done: Completion<IncomingGuest>;
+  readonly #machine: DiskPreparation;
+  readonly #migration: MigrationName;
+  readonly #claimed: Target[] = [];
+  readonly #opened: OpenTarget[] = [];
+  #likenesses: Likenesses = new Map();
+  #memory: IncomingQemu | null = null;
+  #incoming: IncomingGuest | null = null;
+
+  constructor(parts: PreparationParts, done: Completion<IncomingGuest>) {
+    const { description, migrationId, epoch } = parts.options;
+    this.#parts = parts;
+    this.#done = done;
+    this.#machine = new DiskPreparation(parts.terms.copied.length);
+    this.#migration = { vm: description.name, migrationId, epoch };
+  }
+
+  step(outcome: Outcome<unknown>): void {
+    for (const effect of this.#machine.step(outcome)) this.#perform(effect);
+  }
+
+  #perform(effect: PreparationEffect): void {
+    const { host, terms } = this.#parts;
+    const next = (outcome: Outcome<unknown>): void => this.step(outcome);
+    switch (effect.type) {
+      case 'sample':
+        return host.files.sample(terms.copied.flatMap(filesToLookFor), (sampled) => {
+          if (sampled.ok) this.#likenesses = sampled.value;
+          next(sampled);
+        });
+      case 'claim':
+        return next(attempt(() => this.#claim()));
+      case 'open':
+        return this.#open(this.#claimed[effect.disk] as Target);
+      case 'launch':
+        return this.#launch();
+      case 'connect':
+        return next(attempt(() => this.#connect(this.#memory as IncomingQemu)));
+      case 'close':
+        return forAllSettled(this.#opened, ({ writer }, closed) => writer.close(closed), next);
+      case 'discard':
+        return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
+      case 'unclaim':
+        for (const target of this.#claimed)
+          attempt(() => applyChanges(host, unclaim(target, host.files)));
+        return next(succeeded(undefined));
+      case 'finish':
+        if (!effect.outcome.ok) return this.#done(failed(targetError(effect.outcome.error)));
+        return this.#done(succeeded(this.#incoming as IncomingGuest));
+    }
+  }
+
+  #claim(): void {
+    const { host, terms } = this.#parts;
+    for (const target of findTargets(terms, this.#likenesses, host, this.#migration)) {
+      this.#claimed.push(target);
+      applyChanges(host, claim(target, this.#migration, host.files));
+    }
+  }
+
+  #open(target: Target): void {
+    const { host, options } = this.#parts;
+    host.openWriter(target, options.digestKey, (opened) => {
+      if (opened.ok) {
+        const writer = opened.value;
+        this.#opened.push({
+          target,
+          writer,
+          offer: offerOf(target, writer, options.verify !== 'off'),
+        });
+      }
+      this.step(opened);
+    });
+  }
+
+  #launch(): void {
+    const { options, prepareMemory } = this.#parts;
+    const { description } = options;
+    const images = this.#opened.map((opened) => this.#placed(opened));
+    const launch = attempt(() => withImages(description.launch, images));
+    if (!launch.ok) return this.step(launch);
+    prepareMemory(
+      { ...options, description: { ...description, launch: launch.value } },
+      (memory) => {
+        if (memory.ok) this.#memory = memory.value;
+        this.step(memory);
+      },
+    );
+  }
+
+  #connect(memory: IncomingQemu): void {
+    const disks = this.#opened;
+    // An empty offer tells the source that its shared disks were proven.
+    this.#incoming =
+      disks.length === 0
+        ? Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } })
+        : new IncomingWithDisks({ ...this.#parts, memory, disks, migration: this.#migration });
+  }
+
+  #placed({ target: { disk, file, isOversized }, writer }: OpenTarget): PlacedImage {
+    return {
+      sourceFile: disk.file,
+      file,
+      format: disk.format,
+      isDevice: this.#parts.host.files.isDevice(file),
+      limitBytes: isOversized ? disk.sizeBytes : null,
+      backingFiles: writer.backingFiles,
+    };
+  }
 }

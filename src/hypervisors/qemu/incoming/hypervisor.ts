@@ -7,24 +7,20 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
+import { concernsDestination, readDiskTerms } from '../disk-terms.ts';
+import { prepareWithDisks } from '../disks/prepare-incoming.ts';
 import { QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
-
-export type PrepareMemory = (options: IncomingOptions, done: Completion<IncomingQemu>) => void;
 
 export interface QemuHypervisorParts {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
-  /** Prepares the images of the disks that come along, and then the QEMU that opens them. */
-  readonly addDisks: (
-    options: IncomingOptions,
-    prepareMemory: PrepareMemory,
-    done: Completion<IncomingGuest>,
-  ) => void;
+  readonly disks: DiskHost;
   /** Absent where there are no dry runs. */
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
 }
@@ -44,7 +40,12 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    this.#parts.addDisks(options, (placed, ready) => this.#prepareMemory(placed, ready), done);
+    const { launcher, clock, disks: host } = this.#parts;
+    const terms = attempt(() => readDiskTerms(options.description));
+    if (!terms.ok) return launcher.defer(() => done(terms));
+    if (!concernsDestination(terms.value)) return this.#prepareMemory(options, done);
+    const prepareMemory = this.#prepareMemory.bind(this);
+    prepareWithDisks({ host, clock, terms: terms.value, options, prepareMemory }, done);
   }
 
   #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {

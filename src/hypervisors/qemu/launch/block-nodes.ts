@@ -1,9 +1,9 @@
 /** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
 import { DwcpError } from '../../../util/errors.ts';
+import { isDevice } from '../../image-files.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { MediumDefinition } from '../definition.ts';
-import { isDevice } from '../disks/images/files.ts';
 
 /** `media` maps each node name that a device uses to the medium that the node must hold. */
 export function withNodes(

@@ -1,8 +1,6 @@
 /** Everything that a source tells its destination about a VM. `readDestinationTerms` validates it there. */
-import type { DiskWishes } from '../../../ports/hypervisor.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import type { DiskTerms } from '../disks/disk-terms.ts';
-import { findDisks } from '../disks/find-disks.ts';
+import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
 import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
@@ -11,12 +9,17 @@ import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapLinks } from './networks.ts';
 
+/** The caller adds the CPU and the disk terms. */
+export interface LaunchTerms extends Readonly<Record<string, unknown>> {
+  readonly vm: VmDefinition;
+  readonly sharedDisks: readonly string[];
+}
+
 export async function describeLaunch(
   qmp: Qmp,
   pid: number,
   { args: words, sharedDisks, monitors = [] }: QemuRecord,
-  wishes: DiskWishes,
-): Promise<Readonly<Record<string, unknown>> & { readonly disks: DiskTerms }> {
+): Promise<LaunchTerms> {
   const folder = folderOf(pid);
   const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, folder),
@@ -32,8 +35,6 @@ export async function describeLaunch(
     vm,
     monitors,
     taps: tapLinks(networks, pid),
-    disks: await findDisks(qmp, vm.drives, new Set(shared), wishes),
-    namesByKeptDisks: wishes.disks === 'auto',
     ramBlocks,
   };
 }

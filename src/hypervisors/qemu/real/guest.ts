@@ -5,15 +5,10 @@ import {
   type GuestReference,
   type QemuBinary,
 } from '../../../ports/hypervisor.ts';
-import type { SourceDisks } from '../../../ports/qemu/guest.ts';
 import { systemClock } from '../../../system/clock.ts';
-import { complete, promised } from '../../../util/promised.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
-import { removePassBitmaps } from '../disks/dirty-bitmaps.ts';
-import { startDiskServer, stopDiskServer } from '../disks/disk-server.ts';
-import { filesOpenIn } from '../disks/images/files.ts';
-import { ImageRecords } from '../disks/images/records.ts';
-import { openOutgoing } from '../disks/open-outgoing.ts';
+import { GuestDisks } from '../disks/guest-disks.ts';
+import { realDiskHost, realProcessDisks } from '../disks/images/host.ts';
 import { QemuGuest } from '../guest/guest.ts';
 import { DEFAULT_QEMU } from '../launch.ts';
 import { PAGE_BYTES } from '../memory.ts';
@@ -38,7 +33,6 @@ export interface RealQemuGuestParts {
 
 export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
-  readonly qemu: QemuBinary;
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
 
@@ -54,17 +48,22 @@ export class RealQemuGuest extends QemuGuest {
       machine: record.machine,
       launch: { args: record.args, sharedDisks: record.sharedDisks },
     };
+    const clock = systemClock();
+    const host = realDiskHost({
+      dataDir: dataDirectoryOf(runDirectory),
+      qemu: parts.qemu ?? DEFAULT_QEMU,
+    });
+    const kernel = realProcessDisks(reference.pid, runDirectory);
     super({
       process,
-      clock: systemClock(),
+      clock,
       description,
       files: guestFiles(runDirectory, record),
       inspector,
       memory: sourceMemory(process, record.memoryBytes),
-      disks: sourceDisks(process, () => this),
+      disks: new GuestDisks({ process, clock, host, kernel, description }),
     });
     this.runDirectory = runDirectory;
-    this.qemu = parts.qemu ?? DEFAULT_QEMU;
     this.#process = process;
     this.#inspector = inspector;
   }
@@ -76,24 +75,4 @@ export class RealQemuGuest extends QemuGuest {
   cpu(): Promise<GuestCpu | null> {
     return this.#inspector.cpu();
   }
-}
-
-function sourceDisks(process: RealQemuProcess, guest: () => RealQemuGuest): SourceDisks {
-  const { runDirectory } = process;
-  const { name, pid } = process.reference;
-  const stopServer = async (): Promise<void> => stopDiskServer(await process.qmp(), runDirectory);
-  return {
-    openOutgoing: (options, openMemory, done) =>
-      complete(() => openOutgoing(guest(), options, () => promised(openMemory)), done),
-    stopServer: (done) => complete(stopServer, done),
-    tryServer: (done) =>
-      complete(
-        async () => startDiskServer(await process.qmp(), runDirectory).then(stopServer),
-        done,
-      ),
-    removeLeftovers: (done) =>
-      complete(() => stopServer().then(async () => removePassBitmaps(await process.qmp())), done),
-    settle: () =>
-      new ImageRecords(dataDirectoryOf(runDirectory)).settle(name, filesOpenIn(pid) ?? []),
-  };
 }

@@ -5,11 +5,14 @@ import type {
   GuestNeeds,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
+import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { DescribedLaunch, QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
 import type { ImagePlaces } from '../../../protocols/qemu/open-images.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { complete, promised } from '../../../util/promised.ts';
+import { runSteps } from '../../steps.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import { checkSource } from '../checks/source.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
@@ -17,10 +20,12 @@ import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { asDefinition, differenceBetween } from '../definition.ts';
 import { findRam, sizeOfAll } from '../direct/ram-files.ts';
 import { directObstacle } from '../direct/road.ts';
-import { toldDisk } from '../disks/disk-terms.ts';
+import { NO_DISKS, toldDisk } from '../disk-terms.ts';
+import { findDisks } from '../disks/find-disks.ts';
+import { IMAGE_FILES } from '../disks/images/files.ts';
 import { commandLine, folderOf } from '../find-process.ts';
 import { placed, readDevices, readDrives } from '../inventory.ts';
-import { describeLaunch } from '../launch/launch-terms.ts';
+import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
 
@@ -66,10 +71,15 @@ export class RealInspector implements QemuInspector {
     complete(async () => {
       const qmp = await this.#process.qmp();
       const [launch, cpu] = await Promise.all([
-        describeLaunch(qmp, this.#pid, this.#recordNow(), wishes),
+        describeLaunch(qmp, this.#pid, this.#recordNow()),
         this.cpu(),
       ]);
-      return { launch: { ...launch, cpu }, disks: launch.disks.copied.map(toldDisk) };
+      const disks = await this.#findDisks(launch, wishes);
+      const namesByKeptDisks = wishes.disks === 'auto';
+      return {
+        launch: { ...launch, cpu, disks, namesByKeptDisks },
+        disks: disks.copied.map(toldDisk),
+      };
     }, done);
   }
 
@@ -107,6 +117,22 @@ export class RealInspector implements QemuInspector {
     const folder = folderOf(this.#pid);
     const resolve = (file: string): string => placed(file, folder);
     return { resolve, sharedFiles: new Set(this.#recordNow().sharedDisks.map(resolve)) };
+  }
+
+  async #findDisks(
+    { vm: { drives }, sharedDisks }: LaunchTerms,
+    wishes: DiskWishes,
+  ): Promise<DiskTerms> {
+    // A choice for a disk that the VM lacks must still be refused.
+    const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
+    if (!hasChoices && drives.every(({ medium }) => medium === null)) return NO_DISKS;
+    const source = {
+      process: this.#process,
+      files: IMAGE_FILES,
+      drives,
+      declared: new Set(sharedDisks),
+    };
+    return promised((done) => runSteps(systemClock(), findDisks(source, wishes), done));
   }
 
   /** The record is reread, because the shared disks may have been declared again. */

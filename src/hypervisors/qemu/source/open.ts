@@ -28,16 +28,18 @@ export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'is
 
 type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;
 
-export function openOutgoing(
+export function* openOutgoing(
   vm: SourceVm,
   found: FoundDataPath,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
   const copiesDisks = (options.disks ?? []).length > 0;
   const memory = openMemory(vm, { ...found, copiesDisks }, options);
-  if (!copiesDisks) return memory;
+  if (!copiesDisks) return yield* memory;
+  // Copying a disk may take hours, so a VM that has changed since its description is refused first.
+  yield* call<void>((done) => vm.inspector.checkUnchanged(options.launch, done));
   const open = (done: Completion<OutgoingMigration>): void => runSteps(vm.clock, memory, done);
-  return call((done) => vm.disks.openOutgoing(options, open, done));
+  return yield* call<OutgoingMigration>((done) => vm.disks.openOutgoing(options, open, done));
 }
 
 function* openMemory(

@@ -3,7 +3,7 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksRoom } from '../../room.ts';
 import { withTrialImages } from '../checks/trial-images.ts';
-import { checkTargets } from '../disks/prepare-incoming.ts';
+import { checkTargets } from '../disks/images/check-targets.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { checkTaps } from '../launch/tap-links.ts';

@@ -22,7 +22,7 @@ import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
 import { isTouchedBy } from '../direct/touched-pages.ts';
-import { KeptDisks } from '../disks/kept-disks.ts';
+import { KeptDisks } from '../kept-disks.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
 import { connectTaps } from '../launch/tap-links.ts';
 import { ramParts } from '../ram-words.ts';

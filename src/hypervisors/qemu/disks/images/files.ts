@@ -1,123 +1,85 @@
-/** Image files and devices, as this host's kernel tells of them. */
-import { createHash } from 'node:crypto';
+/** The `ImageFiles` port on this host's file systems. */
 import {
-  closeSync,
-  constants,
-  fsyncSync,
-  openSync,
-  readdirSync,
-  readSync,
+  appendFileSync,
+  existsSync,
+  lstatSync,
   realpathSync,
+  rmSync,
+  statfsSync,
   statSync,
+  truncateSync,
 } from 'node:fs';
-import { open } from 'node:fs/promises';
-import { inspectFile } from '../../../../native.ts';
+import { basename, dirname, join } from 'node:path';
+import type { FreeSpace, ImageFiles, Likenesses } from '../../../../ports/qemu/disk-images.ts';
+import { complete } from '../../../../util/promised.ts';
+import { identityOf, inspectImage, isDevice, likenessOf, syncPath } from '../../../image-files.ts';
+import { withoutSizeLimit } from '../../definition.ts';
 
-export interface FoundImage {
-  readonly isDevice: boolean;
-  /** A process has locked the image, or the device is mounted (then no other fact is known). */
-  readonly isBusy: boolean;
-  readonly fileBytes: number;
-  readonly usedBytes: number;
-  readonly writtenMs: number;
-  /** Null without a qcow2 header. The guest of a raw image may have written such a header itself. */
-  readonly qcow2: { readonly sizeBytes: number; readonly snapshots: number } | null;
+/** By the magic numbers of statfs(2). FUSE is missing, since a FUSE file system may be anything. */
+const NETWORK_FILE_SYSTEMS = {
+  nfs: 0x6969,
+  ceph: 0xc36400,
+  cifs: 0xff534d42,
+  smb2: 0xfe534d42,
+  gfs2: 0x1161970,
+  ocfs2: 0x7461636f,
+  lustre: 0xbd00bd0,
+};
+
+export const IMAGE_FILES: ImageFiles = {
+  inspect: inspectImage,
+  identityOf,
+  placeOf,
+  isDevice: (file) => isDevice(withoutSizeLimit(file)),
+  writtenMs: (file) => statSync(file).mtimeMs,
+  inodeOf,
+  isOnNetworkStorage: (file) => Object.values(NETWORK_FILE_SYSTEMS).includes(statfsSync(file).type),
+  whyNoPlace,
+  freeSpaceFor,
+  sample: (files, done) => complete(() => sample(files), done),
+  create: (file) => {
+    appendFileSync(file, '', { mode: 0o600 });
+    syncPath(dirname(file));
+  },
+  resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
+  remove: (file) => rmSync(file, { force: true }),
+};
+
+function placeOf(file: string): string {
+  const directory = dirname(file);
+  return (
+    identityOf(file) ??
+    join(existsSync(directory) ? realpathSync(directory) : directory, basename(file))
+  );
 }
 
-const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
-const STAT_BLOCK_BYTES = 512;
-const SAMPLES = 64;
-const SAMPLE_BYTES = 65_536;
+function inodeOf(file: string): string | null {
+  if (!file.startsWith('/')) return null;
+  const stat = statSync(file, { bigint: true, throwIfNoEntry: false });
+  return stat?.isFile() ? String(stat.ino) : null;
+}
 
-/** Null where there is no file or block device. */
-export function inspectImage(file: string): FoundImage | null {
-  if (identityOf(file) === null) return null;
-  const { blocks, mtimeMs } = statSync(file);
-  const known = {
-    isDevice: isDevice(file),
-    usedBytes: blocks * STAT_BLOCK_BYTES,
-    writtenMs: mtimeMs,
-  };
-  let fd: number;
-  try {
-    fd = openSync(file, constants.O_RDONLY | (known.isDevice ? constants.O_EXCL : 0));
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
-    return { ...known, isBusy: true, fileBytes: 0, qcow2: null };
+function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
+  if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
+    return 'there is no such folder';
   }
-  try {
-    const { sizeBytes, isLocked } = inspectFile(fd);
-    return { ...known, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
-  } finally {
-    closeSync(fd);
+  if (lstatSync(file, { throwIfNoEntry: false })) return 'it is no file or block device';
+  // A mistyped volume would become a file in memory, and be gone with the next reboot.
+  return /^\/dev\/(?!shm\/)/.test(placeOf(file)) ? 'there is no such device' : null;
+}
+
+function freeSpaceFor(file: string): FreeSpace {
+  let directory = dirname(file);
+  while (!existsSync(directory)) directory = dirname(directory);
+  const { bavail, bsize } = statfsSync(directory);
+  return { fileSystem: statSync(directory).dev, directory, freeBytes: bavail * bsize };
+}
+
+async function sample(files: readonly string[]): Promise<Likenesses> {
+  const likenesses = new Map<string, string>();
+  for (const file of new Set(files)) {
+    const likeness = await likenessOf(file);
+    if (likeness !== null) likenesses.set(file, likeness);
   }
-}
-
-function readQcow2Header(fd: number): FoundImage['qcow2'] {
-  const header = Buffer.alloc(QCOW2.headerBytes);
-  readSync(fd, header, 0, header.length, 0);
-  if (header.readUInt32BE(0) !== QCOW2.magic) return null;
-  const sizeBytes = Number(header.readBigUInt64BE(QCOW2.sizeAt));
-  return { sizeBytes, snapshots: header.readUInt32BE(QCOW2.snapshotsAt) };
-}
-
-/**
- * The same under every name of a file or block device; null for anything else. The identity of a file outlives a reboot,
- * and differs from that of a later file with the same inode.
- */
-export function identityOf(path: string): string | null {
-  if (!path.startsWith('/')) return null;
-  try {
-    const stat = statSync(path, { bigint: true });
-    if (stat.isBlockDevice()) return `device ${stat.rdev}`;
-    return stat.isFile() ? `${stat.ino} ${stat.birthtimeNs || realpathSync(path)}` : null;
-  } catch {
-    return null;
-  }
-}
-
-export function isDevice(path: string): boolean {
-  return identityOf(path)?.startsWith('device') ?? false;
-}
-
-/** The `/proc` paths of a process's open files. Null when the process cannot be inspected. */
-export function filesOpenIn(pid: number): readonly string[] | null {
-  const folder = `/proc/${pid}/fd`;
-  try {
-    return readdirSync(folder).map((fd) => `${folder}/${fd}`);
-  } catch {
-    return null;
-  }
-}
-
-/**
- * A hash of the size and of samples: files of one likeness are probably copies of each other. A survey compares every
- * page afterwards. Null for a file that cannot be read.
- */
-export async function likenessOf(file: string): Promise<string | null> {
-  const handle = identityOf(file) === null ? null : await open(file, 'r').catch(() => null);
-  if (handle === null) return null;
-  try {
-    const { sizeBytes } = inspectFile(handle.fd);
-    const hash = createHash('sha256').update(String(sizeBytes));
-    const sample = Buffer.alloc(SAMPLE_BYTES);
-    const stepBytes = Math.max(SAMPLE_BYTES, Math.ceil(sizeBytes / SAMPLES));
-    for (let at = 0; at < sizeBytes; at += stepBytes) {
-      const { bytesRead } = await handle.read(sample, 0, SAMPLE_BYTES, at);
-      hash.update(sample.subarray(0, bytesRead));
-    }
-    return hash.digest('hex');
-  } finally {
-    await handle.close();
-  }
-}
-
-/** Makes the content of a file, or the names in a folder, outlive a power loss. */
-export function syncPath(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
+  return likenesses;
 }

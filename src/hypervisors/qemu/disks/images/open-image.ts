@@ -2,11 +2,11 @@
 import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
+import type { Target } from '../../../../ports/qemu/disk-images.ts';
+import type { CopiedDisk } from '../../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import type { CopiedDisk, Holding } from '../disk-terms.ts';
-import { isDevice } from './files.ts';
+import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
-import type { Target } from './targets.ts';
 
 /** The host that opens an image, and the key under which the migration digests its pages. */
 export interface ImageUse extends ImageHost {
@@ -20,28 +20,16 @@ export interface OpenImage {
   close(): Promise<void>;
 }
 
-export interface OpenTarget extends OpenImage {
-  readonly target: Target;
-  /** May differ from `target.holds`: a new overlay shows the contents of its base. */
-  readonly holds: Holding;
-}
-
 export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage> {
   return open(host, disk, disk.file, false);
 }
 
 /** The target must already be claimed. */
-export async function openTarget(host: ImageUse, target: Target): Promise<OpenTarget> {
+export async function openTarget(host: ImageUse, target: Target): Promise<OpenImage> {
   const { disk, file, holds, base } = target;
-  if (holds !== 'zeros' || disk.format === 'raw') {
-    const found = await open(host, disk, file, holds !== 'medium');
-    // No record tells whether the base of an overlay has changed since the VM left.
-    const isDoubtful = holds === 'departure' && found.backingFiles.length > 0;
-    return { ...found, target, holds: isDoubtful ? 'unknown' : holds };
-  }
+  if (holds !== 'zeros' || disk.format === 'raw') return open(host, disk, file, holds !== 'medium');
   try {
-    const made = await open(host, disk, file, true, (server) => server.create(file, disk, base));
-    return { ...made, target, holds: base === null ? 'zeros' : 'unknown' };
+    return await open(host, disk, file, true, (server) => server.create(file, disk, base));
   } catch (error) {
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
@@ -89,6 +77,6 @@ async function closeServed(image: DiskImage, server: Qcow2Server, flushes: boole
     await server.end();
     throw error;
   }
-  // The guest stands still, and need not wait for a process that has no image any more.
+  // The VM is paused, and need not wait for a process that has no image any more.
   server.end().catch(() => {});
 }

@@ -1,21 +1,21 @@
 /**
  * A QEMU without a machine that makes and serves one qcow2 image: the format is QEMU's to write, and a host needs no
- * further program. The waiting twin is left out of this, so that the twin may die and be replaced.
+ * further program. The destination QEMU is left out of this, so that it may die and be replaced.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ImagePlace } from '../../../../native.ts';
 import type { QemuBinary } from '../../../../ports/hypervisor.ts';
+import type { Base, CopiedDisk } from '../../../../ports/qemu/disk-terms.ts';
+import { nodeIn } from '../../../../protocols/qemu/disks/block-nodes.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { promised } from '../../../../util/promised.ts';
+import { isDevice } from '../../../image-files.ts';
 import { kill, type ProcessIdentity } from '../../../process-fence.ts';
 import { placed } from '../../inventory.ts';
 import { launchQemu, openQmp } from '../../launch.ts';
 import type { Qmp } from '../../qmp.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../run-directory.ts';
-import type { Base, CopiedDisk } from '../disk-terms.ts';
-import { chainOf, readNode } from '../node-facts.ts';
-import { isDevice } from './files.ts';
 
 export interface ImageHost {
   readonly dataDir: string;
@@ -83,10 +83,10 @@ export class Qcow2Server {
     await qmp.ask('blockdev-add', { driver: 'qcow2', 'node-name': NODE, file, ...access });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
     await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
-    const behind = chainOf((await readNode(qmp, NODE)).image).slice(1);
+    const behind = nodeIn(await qmp.ask('query-named-block-nodes'), NODE)?.chain.slice(1) ?? [];
     return {
       place: [path, NODE],
-      backingFiles: behind.map((image) => placed(image.filename, '.')),
+      backingFiles: behind.map((image) => placed(image.file, '.')),
     };
   }
 

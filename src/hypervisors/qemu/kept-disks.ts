@@ -11,11 +11,11 @@ import {
   DiskImage,
   indexDisk,
   inspectFile,
-} from '../../../native.ts';
-import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
-import { asDefinition } from '../definition.ts';
-import { PAGE_BYTES } from '../memory.ts';
-import { type DiskTerms, secretSchema } from './disk-terms.ts';
+} from '../../native.ts';
+import type { IncomingOptions, OutgoingOptions } from '../../ports/hypervisor.ts';
+import { asDefinition } from './definition.ts';
+import { readDiskTerms, secretSchema } from './disk-terms.ts';
+import { PAGE_BYTES } from './memory.ts';
 
 const FILES_MAX = 16;
 /** An index holds at most the first 64 GiB of a file. */
@@ -26,16 +26,16 @@ const INDEX_MS_PER_GIB = 4_000;
 
 const secretsSchema = z.record(z.string(), secretSchema);
 
-/** The kept disks that one end of a move has open for naming pages. */
+/** The kept disks that one end of a migration has open for naming pages. */
 export class KeptDisks {
   /** The hash secrets in hex, keyed by file, for the endpoint. Empty at the source. */
   readonly secrets: Record<string, string> = {};
   readonly #open: { readonly image: DiskImage; readonly contents: DiskContents }[] = [];
 
-  /** Opens the files at the destination. The twin's drives must already have been checked against the source's. */
+  /** Opens the files at the destination. The destination QEMU's drives must already have been checked against the source's. */
   static offer({ description, link }: IncomingOptions): KeptDisks {
     const kept = new KeptDisks();
-    for (const file of keptFiles(description.launch)) {
+    for (const file of keptFiles(description)) {
       const image = openPlain(file)?.image;
       if (image === undefined) continue;
       const secret = randomBytes(DISK_SECRET_BYTES);
@@ -49,11 +49,11 @@ export class KeptDisks {
 
   /** Indexes the files at the source. An unreadable file is skipped, and its pages travel in full. */
   static async index(options: OutgoingOptions, memoryBytes: number): Promise<KeptDisks> {
-    const { link, launch = {}, endpoint } = options;
+    const { link, endpoint } = options;
     const kept = new KeptDisks();
     const secrets = secretsSchema.safeParse(endpoint['keptDisks']).data ?? {};
     const untilMs = performance.now() + INDEX_MS_PER_GIB * Math.max(1, memoryBytes / 2 ** 30);
-    for (const file of link.codecPolicy().kind === 'raw' ? [] : keptFiles(launch)) {
+    for (const file of link.codecPolicy().kind === 'raw' ? [] : keptFiles(options)) {
       const secret = secrets[file];
       const plain = secret === undefined ? null : openPlain(file);
       if (secret === undefined || plain === null) continue;
@@ -74,10 +74,13 @@ export class KeptDisks {
   }
 }
 
-/** The files behind the drives that are not copied; none unless the move was asked to use them. */
-function keptFiles(launch: Readonly<Record<string, unknown>>): readonly string[] {
+/** The files behind the drives that are not copied; none unless the migration was asked to use them. */
+function keptFiles({
+  launch = {},
+  disks = [],
+}: Pick<OutgoingOptions, 'launch' | 'disks'>): readonly string[] {
   if (launch['namesByKeptDisks'] !== true) return [];
-  const copied = (launch['disks'] as DiskTerms | undefined)?.copied ?? [];
+  const { copied } = readDiskTerms({ launch, disks });
   const media = asDefinition(launch['vm'])?.drives.flatMap(({ medium }) => medium ?? []) ?? [];
   const files = media
     .filter(({ nodeName }) => !copied.some((disk) => disk.nodeName === nodeName))
@@ -90,7 +93,7 @@ interface PlainFile {
   readonly pageCount: number;
 }
 
-/** O_DIRECT keeps old blocks of a shared volume out of the page cache, where the twin would find them later. */
+/** O_DIRECT keeps old blocks of a shared volume out of the page cache, where QEMU would find them later. */
 function openPlain(file: string): PlainFile | null {
   try {
     const fd = openSync(file, constants.O_RDONLY | constants.O_DIRECT | constants.O_NONBLOCK);

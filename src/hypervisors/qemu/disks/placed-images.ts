@@ -1,4 +1,4 @@
-/** The launch of a twin with this host's images in the place of the source's. */
+/** The launch of a destination QEMU with this host's images in the place of the source's. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import {
@@ -28,7 +28,7 @@ type Launch = GuestDescription['launch'];
 
 const NAMES_BACKING = /^backing(?:\.|$)/;
 
-/** The definition is rewritten too, so the twin check catches a file that the argument rewrite missed. */
+/** The definition is rewritten too, so the check of the destination QEMU catches a file that the argument rewrite missed. */
 export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
   if (vm === null) throw new DwcpError('ERR_DWCP_PROTOCOL', 'disks of a VM without a definition');

@@ -5,33 +5,12 @@ import {
   dropPages,
   type NativePageSet,
   type NativeRegion,
-} from '../../../native.ts';
-import type { DigestKey } from '../../../ports/memory.ts';
-import type {
-  BulkLink,
-  PageSendCounters,
-  PageSender,
-  PageSendOptions,
-  SendEvent,
-} from '../../../ports/transport.ts';
-import { diskTransferId } from '../../../protocols/migration/page-space.ts';
-import { DwcpError } from '../../../util/errors.ts';
+} from '../../../../native.ts';
+import type { Lane } from '../../../../ports/qemu/disk-host.ts';
+import type { PageSendCounters, PageSender, SendEvent } from '../../../../ports/transport.ts';
+import { DwcpError } from '../../../../util/errors.ts';
 
 const BATCHES_MAX = 4;
-
-/** A transfer on a link. The blocks of a disk go one way under this name, and its survey the other way. */
-export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
-  readonly link: BulkLink;
-  readonly digestKey: DigestKey;
-}
-
-/** The lane of the disk at `index`. The index after the last disk carries the cue for surveys. */
-export function laneOf(
-  { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
-  index: number,
-): Lane {
-  return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
-}
 
 export class PageBatches {
   readonly region: NativeRegion;
@@ -75,7 +54,7 @@ export class PageBatches {
   }
 
   close(): void {
-    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the move of the disk has ended');
+    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration of the disk has ended');
     // The region goes first: a content cache would read through all of its emptiness.
     this.region.close();
     this.#sender.close();

@@ -1,6 +1,6 @@
 /**
  * A survey tells the source a keyed hash of each page that a target holds. The survey reads the
- * image itself, so it need not trust the remains of a failed move, a dead agent or a power loss.
+ * image itself, so it need not trust the remains of a failed migration, a dead agent or a power loss.
  *
  *   source       opens its receivers, sends the cue           ...        sees the end mark, reads its disk
  *   destination                 sees the cue, reads the target, sends hashes, then the end mark
@@ -16,12 +16,13 @@ import {
   dropPages,
   type NativePageSet,
   type NativeRegion,
-} from '../../../native.ts';
-import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
-import type { PageReceiver } from '../../../ports/transport.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { PAGE_BYTES } from '../memory.ts';
-import { type Lane, PageBatches } from './page-batches.ts';
+} from '../../../../native.ts';
+import { PAGE_HASH_BYTES } from '../../../../ports/memory.ts';
+import type { Lane } from '../../../../ports/qemu/disk-host.ts';
+import type { PageReceiver } from '../../../../ports/transport.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { PAGE_BYTES } from '../../memory.ts';
+import { PageBatches } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
 /** Whole pages of hashes, so that no such page is sent twice. */
@@ -103,7 +104,7 @@ export class SurveyReceiver {
   }
 
   close(): void {
-    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the move of the disk has ended');
+    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration of the disk has ended');
     this.#hashes.close();
     this.#receiver.close();
   }

@@ -1,0 +1,58 @@
+/** What the inspector of a simulated QEMU says of its drives. It asks QEMU, and the shipped code selects the disks. */
+import {
+  asDefinition,
+  differenceBetween,
+  type VmDefinition,
+} from '../../../src/hypervisors/qemu/definition.ts';
+import { toldDisk } from '../../../src/hypervisors/qemu/disk-terms.ts';
+import { findDisks } from '../../../src/hypervisors/qemu/disks/find-disks.ts';
+import { drivesIn } from '../../../src/hypervisors/qemu/inventory.ts';
+import { call, type Steps } from '../../../src/hypervisors/steps.ts';
+import type { DiskWishes, GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { DescribedLaunch } from '../../../src/ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../src/ports/qemu/process.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { simImageFiles } from './files.ts';
+import { SHARED_VOLUME } from './storage.ts';
+
+type Launch = GuestDescription['launch'];
+
+const MACHINE = { machine: 'simulated', cpuModel: '', cpuCount: 1, memoryBytes: 0, devices: [] };
+
+/** Images on the shared volume count as declared shared, except under `auto`, where the destination has to prove it. */
+export function* describeDrives(
+  guests: HostGuests,
+  process: QemuProcess,
+  launch: Launch,
+  wishes: DiskWishes,
+): Steps<DescribedLaunch> {
+  const vm = yield* readDefinition(process);
+  const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);
+  if (used.length === 0) return { launch, disks: [] };
+  const isDeclared = (file: string): boolean =>
+    wishes.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
+  const declared = new Set(used.filter(isDeclared));
+  const files = simImageFiles(guests);
+  const disks = yield* findDisks({ process, files, drives: vm.drives, declared }, wishes);
+  const settled = [...declared, ...[...disks.copied, ...disks.shared].map(({ file }) => file)];
+  const local = used.find((file) => !settled.includes(file));
+  if (local !== undefined) throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${local} is not shared`);
+  return { launch: { ...launch, vm, disks }, disks: disks.copied.map(toldDisk) };
+}
+
+/** Fails after a snapshot that was taken since `launch` was described. */
+export function* checkDrivesUnchanged(
+  process: QemuProcess,
+  launch: Launch | undefined,
+): Steps<void> {
+  const now = yield* readDefinition(process);
+  const difference = differenceBetween(now, asDefinition(launch?.['vm']) ?? now);
+  if (difference === null) return;
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', `the VM changed during its migration: ${difference}`);
+}
+
+function* readDefinition(process: QemuProcess): Steps<VmDefinition> {
+  const answer = yield* call((done) => process.execute('query-block', {}, done));
+  return { ...MACHINE, drives: drivesIn(answer, '/') };
+}

@@ -1,0 +1,53 @@
+/** The disk ports of a simulated host. */
+import { attempt } from '../../../src/hypervisors/steps.ts';
+import type { DiskHost, ProcessDisks } from '../../../src/ports/qemu/disk-host.ts';
+import type { Target } from '../../../src/ports/qemu/disk-images.ts';
+import { pagesOf } from '../../../src/protocols/qemu/disks/terms.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import type { GuestProcess } from '../guest-process.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { existing, simImageFiles } from './files.ts';
+import type { SimImage } from './image.ts';
+import { SimDiskReader } from './reader.ts';
+import { SimImageRecords } from './records.ts';
+import { type HostStorage, storageOf } from './storage.ts';
+import { receiveSurvey, sendSurvey } from './surveys.ts';
+import { SimDiskWriter } from './writer.ts';
+
+export function simDiskHost(guests: HostGuests): DiskHost {
+  const storage = storageOf(guests.host);
+  return {
+    files: simImageFiles(guests),
+    records: new SimImageRecords(guests.host),
+    openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
+    openSourceImage: ({ file }, digestKey) => ({
+      digests: (firstPage, pageCount, done) =>
+        guests.answer(done, () => {
+          return attempt(() => existing(storage, file).digests(firstPage, pageCount, digestKey));
+        }),
+      close: (done) => guests.answer(done, () => succeeded(undefined)),
+    }),
+    openWriter: (target, digestKey, done) =>
+      guests.answer(done, () => {
+        return attempt(() => new SimDiskWriter(guests, imageOf(target, storage), digestKey));
+      }),
+    sendCue: (lane, done) => sendSurvey(lane, new Uint8Array(0), done),
+    awaitCue: (lane, done) =>
+      receiveSurvey(guests, lane, (cue) => done(cue.ok ? succeeded(undefined) : cue)),
+  };
+}
+
+export function simProcessDisks({ block, reference }: GuestProcess): ProcessDisks {
+  const socketPath = `${reference.socketPath}-nbd`;
+  return {
+    socketPath,
+    hasSocket: () => block.serverPath === socketPath,
+    openFiles: () => block.images.flatMap(({ chain }) => chain.map(({ path }) => path)),
+  };
+}
+
+function imageOf({ disk, file, holds, base }: Target, storage: HostStorage): SimImage {
+  if (holds !== 'zeros' || disk.format === 'raw') return existing(storage, file);
+  const backing = base === null ? null : storage.find(base.file);
+  return storage.rewrite({ path: file, format: 'qcow2', pageCount: pagesOf(disk), backing });
+}

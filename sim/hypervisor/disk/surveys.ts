@@ -1,0 +1,59 @@
+/** A survey or a cue on a simulated link. It is a single page, which holds the hashes of a small disk. */
+import type { Closable, Lane } from '../../../src/ports/qemu/disk-host.ts';
+import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';
+
+/** The checkers tell transfers apart by name alone, so a survey does not share the name of its disk's blocks. */
+const SURVEY_TRANSFER = 2 ** 47;
+
+export function sendSurvey(lane: Lane, hashes: Uint8Array, done: Completion<void>): Closable {
+  const memory = new SimMemory(1);
+  memory.bytes.set(hashes);
+  let isAnswered = false;
+  const sender = lane.link.sendPages(transferOf(lane, memory), (event) => {
+    if (!isAnswered) done(event.type === 'failed' ? failed(event.error) : succeeded(undefined));
+    isAnswered = true;
+  });
+  const pages = new SimPageSet(1);
+  pages.addAll();
+  sender.send(pages);
+  return sender;
+}
+
+export function receiveSurvey(
+  guests: HostGuests,
+  lane: Lane,
+  done: Completion<Uint8Array>,
+): Closable {
+  let isAnswered = false;
+  const answer: Completion<Uint8Array> = (outcome) => {
+    if (!isAnswered) guests.answer(done, () => outcome);
+    isAnswered = true;
+  };
+  const memory = new WatchedPage((bytes) => answer(succeeded(bytes)));
+  return lane.link.receivePages(transferOf(lane, memory), ({ error }) => answer(failed(error)));
+}
+
+function transferOf({ transferId, epoch, digestKey }: Lane, memory: SimMemory) {
+  return {
+    transferId: transferId + SURVEY_TRANSFER,
+    epoch,
+    digestKey,
+    region: new SimRegion(memory),
+  };
+}
+
+class WatchedPage extends SimMemory {
+  readonly #onLanded: (bytes: Uint8Array) => void;
+
+  constructor(onLanded: (bytes: Uint8Array) => void) {
+    super(1);
+    this.#onLanded = onLanded;
+  }
+
+  override land(page: number, bytes: Uint8Array | null): void {
+    super.land(page, bytes);
+    this.#onLanded(this.bytes);
+  }
+}

@@ -1,0 +1,113 @@
+/** Image files and devices, as this host's kernel tells of them. */
+import { createHash } from 'node:crypto';
+import {
+  closeSync,
+  constants,
+  fsyncSync,
+  openSync,
+  readdirSync,
+  readSync,
+  realpathSync,
+  statSync,
+} from 'node:fs';
+import { open } from 'node:fs/promises';
+import { inspectFile } from '../native.ts';
+import type { FoundImage } from '../ports/qemu/disk-images.ts';
+
+const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
+const STAT_BLOCK_BYTES = 512;
+const SAMPLES = 64;
+const SAMPLE_BYTES = 65_536;
+
+/** Null where there is no file or block device. */
+export function inspectImage(file: string): FoundImage | null {
+  if (identityOf(file) === null) return null;
+  const { blocks, mtimeMs } = statSync(file);
+  const known = {
+    isDevice: isDevice(file),
+    usedBytes: blocks * STAT_BLOCK_BYTES,
+    writtenMs: mtimeMs,
+  };
+  let fd: number;
+  try {
+    fd = openSync(file, constants.O_RDONLY | (known.isDevice ? constants.O_EXCL : 0));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
+    return { ...known, isBusy: true, fileBytes: 0, qcow2: null };
+  }
+  try {
+    const { sizeBytes, isLocked } = inspectFile(fd);
+    return { ...known, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function readQcow2Header(fd: number): FoundImage['qcow2'] {
+  const header = Buffer.alloc(QCOW2.headerBytes);
+  readSync(fd, header, 0, header.length, 0);
+  if (header.readUInt32BE(0) !== QCOW2.magic) return null;
+  const sizeBytes = Number(header.readBigUInt64BE(QCOW2.sizeAt));
+  return { sizeBytes, snapshots: header.readUInt32BE(QCOW2.snapshotsAt) };
+}
+
+/**
+ * The same under every name of a file or block device; null for anything else. The identity of a file outlives a reboot,
+ * and differs from that of a later file with the same inode.
+ */
+export function identityOf(path: string): string | null {
+  if (!path.startsWith('/')) return null;
+  try {
+    const stat = statSync(path, { bigint: true });
+    if (stat.isBlockDevice()) return `device ${stat.rdev}`;
+    return stat.isFile() ? `${stat.ino} ${stat.birthtimeNs || realpathSync(path)}` : null;
+  } catch {
+    return null;
+  }
+}
+
+export function isDevice(path: string): boolean {
+  return identityOf(path)?.startsWith('device') ?? false;
+}
+
+/** The `/proc` paths of a process's open files. Null when the process cannot be inspected. */
+export function filesOpenIn(pid: number): readonly string[] | null {
+  const folder = `/proc/${pid}/fd`;
+  try {
+    return readdirSync(folder).map((fd) => `${folder}/${fd}`);
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * A hash of the size and of samples: files of one likeness are probably copies of each other. A survey compares every
+ * page afterwards. Null for a file that cannot be read.
+ */
+export async function likenessOf(file: string): Promise<string | null> {
+  const handle = identityOf(file) === null ? null : await open(file, 'r').catch(() => null);
+  if (handle === null) return null;
+  try {
+    const { sizeBytes } = inspectFile(handle.fd);
+    const hash = createHash('sha256').update(String(sizeBytes));
+    const sample = Buffer.alloc(SAMPLE_BYTES);
+    const stepBytes = Math.max(SAMPLE_BYTES, Math.ceil(sizeBytes / SAMPLES));
+    for (let at = 0; at < sizeBytes; at += stepBytes) {
+      const { bytesRead } = await handle.read(sample, 0, SAMPLE_BYTES, at);
+      hash.update(sample.subarray(0, bytesRead));
+    }
+    return hash.digest('hex');
+  } finally {
+    await handle.close();
+  }
+}
+
+/** Makes the content of a file, or the names in a folder, outlive a power loss. */
+export function syncPath(path: string): void {
+  const fd = openSync(path, 'r');
+  try {
+    fsyncSync(fd);
+  } finally {
+    closeSync(fd);
+  }
+}

@@ -1,0 +1,96 @@
+/** Parses the disk terms of a migration. The source sends them in `launch`, and the destination answers in the endpoint. */
+import { z } from 'zod';
+import { DISK_SECRET_BYTES } from '../../native.ts';
+import type {
+  DiskDescription,
+  GuestDescription,
+  IncomingEndpoint,
+  OutgoingOptions,
+} from '../../ports/hypervisor.ts';
+import type {
+  CopiedDisk,
+  DiskOffer,
+  DiskTerms,
+  OutgoingDisk,
+} from '../../ports/qemu/disk-terms.ts';
+import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
+import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from '../../protocols/qemu/disks/terms.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+export const NO_DISKS: DiskTerms = { copied: [], shared: [] };
+
+const path = z.string().startsWith('/').max(4096);
+const bytes = z.number().int().nonnegative();
+const format = z.enum(COPIED_FORMATS);
+
+const copiedSchema: z.ZodType<CopiedDisk> = z.object({
+  name: z.string(),
+  format,
+  sizeBytes: bytes.max(DISK_BYTES_MAX),
+  usedBytes: bytes,
+  file: path,
+  nodeName: z.string(),
+  topBytes: bytes,
+  clusterBytes: bytes.nullable(),
+  likeness: z.string().nullable(),
+  bases: z.array(z.object({ file: path, format, likeness: z.string() })).max(BASES_MAX),
+  recordedEpoch: z.number().nullable(),
+  target: path.nullable(),
+  mayOverwrite: z.boolean(),
+});
+
+const termsSchema: z.ZodType<DiskTerms> = z.object({
+  copied: z.array(copiedSchema).max(DISKS_MAX),
+  shared: z.array(z.object({ file: z.string(), inode: z.string().nullable() })),
+});
+
+export const secretSchema: z.ZodString = z
+  .string()
+  .regex(/^[0-9a-f]*$/)
+  .length(2 * DISK_SECRET_BYTES);
+
+const offerSchema: z.ZodType<DiskOffer> = z.object({
+  file: path,
+  holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
+  isSurveyed: z.boolean(),
+  secret: secretSchema,
+});
+
+/** Throws `ERR_DWCP_PROTOCOL` unless the launch tells of exactly the disks that the session copies. */
+export function readDiskTerms({
+  launch,
+  disks = [],
+}: Partial<Pick<GuestDescription, 'launch' | 'disks'>>): DiskTerms {
+  const { data } = termsSchema.safeParse(launch?.['disks'] ?? NO_DISKS);
+  const textOf = (all: readonly DiskDescription[]): string => JSON.stringify(all.map(toldDisk));
+  if (data !== undefined && textOf(data.copied) === textOf(disks)) return data;
+  throw new DwcpError('ERR_DWCP_PROTOCOL', 'what the source says of its disks makes no sense', {
+    hint: 'Run the same release of dwcp on both hosts.',
+  });
+}
+
+/** One offer for each copied disk. An earlier release makes none, and has proven nothing to be shared. */
+export function readOffers(endpoint: IncomingEndpoint, terms: DiskTerms): readonly DiskOffer[] {
+  if (!concernsDestination(terms)) return [];
+  const { data } = z.array(offerSchema).length(terms.copied.length).safeParse(endpoint['disks']);
+  if (data !== undefined) return data;
+  throw new DwcpError('ERR_DWCP_FEATURE', 'the destination does not take disks', {
+    hint: 'Update the agent there.',
+  });
+}
+
+/** The disks that a source copies, each with the destination's offer. */
+export function readOutgoingDisks(options: OutgoingOptions): readonly OutgoingDisk[] {
+  const terms = readDiskTerms(options);
+  const offers = readOffers(options.endpoint, terms);
+  return terms.copied.map((disk, index) => ({ disk, offer: offers[index] as DiskOffer }));
+}
+
+export function concernsDestination({ copied, shared }: DiskTerms): boolean {
+  return copied.length > 0 || shared.some(({ inode }) => inode !== null);
+}
+
+/** The fields of a disk that the session needs. */
+export function toldDisk({ name, format, sizeBytes, usedBytes }: DiskDescription): DiskDescription {
+  return { name, format, sizeBytes, usedBytes };
+}

@@ -1,0 +1,91 @@
+/** The disks of one QEMU that this host manages: their records, their NBD server, and their migration. */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  GuestDescription,
+  OutgoingMigration,
+  OutgoingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DiskHost, ProcessDisks } from '../../../ports/qemu/disk-host.ts';
+import type { SourceDisks } from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { settle } from '../../../protocols/qemu/disks/records.ts';
+import { removeLeftovers, startServer, stopServer } from '../../../protocols/qemu/disks/server.ts';
+import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { converse } from '../converse.ts';
+import { readOutgoingDisks } from '../disk-terms.ts';
+import { DiskSender } from './disk-sender.ts';
+import { applyChanges } from './image-changes.ts';
+import { OutgoingWithDisks } from './outgoing.ts';
+
+export interface GuestDisksParts {
+  readonly process: QemuProcess;
+  readonly clock: Clock;
+  readonly host: DiskHost;
+  readonly kernel: ProcessDisks;
+  readonly description: GuestDescription;
+}
+
+export class GuestDisks implements SourceDisks {
+  readonly #parts: GuestDisksParts;
+
+  constructor(parts: GuestDisksParts) {
+    this.#parts = parts;
+  }
+
+  settle(): void {
+    const { host, kernel, description } = this.#parts;
+    applyChanges(host, settle(description.name, kernel.openFiles(), host));
+  }
+
+  /** Fails while another program uses QEMU's NBD server. */
+  startServer(done: Completion<void>): void {
+    const { process, kernel } = this.#parts;
+    converse(process, startServer(kernel.socketPath, kernel.hasSocket()), done);
+  }
+
+  tryServer(done: Completion<void>): void {
+    this.startServer((started) => (started.ok ? this.stopServer(done) : done(started)));
+  }
+
+  stopServer(done: Completion<void>): void {
+    converse(this.#parts.process, stopServer(this.#parts.kernel.hasSocket()), done);
+  }
+
+  removeLeftovers(done: Completion<void>): void {
+    converse(this.#parts.process, removeLeftovers(this.#parts.kernel.hasSocket()), done);
+  }
+
+  openOutgoing(
+    options: OutgoingOptions,
+    openMemory: (done: Completion<OutgoingMigration>) => void,
+    done: Completion<OutgoingMigration>,
+  ): void {
+    runSteps(this.#parts.clock, this.#open(options, openMemory), done);
+  }
+
+  *#open(
+    options: OutgoingOptions,
+    openMemory: (done: Completion<OutgoingMigration>) => void,
+  ): Steps<OutgoingMigration> {
+    const { process, clock, host, kernel } = this.#parts;
+    const disks = readOutgoingDisks(options);
+    const stopServer = (done: Completion<void>): void => this.stopServer(done);
+    const senders: DiskSender[] = [];
+    yield* call<void>((done) => this.startServer(done));
+    try {
+      for (const [index, outgoing] of disks.entries()) {
+        const lane = laneOf(options, index);
+        const reader = host.openReader(outgoing, lane, kernel.socketPath);
+        senders.push(new DiskSender({ ...outgoing, lane, reader, process, clock }));
+      }
+      const memory = yield* call(openMemory);
+      return new OutgoingWithDisks({ ...this.#parts, memory, senders, options, stopServer });
+    } catch (error) {
+      for (const sender of senders) sender.close();
+      yield* outcomeOf(stopServer);
+      throw error;
+    }
+  }
+}

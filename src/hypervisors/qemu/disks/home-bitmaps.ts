@@ -1,0 +1,15 @@
+/** Starts the home bitmaps of a VM that has loaded and not run yet. */
+import type { Target } from '../../../ports/qemu/disk-images.ts';
+import { ask, command, type Dialogue, offer } from '../../../protocols/qemu/dialogue.ts';
+import { homeBitmap, mayHaveHomeBitmap, newBitmap } from '../../../protocols/qemu/disks/bitmaps.ts';
+import { drivesIn } from '../inventory.ts';
+
+export function* addHomeBitmaps(targets: readonly Target[], epoch: number): Dialogue<void> {
+  const media = drivesIn(yield* ask('query-block'), '/').flatMap(({ medium }) => medium ?? []);
+  for (const target of targets) {
+    const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
+    if (medium === undefined || !mayHaveHomeBitmap(medium.format)) continue;
+    const bitmap = newBitmap(medium, homeBitmap(target.disk.name, epoch));
+    yield* offer(command('block-dirty-bitmap-add', bitmap));
+  }
+}

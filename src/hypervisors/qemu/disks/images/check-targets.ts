@@ -1,0 +1,29 @@
+/** The refusals that a migration would get for its disks, for a dry run. Nothing is changed. */
+import { accessSync, constants, existsSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { GuestDescription } from '../../../../ports/hypervisor.ts';
+import type { Likenesses } from '../../../../ports/qemu/disk-images.ts';
+import { filesToLookFor } from '../../../../protocols/qemu/disks/targets.ts';
+import { guestError, promised } from '../../../../util/promised.ts';
+import { readDiskTerms } from '../../disk-terms.ts';
+import { findTargets, targetError } from '../prepare-incoming.ts';
+import { IMAGE_FILES as files } from './files.ts';
+import { ImageRecords } from './records.ts';
+
+export async function checkTargets(dataDir: string, description: GuestDescription): Promise<void> {
+  const terms = readDiskTerms(description);
+  const wanted = terms.copied.flatMap(filesToLookFor);
+  const likenesses = await promised<Likenesses>((done) => files.sample(wanted, done));
+  const view = { files, records: new ImageRecords(dataDir) };
+  // Any epoch will do: the epoch selects the blocks to send, and never makes a target unfit.
+  const migration = { vm: description.name, epoch: 0 };
+  try {
+    for (const { file, hasMedium } of findTargets(terms, likenesses, view, migration)) {
+      let nearest = file;
+      while (!existsSync(nearest)) nearest = dirname(nearest);
+      accessSync(nearest, hasMedium ? constants.R_OK : constants.W_OK);
+    }
+  } catch (error) {
+    throw targetError(guestError(error));
+  }
+}

@@ -1,1 +1,0 @@
-export { RealQemuGuest as QemuGuest } from './real/guest.ts';

@@ -1,0 +1,60 @@
+/**
+ * dwcp's dirty bitmaps in QEMU. Each pass starts a new pass bitmap, because QEMU cannot export a bitmap that still
+ * records. The home bitmap records from the VM's arrival on, so that a migration back sends only the changes.
+ */
+import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { QmpArguments } from '../../../ports/qemu/process.ts';
+import type { BlockNode } from './block-nodes.ts';
+import { BLOCK_BYTES } from './terms.ts';
+
+const PREFIX = 'dwcp-';
+const HOME = `${PREFIX}home-`;
+/** 8 MiB of QEMU's memory: up to 256 GiB a disk has a bit for each block. */
+const BITS_MAX = 2 ** 26;
+
+/** True for the name of a bitmap or an export that dwcp made. */
+export function isOurs(name: string): boolean {
+  return name.startsWith(PREFIX);
+}
+
+export function isPassBitmap(name: string): boolean {
+  return isOurs(name) && !name.startsWith(HOME);
+}
+
+export function passBitmap(pass: number): string {
+  return `${PREFIX}pass-${pass}`;
+}
+
+export function homeBitmap(disk: string, epoch: number): string {
+  return `${HOME}${epoch}-${disk}`;
+}
+
+export function exportName(disk: string): string {
+  return `${PREFIX}${disk}`;
+}
+
+/**
+ * QEMU refuses `loadvm` on a disk that has any bitmap, and gives no warning in time to remove one. So a format with
+ * internal snapshots gets no home bitmap, and its way back is surveyed. A survey also sees what a `loadvm` changed.
+ */
+export function mayHaveHomeBitmap(format: string): boolean {
+  return format === 'raw';
+}
+
+/** The epoch of the node's home bitmap. Null when that bitmap is missing or may lack writes. */
+export function recordedEpochOf(node: BlockNode, disk: string): number | null {
+  for (const { name, isRecording } of node.bitmaps) {
+    const epoch = Number.parseInt(name.slice(HOME.length), 10);
+    if (name === homeBitmap(disk, epoch) && isRecording) return epoch;
+  }
+  return null;
+}
+
+/** The arguments of `block-dirty-bitmap-add`. */
+export function newBitmap(
+  { nodeName, sizeBytes }: Pick<CopiedDisk, 'nodeName' | 'sizeBytes'>,
+  name: string,
+): QmpArguments {
+  const granularity = Math.max(BLOCK_BYTES, 2 ** Math.ceil(Math.log2(sizeBytes / BITS_MAX)));
+  return { node: nodeName, name, granularity };
+}

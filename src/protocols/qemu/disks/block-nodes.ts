@@ -1,0 +1,90 @@
+/** Reads QEMU's answers about block nodes and exports. A field that is missing or malformed gets its empty value. */
+import { DwcpError } from '../../../util/errors.ts';
+
+export interface BlockNode {
+  readonly name: string;
+  /** The node's image and its backing files, nearest first. */
+  readonly chain: readonly NodeImage[];
+  readonly bitmaps: readonly NodeBitmap[];
+}
+
+export interface NodeImage {
+  readonly file: string;
+  readonly format: string;
+  readonly sizeBytes: number;
+  /** 0 for a device. */
+  readonly usedBytes: number;
+  readonly clusterBytes: number | null;
+  readonly isEncrypted: boolean;
+  readonly hasDataFile: boolean;
+  /** The names of its internal snapshots. */
+  readonly snapshots: readonly string[];
+}
+
+export interface NodeBitmap {
+  readonly name: string;
+  readonly dirtyBytes: number;
+  /** False when the bitmap may lack writes: it is disabled, or was not closed in order. */
+  readonly isRecording: boolean;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** `answer` is that of `query-named-block-nodes`. */
+export function nodesIn(answer: unknown): readonly BlockNode[] {
+  return listOf(answer).map((node) => ({
+    name: textOf(node['node-name']),
+    chain: chainOf(node['image']),
+    bitmaps: listOf(node['dirty-bitmaps']).map(({ name, count, recording, inconsistent }) => ({
+      name: textOf(name),
+      dirtyBytes: numberOf(count) ?? 0,
+      isRecording: recording === true && inconsistent !== true && numberOf(count) !== null,
+    })),
+  }));
+}
+
+export function nodeIn(answer: unknown, name: string): BlockNode | null {
+  return nodesIn(answer).find((node) => node.name === name) ?? null;
+}
+
+export function removedNode(name: string): DwcpError {
+  const what = `block node ${name} was removed during the migration`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
+}
+
+/** `answer` is that of `query-block-exports`. */
+export function exportsIn(answer: unknown): readonly string[] {
+  return listOf(answer).map(({ id }) => textOf(id));
+}
+
+function chainOf(value: unknown): readonly NodeImage[] {
+  if (typeof value !== 'object' || value === null) return [];
+  const image = fieldsOf(value);
+  const top: NodeImage = {
+    file: textOf(image['filename']),
+    format: textOf(image['format']),
+    sizeBytes: numberOf(image['virtual-size']) ?? 0,
+    usedBytes: numberOf(image['actual-size']) ?? 0,
+    clusterBytes: numberOf(image['cluster-size']),
+    isEncrypted: image['encrypted'] === true,
+    hasDataFile: textOf(fieldsOf(fieldsOf(image['format-specific'])['data'])['data-file']) !== '',
+    snapshots: listOf(image['snapshots']).map(({ name }) => textOf(name)),
+  };
+  return [top, ...chainOf(image['backing-image'])];
+}
+
+function fieldsOf(value: unknown): Fields {
+  return typeof value === 'object' && value !== null ? (value as Fields) : {};
+}
+
+function listOf(value: unknown): readonly Fields[] {
+  return Array.isArray(value) ? value.map(fieldsOf) : [];
+}
+
+function textOf(value: unknown): string {
+  return typeof value === 'string' ? value : '';
+}
+
+function numberOf(value: unknown): number | null {
+  return typeof value === 'number' ? value : null;
+}

@@ -1,0 +1,249 @@
+/**
+ * The source of a migration with disks. Whole disks go first, because memory sent meanwhile would be dirtied again.
+ * Later rounds cover disks and memory. Once the VM is paused, QEMU delays its switchover until the last block is read.
+ */
+import type { RoundReport } from '../../../ports/hypervisor.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { isOver, migrationInfo } from '../status.ts';
+import { type CopyTask, migrationEnded } from './copy.ts';
+
+type Phase =
+  | 'opened'
+  | 'cueing'
+  | 'copyingWhole'
+  | 'round'
+  | 'measuring'
+  | 'betweenRounds'
+  | 'pausing'
+  | 'awaitingSwitchover'
+  | 'lastPass'
+  | 'continuing'
+  | 'landing'
+  | 'copied'
+  | 'checkingAllSent'
+  | 'freezing'
+  | 'notingDeparture'
+  | 'departed'
+  | 'ended'
+  | 'revoking'
+  | 'resuming'
+  | 'cleaning'
+  | 'aborted';
+
+/** The work can fail, or be aborted, in each of its phases. */
+const ENDS = ['ended', 'revoking'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  opened: ['cueing', 'copyingWhole', ...ENDS],
+  cueing: ['copyingWhole', ...ENDS],
+  copyingWhole: ['round', ...ENDS],
+  round: ['measuring', ...ENDS],
+  measuring: ['betweenRounds', ...ENDS],
+  betweenRounds: ['round', 'pausing', ...ENDS],
+  pausing: ['awaitingSwitchover', ...ENDS],
+  awaitingSwitchover: ['lastPass', ...ENDS],
+  lastPass: ['continuing', ...ENDS],
+  continuing: ['landing', ...ENDS],
+  landing: ['copied', ...ENDS],
+  copied: ['checkingAllSent', ...ENDS],
+  checkingAllSent: ['freezing', ...ENDS],
+  freezing: ['notingDeparture', ...ENDS],
+  notingDeparture: ['departed', ...ENDS],
+  departed: [...ENDS],
+  ended: ['revoking'],
+  revoking: ['resuming'],
+  resuming: ['cleaning', 'ended'],
+  cleaning: ['aborted', 'ended'],
+  aborted: [],
+};
+const AFTER_WORK = [...ENDS, 'resuming', 'cleaning', 'aborted'] as const;
+
+/** The answers to an abort have a tag of their own, because the answers to the aborted work may still come. */
+export type OutgoingTag = 'work' | 'memory' | 'abort';
+export type OutgoingRequest = 'round' | 'stopAndCopy' | 'fence' | 'abort';
+export type OutgoingInput = { readonly type: OutgoingRequest | 'close' };
+
+export type OutgoingEffect =
+  | { readonly type: 'memory'; readonly tag: OutgoingTag; readonly request: OutgoingRequest }
+  /** Answered when every disk has done the task, or when the first has failed. */
+  | { readonly type: 'disks'; readonly tag: OutgoingTag; readonly task: CopyTask }
+  | {
+      readonly type: 'sendCue' | 'noteDeparture' | 'revokeDeparture' | 'cleanUp';
+      readonly tag: OutgoingTag;
+    }
+  | { readonly type: 'startNaming' | 'stopNaming' | 'closeTransfers' }
+  /** Answers a round or `stopAndCopy` with the memory's report. */
+  | { readonly type: 'report'; readonly outcome: Outcome<RoundReport> }
+  | { readonly type: 'fenced' | 'aborted'; readonly outcome: Outcome<void> };
+
+type Input = OutgoingInput | ProcessInput<OutgoingTag>;
+type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
+
+const POLL_MS = 2;
+
+export class OutgoingDisks implements Machine<Input, Effects[number]> {
+  /** The first pass has landed, so QEMU's own migration may begin. */
+  areDisksWhole = false;
+  readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
+  readonly #isSurveyed: boolean;
+  /** The effect that answers the pending request. */
+  #owed: 'report' | 'fenced' | null = null;
+  #memoryReport: RoundReport | null = null;
+  #arePassesLanded = false;
+  #abortOutcome: Outcome<void> = succeeded(undefined);
+
+  /** `isSurveyed`: the destination surveys at least one target, and waits for the cue. */
+  constructor(isSurveyed: boolean) {
+    this.#isSurveyed = isSurveyed;
+  }
+
+  step(input: Input): Effects {
+    if (input.type === 'abort') return this.#abort();
+    if (input.type === 'answer' && input.tag === 'abort') return this.#abortGoesOn(input.outcome);
+    if (this.#phases.is(...AFTER_WORK)) return this.#refuse(input);
+    switch (input.type) {
+      case 'round':
+        this.#owed = 'report';
+        if (this.areDisksWhole) return this.#round();
+        if (!this.#isSurveyed) return this.#disks('copyingWhole', 'firstPass');
+        return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
+      case 'stopAndCopy':
+        this.#owed = 'report';
+        // Naming ends here, because a refused name would add a round trip to the downtime.
+        return this.#enter('pausing', { type: 'stopNaming' }, memory('stopAndCopy'));
+      case 'fence':
+        this.#owed = 'fenced';
+        return this.#disks('checkingAllSent', 'checkAllSent');
+      case 'close':
+        return this.#fail(migrationEnded());
+      case 'timer':
+        return [execute<OutgoingTag>('work', 'query-migrate')];
+      case 'answer':
+        if (!input.outcome.ok) return this.#fail(input.outcome.error);
+        return this.#advance(input.tag, input.outcome.value);
+      default:
+        return [];
+    }
+  }
+
+  /** Goes on after a request of the current phase has succeeded. */
+  #advance(tag: OutgoingTag, answer: unknown): Effects {
+    switch (this.#phases.current) {
+      case 'cueing':
+        return this.#disks('copyingWhole', 'firstPass');
+      case 'copyingWhole':
+        this.areDisksWhole = true;
+        return [{ type: 'startNaming' }, ...this.#round()];
+      case 'round':
+        if (tag === 'memory') this.#memoryReport = answer as RoundReport;
+        else this.#arePassesLanded = true;
+        if (this.#memoryReport === null || !this.#arePassesLanded) return [];
+        return this.#disks('measuring', 'measure');
+      case 'measuring':
+        return this.#report('betweenRounds');
+      case 'pausing':
+        this.#memoryReport = answer as RoundReport;
+        return this.#enter('awaitingSwitchover', execute<OutgoingTag>('work', 'query-migrate'));
+      case 'awaitingSwitchover':
+        return this.#polled(answer);
+      case 'lastPass': {
+        const state = 'pre-switchover';
+        return this.#enter(
+          'continuing',
+          execute<OutgoingTag>('work', 'migrate-continue', { state }),
+        );
+      }
+      case 'continuing':
+        return this.#disks('landing', 'land');
+      case 'landing':
+        return this.#report('copied');
+      case 'checkingAllSent':
+        return this.#enter('freezing', memory('fence'));
+      case 'freezing':
+        return this.#enter('notingDeparture', { type: 'noteDeparture', tag: 'work' });
+      default:
+        this.#owed = null;
+        return this.#enter('departed', { type: 'fenced', outcome: succeeded(undefined) });
+    }
+  }
+
+  #round(): Effects {
+    this.#memoryReport = null;
+    this.#arePassesLanded = false;
+    return [memory('round'), ...this.#disks('round', 'pass')];
+  }
+
+  /** At `pre-switchover` QEMU has drained its disks, still owns them, and lets nobody run the guest. */
+  #polled(answer: unknown): Effects {
+    const info = migrationInfo(answer);
+    if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
+    if (!isOver(info)) return [{ type: 'setTimer', tag: 'work', afterMs: POLL_MS }];
+    const what = `QEMU's migration is ${info.status} before the last block was sent`;
+    return this.#fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+  }
+
+  #report(phase: Phase): Effects {
+    this.#owed = null;
+    const outcome = succeeded(this.#memoryReport as RoundReport);
+    return this.#enter(phase, { type: 'report', outcome });
+  }
+
+  #fail(error: DwcpError): Effects {
+    return this.#enter('ended', { type: 'closeTransfers' }, ...this.#failOwed(error));
+  }
+
+  #failOwed(error: DwcpError): Effects {
+    const type = this.#owed;
+    this.#owed = null;
+    return type === null ? [] : [{ type, outcome: failed<never>(error) }];
+  }
+
+  /** After the work has ended, requests fail and late answers are dropped. */
+  #refuse({ type }: Input): Effects {
+    const outcome = failed<never>(migrationEnded());
+    if (type === 'round' || type === 'stopAndCopy') return [{ type: 'report', outcome }];
+    return type === 'fence' ? [{ type: 'fenced', outcome }] : [];
+  }
+
+  /** The stale marks go before the VM resumes. A second request shares the answer of the first. */
+  #abort(): Effects {
+    if (this.#phases.is('aborted')) return [{ type: 'aborted', outcome: succeeded(undefined) }];
+    if (this.#phases.is('revoking', 'resuming', 'cleaning')) return [];
+    const revoke = { type: 'revokeDeparture', tag: 'abort' } as const;
+    return this.#enter(
+      'revoking',
+      { type: 'closeTransfers' },
+      revoke,
+      ...this.#failOwed(migrationEnded()),
+    );
+  }
+
+  #abortGoesOn(outcome: Outcome<unknown>): Effects {
+    if (this.#phases.is('revoking')) {
+      // The VM resumes even if its images stay marked.
+      this.#abortOutcome = outcome.ok ? succeeded(undefined) : outcome;
+      return this.#enter('resuming', { type: 'memory', tag: 'abort', request: 'abort' });
+    }
+    if (this.#phases.is('resuming')) {
+      if (!outcome.ok) return this.#enter('ended', { type: 'aborted', outcome });
+      return this.#enter('cleaning', { type: 'cleanUp', tag: 'abort' });
+    }
+    // A server that did not stop is harmless: the VM runs, and the next migration cleans up.
+    const answer = { type: 'aborted', outcome: this.#abortOutcome } as const;
+    return this.#enter(answer.outcome.ok ? 'aborted' : 'ended', answer);
+  }
+
+  #disks(phase: Phase, task: CopyTask): Effects {
+    return this.#enter(phase, { type: 'disks', tag: 'work', task });
+  }
+
+  #enter(phase: Phase, ...effects: Effects): Effects {
+    this.#phases.enter(phase);
+    return effects;
+  }
+}
+
+function memory(request: OutgoingRequest): OutgoingEffect {
+  return { type: 'memory', tag: 'memory', request };
+}

@@ -1,0 +1,91 @@
+/**
+ * Prepares the destination of a migration with disks: claims the targets, opens them, starts the destination QEMU on
+ * them, and begins to receive. After a failure it undoes those steps, and nothing of the migration is left.
+ */
+import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import type { Machine } from '../machine.ts';
+
+type Phase =
+  | 'new'
+  | 'sampling'
+  | 'claiming'
+  | 'opening'
+  | 'launching'
+  | 'connecting'
+  | 'ready'
+  | 'closing'
+  | 'discarding'
+  | 'unclaiming'
+  | 'refused';
+
+const TRANSITIONS: Transitions<Phase> = {
+  new: ['sampling'],
+  sampling: ['claiming', 'closing'],
+  claiming: ['opening', 'launching', 'closing'],
+  opening: ['opening', 'launching', 'closing'],
+  launching: ['connecting', 'closing'],
+  connecting: ['ready', 'closing'],
+  ready: [],
+  closing: ['discarding'],
+  discarding: ['unclaiming'],
+  unclaiming: ['refused'],
+  refused: [],
+};
+
+/** The outcome of the previous effect. The first input is a success. */
+export type PreparationInput = Outcome<unknown>;
+
+export type PreparationEffect =
+  /** `claim` chooses and claims in one step, so that no other migration takes the same target in between. */
+  | { readonly type: 'sample' | 'claim' | 'launch' | 'connect' }
+  | { readonly type: 'open'; readonly disk: number }
+  /** Each undoes as much as was done, which may be nothing. */
+  | { readonly type: 'close' | 'discard' | 'unclaim' }
+  | { readonly type: 'finish'; readonly outcome: Outcome<void> };
+
+export class DiskPreparation implements Machine<PreparationInput, PreparationEffect> {
+  readonly #phases = new Phases<Phase>('the preparation of disks', TRANSITIONS, 'new');
+  readonly #diskCount: number;
+  #opened = 0;
+  #error: DwcpError | null = null;
+
+  constructor(diskCount: number) {
+    this.#diskCount = diskCount;
+  }
+
+  step(outcome: PreparationInput): readonly PreparationEffect[] {
+    if (this.#error !== null) return this.#undo(this.#error);
+    if (!outcome.ok) {
+      this.#error = outcome.error;
+      return this.#enter('closing', { type: 'close' });
+    }
+    switch (this.#phases.current) {
+      case 'new':
+        return this.#enter('sampling', { type: 'sample' });
+      case 'sampling':
+        return this.#enter('claiming', { type: 'claim' });
+      case 'claiming':
+      case 'opening':
+        if (this.#opened === this.#diskCount) return this.#enter('launching', { type: 'launch' });
+        this.#opened += 1;
+        return this.#enter('opening', { type: 'open', disk: this.#opened - 1 });
+      case 'launching':
+        return this.#enter('connecting', { type: 'connect' });
+      default:
+        return this.#enter('ready', { type: 'finish', outcome: succeeded(undefined) });
+    }
+  }
+
+  /** A target is unclaimed only when nobody has it open. A step that fails does not stop the later ones. */
+  #undo(error: DwcpError): readonly PreparationEffect[] {
+    if (this.#phases.is('closing')) return this.#enter('discarding', { type: 'discard' });
+    if (this.#phases.is('discarding')) return this.#enter('unclaiming', { type: 'unclaim' });
+    return this.#enter('refused', { type: 'finish', outcome: failed(error) });
+  }
+
+  #enter(phase: Phase, effect: PreparationEffect): readonly PreparationEffect[] {
+    this.#phases.enter(phase);
+    return [effect];
+  }
+}

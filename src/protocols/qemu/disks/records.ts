@@ -1,0 +1,116 @@
+/**
+ * The life of an image's record, as lists of changes that are applied in order. A record is durable before its image is
+ * written or given up, so an agent may die between any two changes.
+ *
+ *   claim -> arriving -> settle -> here -> depart -> left -> claim ...
+ *               \-> unclaim, or keepForRetry          \-> settle, when the migration is aborted
+ */
+import type {
+  ImageFacts,
+  ImageRecord,
+  ImageView,
+  RecordedImages,
+  Target,
+} from '../../../ports/qemu/disk-images.ts';
+import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { isReadOnly } from './terms.ts';
+
+/** `epoch` is the one under which the VM runs at the destination. */
+export type MigrationName = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
+
+export type ImageChange =
+  | { readonly type: 'writeRecord'; readonly record: ImageRecord }
+  | { readonly type: 'createDirectory'; readonly vm: string }
+  | { readonly type: 'removeRecord' | 'createFile' | 'removeFile'; readonly file: string }
+  | { readonly type: 'resizeFile'; readonly file: string; readonly sizeBytes: number };
+
+type Changes = readonly ImageChange[];
+
+/** The record precedes the first changed block: from then on the image is neither old nor new. */
+export function claim(target: Target, migration: MigrationName, files: ImageFacts): Changes {
+  const { disk, file, holds } = target;
+  if (holds === 'medium') return [];
+  if (holds !== 'zeros' || files.isDevice(file)) return [arriving(target, migration, 0)];
+  const emptied: Changes = [
+    { type: 'createDirectory', vm: migration.vm },
+    { type: 'createFile', file },
+    arriving(target, migration, 0),
+    { type: 'resizeFile', file, sizeBytes: 0 },
+  ];
+  if (disk.format !== 'raw') return emptied;
+  return [...emptied, { type: 'resizeFile', file, sizeBytes: disk.sizeBytes }];
+}
+
+/** Undoes the claim of a migration that failed before any block arrived. */
+export function unclaim({ file, holds, record }: Target, files: ImageFacts): Changes {
+  if (holds === 'medium') return [];
+  const forgotten: ImageChange = { type: 'removeRecord', file };
+  if (holds !== 'zeros') return [record === null ? forgotten : { type: 'writeRecord', record }];
+  // A device may have a new header already, so its record has to stay.
+  return files.isDevice(file) ? [] : [forgotten, { type: 'removeFile', file }];
+}
+
+/** Keeps the partial image of a failed migration, so that a retry sends only the missing blocks. */
+export function keepForRetry(target: Target, migration: MigrationName, files: ImageFacts): Changes {
+  return target.holds === 'medium'
+    ? []
+    : [arriving(target, migration, files.writtenMs(target.file))];
+}
+
+/** The VM runs here with these files. Its other images stay as stale as they are. */
+export function settle(
+  vm: string,
+  used: readonly string[],
+  { records, files }: ImageView,
+): Changes {
+  const unsettled = records.about(used, vm).filter(({ state }) => state !== 'here');
+  return unsettled.map((record) => {
+    // A read-only copy is never given up, so a later writer has to show against the time of its arrival.
+    const isTimed = record.isReadOnly === true && files.identityOf(record.file) !== null;
+    const writtenMs = isTimed ? files.writtenMs(record.file) : record.writtenMs;
+    return { type: 'writeRecord', record: { ...record, state: 'here', writtenMs } };
+  });
+}
+
+/** Marks the images of a frozen source stale. The marks must be durable before the destination may commit. */
+export function depart(
+  disks: readonly CopiedDisk[],
+  migration: MigrationName,
+  files: ImageFacts,
+): Changes {
+  return disks
+    .filter((disk) => !isReadOnly(disk))
+    .map(({ name, file, format, sizeBytes }) => {
+      const image = { disk: name, file, format, sizeBytes, writtenMs: files.writtenMs(file) };
+      return { type: 'writeRecord', record: { ...migration, ...image, state: 'left' } };
+    });
+}
+
+/** Throws when one of the files lacks writes. By default that is an image that its VM left, or that never came whole. */
+export function refuseStale(
+  records: RecordedImages,
+  used: readonly string[],
+  states: readonly ImageRecord['state'][] = ['left', 'arriving'],
+): void {
+  const stale = records.about(used).find(({ state }) => states.includes(state));
+  if (stale === undefined) return;
+  const { file, vm, disk, state, epoch, path } = stale;
+  const what =
+    state === 'left'
+      ? `"${vm}" went on elsewhere under epoch ${epoch}, and its disk "${disk}" with it`
+      : `disk "${disk}" of "${vm}" did not arrive whole`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${file} is out of date: ${what}`, {
+    hint: `Start the VM where it is now, or migrate it here. If no newer copy is left, remove ${path} to use this image as it is.`,
+  });
+}
+
+function arriving(
+  { disk, file }: Target,
+  migration: MigrationName,
+  writtenMs: number,
+): ImageChange {
+  const { name, format, sizeBytes } = disk;
+  const image = { disk: name, file, format, sizeBytes, isReadOnly: isReadOnly(disk) };
+  return { type: 'writeRecord', record: { ...migration, ...image, state: 'arriving', writtenMs } };
+}

@@ -1,0 +1,176 @@
+/** Which disks of a VM are copied, by the operator's wishes. A disk that cannot be copied is refused by name. */
+import type { DiskWishes } from '../../../ports/hypervisor.ts';
+import type { ImageFacts, Likenesses } from '../../../ports/qemu/disk-images.ts';
+import type { Base, CopiedDisk, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
+import { DISKS_MAX } from '../../migration/page-space.ts';
+import { recordedEpochOf } from './bitmaps.ts';
+import { type BlockNode, type NodeImage, removedNode } from './block-nodes.ts';
+import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './terms.ts';
+
+export interface Medium extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName'> {
+  readonly isReadOnly: boolean;
+  readonly backingFiles: readonly string[];
+}
+
+export interface SourceMedia {
+  /** Keyed by disk name. */
+  readonly media: ReadonlyMap<string, Medium>;
+  readonly nodes: readonly BlockNode[];
+  /** The files that were declared shared for the VM. */
+  readonly declared: ReadonlySet<string>;
+  readonly files: ImageFacts;
+}
+
+export interface SelectedDisk extends Pick<CopiedDisk, 'name' | 'target' | 'mayOverwrite'> {
+  readonly medium: Medium;
+  readonly node: BlockNode;
+}
+
+export interface Selection {
+  readonly copied: readonly SelectedDisk[];
+  readonly shared: readonly SharedDisk[];
+}
+
+export function selectDisks(
+  { media, nodes, declared, files }: SourceMedia,
+  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskWishes,
+): Selection {
+  const choices = new Map(Object.entries(diskChoices));
+  for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
+  const copied: SelectedDisk[] = [];
+  const shared: SharedDisk[] = [];
+  for (const [name, medium] of media) {
+    const { file } = medium;
+    const choice = choices.get(name) ?? null;
+    if (choice === null && (policy === 'shared' || declared.has(file))) continue;
+    const inode = choice === null && policy === 'auto' ? networkInodeOf(file, files) : null;
+    if (choice === 'shared' || inode !== null) {
+      shared.push({ file, inode });
+      continue;
+    }
+    if (declared.has(file) && !medium.isReadOnly) throw declaredShared(name, file);
+    const node = nodes.find((each) => each.name === medium.nodeName);
+    if (node === undefined) throw removedNode(medium.nodeName);
+    const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, file, files);
+    // A read-only medium may still be found under its name at the destination.
+    if (whyNot !== null && medium.isReadOnly && choice === null) continue;
+    if (whyNot !== null) throw notCopied(name, whyNot);
+    const target = choice === 'copy' ? null : choice;
+    copied.push({ name, medium, node, target, mayOverwrite: overwriteDisks && target !== null });
+  }
+  return { copied, shared };
+}
+
+/** The files of a disk that the destination may already have. */
+export function filesToSample(selected: SelectedDisk): readonly string[] {
+  const { isReadOnly, file } = selected.medium;
+  return [...(isReadOnly ? [file] : []), ...basesOf(selected).map((base) => base.file)];
+}
+
+export function describeDisk(
+  selected: SelectedDisk,
+  likenesses: Likenesses,
+  files: ImageFacts,
+): CopiedDisk {
+  const { medium, node, ...wishes } = selected;
+  const { file, format, sizeBytes, nodeName } = medium;
+  const usedOf = (images: readonly NodeImage[]): number => {
+    // A device does not tell how much of it is used.
+    const each = images.map(
+      (image) => image[files.isDevice(image.file) ? 'sizeBytes' : 'usedBytes'],
+    );
+    return Math.min(
+      sizeBytes,
+      each.reduce((sum, bytes) => sum + bytes, 0),
+    );
+  };
+  return {
+    ...wishes,
+    format,
+    sizeBytes,
+    file,
+    nodeName,
+    bases: basesOf(selected).flatMap((base) => {
+      const likeness = likenesses.get(base.file);
+      return likeness === undefined ? [] : [{ ...base, likeness }];
+    }),
+    usedBytes: usedOf(node.chain),
+    topBytes: usedOf(node.chain.slice(0, 1)),
+    clusterBytes: format === 'qcow2' ? (node.chain[0]?.clusterBytes ?? null) : null,
+    likeness: medium.isReadOnly ? (likenesses.get(file) ?? '') : null,
+    recordedEpoch: recordedEpochOf(node, selected.name),
+  };
+}
+
+/** What a copy of the node's blocks would lose. It is asked again at the switchover, because snapshots come at any time. */
+export function whatCopyLoses({ chain }: BlockNode): string | null {
+  if (chain.some(({ isEncrypted }) => isEncrypted)) return 'its copy would not be encrypted';
+  if (chain[0]?.hasDataFile === true) return 'its data are in a file of their own';
+  const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
+  if (snapshots === '') return null;
+  return `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
+}
+
+export function notCopied(name: string, why: string): DwcpError {
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
+    hint: `If both hosts see this disk, say --disk ${name}=shared.`,
+  });
+}
+
+/** The source only proposes that such a file is shared. The destination proves it by the inode. */
+function networkInodeOf(file: string, files: ImageFacts): string | null {
+  const inode = files.inodeOf(file);
+  return inode !== null && files.isOnNetworkStorage(file) ? inode : null;
+}
+
+function basesOf({ medium, node }: SelectedDisk): readonly Omit<Base, 'likeness'>[] {
+  return medium.backingFiles
+    .slice(0, BASES_MAX)
+    .map((file, index) => ({ file, format: node.chain[index + 1]?.format ?? '' }))
+    .filter(({ format }) => isCopiedFormat(format));
+}
+
+function isCopiedFormat(format: string): boolean {
+  return COPIED_FORMATS.some((each) => each === format);
+}
+
+function whyNotCopied(
+  { format, file, sizeBytes }: Medium,
+  node: BlockNode,
+  files: ImageFacts,
+): string | null {
+  const loss = whatCopyLoses(node);
+  if (loss !== null) return loss;
+  if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
+  if (files.identityOf(file) === null) return `${file} is no file or device of this host`;
+  if (sizeBytes === 0) return 'its size is 0';
+  return sizeBytes > DISK_BYTES_MAX ? `its size is above ${formatBytes(DISK_BYTES_MAX)}` : null;
+}
+
+function whyNotBeside(
+  copied: readonly SelectedDisk[],
+  file: string,
+  files: ImageFacts,
+): string | null {
+  if (copied.length === DISKS_MAX) return `a VM takes at most ${DISKS_MAX} disks along`;
+  const same = copied.find(
+    ({ medium }) => files.identityOf(medium.file) === files.identityOf(file),
+  );
+  return same === undefined ? null : `disk "${same.name}" has the same file`;
+}
+
+/** Every other host would go on taking the shared file for the VM's disk, without the writes to the copy. */
+function declaredShared(name: string, file: string): DwcpError {
+  const what = `disk "${name}" cannot be copied: ${file} is declared shared`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Adopt the VM again without that --shared-disk, and define it again if it has a definition.',
+  });
+}
+
+function unknownDisk(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', `the VM has no disk "${name}"`, {
+    hint: `Its disks: ${[...media.keys()].join(', ') || 'none'}.`,
+  });
+}

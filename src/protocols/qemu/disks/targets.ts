@@ -1,0 +1,205 @@
+/** The images in which the disks of an incoming VM are written. Every refusal comes from here, before anything changes. */
+import type {
+  FoundImage,
+  ImageFacts,
+  ImageView,
+  Likenesses,
+  RecordedImages,
+  StoredRecord,
+  Target,
+} from '../../../ports/qemu/disk-images.ts';
+import type {
+  CopiedDisk,
+  DiskOffer,
+  Holding,
+  IncomingDisk,
+  SharedDisk,
+} from '../../../ports/qemu/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
+import type { MigrationName } from './records.ts';
+import { isReadOnly } from './terms.ts';
+
+/** The entries for a cluster take 10 bytes. The remainder and the spare clusters hold the upper tables and the header. */
+const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
+
+export type Arrival = ImageView & Pick<MigrationName, 'vm' | 'epoch'>;
+
+/** A replica may have the same inode, but not the lock that the source's QEMU holds. */
+export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): void {
+  if (inode === null) return;
+  if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
+  const what = `${file} is on a network file system, but the destination does not see the file that the VM has open`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Mount the file system there, with locks. Or say what the disk is: --disk NAME=copy or --disk NAME=shared.',
+  });
+}
+
+/** The source's paths under which this host may have parts of the disk. */
+export function filesToLookFor(disk: CopiedDisk): readonly string[] {
+  const medium = isReadOnly(disk) && disk.target === null ? [disk.file] : [];
+  return [...medium, ...disk.bases.map(({ file }) => file)];
+}
+
+export function lookFor(
+  disk: CopiedDisk,
+  found: Likenesses,
+  records: RecordedImages,
+): IncomingDisk {
+  // An image with a record may be written by a later migration, so nothing is built on that image.
+  const isHere = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
+    found.get(file) === likeness && records.about([file]).length === 0;
+  const hasMedium = disk.target === null && isHere(disk);
+  return { disk, base: disk.bases.find(isHere) ?? null, hasMedium };
+}
+
+/** Throws `ERR_DWCP_LOCAL_DISK` or `ERR_DWCP_NO_ROOM`. */
+export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival): readonly Target[] {
+  const { files } = arrival;
+  const targets = disks.map((incoming) => chooseTarget(incoming, arrival));
+  const taken = new Set(disks.flatMap(({ base }) => (base ? files.placeOf(base.file) : [])));
+  for (const { disk, file } of targets.filter(({ hasMedium }) => !hasMedium)) {
+    const place = files.placeOf(file);
+    if (taken.has(place)) throw unfit(disk, file, 'another image of this VM lies there');
+    taken.add(place);
+  }
+  requireSpace(targets, files);
+  return targets;
+}
+
+/** What the source is told of a target that is open. */
+export function offerOf(
+  target: Target,
+  image: { readonly backingFiles: readonly string[]; readonly secret: string },
+  isCompared: boolean,
+): DiskOffer {
+  // An overlay shows the contents of its base, and no record tells whether that base has changed.
+  const isOverlay = image.backingFiles.length > 0;
+  const holds = isOverlay && target.holds !== 'medium' ? 'unknown' : target.holds;
+  // The comparison after the migration needs the digests of the blocks that are not sent, too.
+  const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
+  return { file: target.file, holds, isSurveyed, secret: image.secret };
+}
+
+function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
+  const { files, records } = arrival;
+  const { disk, hasMedium } = incoming;
+  const file = hasMedium ? disk.file : (disk.target ?? usualFile(disk, arrival));
+  const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
+  const isOversized = disk.format === 'raw' && deviceBytes > disk.sizeBytes;
+  const place = { ...incoming, file, isOversized };
+  if (hasMedium) return { ...place, holds: 'medium', record: null };
+  const [record = null] = records.about([file]);
+  return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
+}
+
+function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {
+  const directory = records.directoryOf(vm);
+  const last = records.of(vm).find(({ file, ...record }) => {
+    // The drive may hold another disc by now, and the operator's own file is no place for that disc.
+    if (record.isReadOnly && file.slice(0, file.lastIndexOf('/')) !== directory) return false;
+    return record.disk === name && record.format === format && files.identityOf(file) !== null;
+  });
+  return last?.file ?? `${directory}/${name}.${format}`;
+}
+
+function holdingOf(
+  disk: CopiedDisk,
+  file: string,
+  record: StoredRecord | null,
+  { files, vm, epoch }: Arrival,
+): Holding {
+  const found = files.inspect(file);
+  if (found === null) {
+    const whyNot = files.whyNoPlace(file, disk.target !== null);
+    if (whyNot !== null) throw unfit(disk, file, whyNot);
+    return 'zeros';
+  }
+  if (found.isBusy) throw unfit(disk, file, 'a process uses it, or it is mounted');
+  if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
+    const hint = `Name another target. If that disk is history, remove ${record.path}.`;
+    throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
+  }
+  if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
+  const whyForeign = whyNotOurs(found, record);
+  if (whyForeign !== null) {
+    const misfit = misfitOf(disk, found);
+    if (misfit !== null) throw unfit(disk, file, misfit);
+    // A guest may have written the qcow2 header on a device, and a header can name any file of this host.
+    if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
+    const hint = `Name another target. If nobody needs what is in there: --disk ${disk.name}=${file} --overwrite.`;
+    throw unfit(disk, file, whyForeign, hint);
+  }
+  if (record?.format !== disk.format || sizeOf(disk, found) !== disk.sizeBytes) return 'zeros';
+  const isLast = record.state === 'left' && record.epoch === epoch - 1;
+  return isLast && disk.recordedEpoch === record.epoch ? 'departure' : 'unknown';
+}
+
+function whyNotOurs(
+  { isDevice, writtenMs }: FoundImage,
+  record: StoredRecord | null,
+): string | null {
+  if (isDevice) return 'a device does not tell who wrote to it last';
+  if (record === null) return 'it is no copy that the VM left here';
+  if (record.state === 'here' && record.isReadOnly !== true) {
+    return 'the VM ran with it and never moved away, so it may hold writes that are nowhere else';
+  }
+  const isUntouched = record.writtenMs === 0 || record.writtenMs === writtenMs;
+  return isUntouched ? null : 'somebody wrote to it since the VM left';
+}
+
+function misfitOf(disk: CopiedDisk, found: FoundImage): string | null {
+  if (found.isDevice) {
+    const neededBytes = deviceBytesFor(disk);
+    if (found.fileBytes >= neededBytes) return null;
+    return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
+  }
+  const format = found.qcow2 === null ? 'raw' : 'qcow2';
+  if (format !== disk.format) return `its format is ${format}, and that of the disk ${disk.format}`;
+  if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
+  const sizeBytes = sizeOf(disk, found);
+  if (sizeBytes === disk.sizeBytes) return null;
+  const how = sizeBytes < disk.sizeBytes ? 'small' : 'large';
+  return `it is too ${how}, with ${sizeBytes} bytes for a disk of ${disk.sizeBytes}`;
+}
+
+function sizeOf({ format }: CopiedDisk, { fileBytes, qcow2 }: FoundImage): number {
+  return format === 'raw' ? fileBytes : (qcow2?.sizeBytes ?? 0);
+}
+
+/** The size of a device that still holds the disk after the guest has written every block. */
+function deviceBytesFor(disk: CopiedDisk): number {
+  if (disk.format === 'raw') return disk.sizeBytes;
+  const clusterBytes = disk.clusterBytes ?? QCOW2.clusterBytes;
+  const data = Math.ceil(disk.sizeBytes / clusterBytes);
+  const tables = Math.ceil((data * QCOW2.tableBytesPerCluster) / clusterBytes);
+  return (data + tables + QCOW2.spareClusters) * clusterBytes;
+}
+
+/** Disks on one file system count together. */
+function requireSpace(targets: readonly Target[], files: ImageFacts): void {
+  const needed = new Map<number, number>();
+  for (const { disk, file, base, hasMedium, holds } of targets) {
+    if (hasMedium || files.isDevice(file)) continue;
+    const { fileSystem, directory, freeBytes } = files.freeSpaceFor(file);
+    const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
+    const moreBytes = Math.max(0, wantedBytes - (files.inspect(file)?.usedBytes ?? 0));
+    const sumBytes = (needed.get(fileSystem) ?? 0) + moreBytes;
+    needed.set(fileSystem, sumBytes);
+    if (sumBytes <= freeBytes) continue;
+    const what = `with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free`;
+    throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
+      hint: `Free space there, or name another place: --disk ${disk.name}=PATH.`,
+    });
+  }
+}
+
+function unfit(
+  { name }: CopiedDisk,
+  file: string,
+  why: string,
+  hint = `Name another target: --disk ${name}=PATH.`,
+): DwcpError {
+  const what = `disk "${name}" cannot land in ${file}: ${why}`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+}

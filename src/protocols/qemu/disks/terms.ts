@@ -1,0 +1,27 @@
+/** Limits and small facts of the disks that a migration copies. */
+import type { DiskDescription } from '../../../ports/hypervisor.ts';
+import type { Lane } from '../../../ports/qemu/disk-host.ts';
+import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import { diskTransferId } from '../../migration/page-space.ts';
+
+export const BLOCK_BYTES = 4096;
+export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
+/** Blocks are numbered by 32 bits on the wire. */
+export const DISK_BYTES_MAX: number = 2 ** 31 * BLOCK_BYTES;
+export const BASES_MAX = 8;
+
+export function isReadOnly({ likeness }: CopiedDisk): boolean {
+  return likeness !== null;
+}
+
+export function pagesOf({ sizeBytes }: DiskDescription): number {
+  return Math.ceil(sizeBytes / BLOCK_BYTES);
+}
+
+/** The lane of the disk at `index`. The index after the last disk carries the cue for surveys. */
+export function laneOf(
+  { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
+  index: number,
+): Lane {
+  return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
+}

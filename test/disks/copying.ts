@@ -1,0 +1,91 @@
+/** The two ends of one disk's copy on a real QEMU and a real link, without agents. */
+import assert from 'node:assert/strict';
+import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
+import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
+import { GuestDisks } from '../../src/hypervisors/qemu/disks/guest-disks.ts';
+import { realDiskHost, realProcessDisks } from '../../src/hypervisors/qemu/disks/images/host.ts';
+import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { runSteps } from '../../src/hypervisors/steps.ts';
+import type { DiskWishes, GuestDescription } from '../../src/ports/hypervisor.ts';
+import type { DiskHost, DiskWriter, ProcessDisks } from '../../src/ports/qemu/disk-host.ts';
+import type { Target } from '../../src/ports/qemu/disk-images.ts';
+import type { CopiedDisk, DiskTerms } from '../../src/ports/qemu/disk-terms.ts';
+import type { QemuProcess } from '../../src/ports/qemu/process.ts';
+import { homeBitmap, newBitmap } from '../../src/protocols/qemu/disks/bitmaps.ts';
+import type { CopyTask } from '../../src/protocols/qemu/disks/copy.ts';
+import { offerOf } from '../../src/protocols/qemu/disks/targets.ts';
+import { laneOf } from '../../src/protocols/qemu/disks/terms.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { promised } from '../../src/util/promised.ts';
+import { DIGEST_KEY, type Pair } from '../transports/bulk-pair.ts';
+import { MIB, testQemu } from './images.ts';
+
+export interface Copy {
+  readonly sender: DiskSender;
+  run(task: CopyTask): Promise<void>;
+  survey(): Promise<void>;
+  close(): Promise<void>;
+}
+
+export class CopySource {
+  readonly description: GuestDescription = {
+    name: 'vm1',
+    memoryBytes: 32 * MIB,
+    pageBytes: 4096,
+  } as GuestDescription;
+  readonly clock: ReturnType<typeof systemClock> = systemClock();
+  readonly process: QemuProcess;
+  readonly host: DiskHost;
+  readonly kernel: ProcessDisks;
+  readonly disks: GuestDisks;
+  readonly #qmp: Qmp;
+  #copies = 0;
+
+  constructor(qmp: Qmp, folder: string) {
+    this.#qmp = qmp;
+    this.process = { execute: qmp.execute.bind(qmp) } as QemuProcess;
+    this.host = realDiskHost({ dataDir: folder, qemu: testQemu() });
+    this.kernel = realProcessDisks(0, folder);
+    this.disks = new GuestDisks(this);
+  }
+
+  async find(wishes: DiskWishes, declared: readonly string[] = []): Promise<DiskTerms> {
+    const { process, host } = this;
+    const drives = await readDrives(this.#qmp, '/');
+    const source = { process, files: host.files, drives, declared: new Set(declared) };
+    return promised((done) => runSteps(this.clock, findDisks(source, wishes), done));
+  }
+
+  async addHomeBitmap(disk: CopiedDisk, epoch: number): Promise<void> {
+    await this.#qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeBitmap(disk.name, epoch)));
+  }
+
+  /** The VM will run under epoch 3. */
+  async open(pair: Pair, place: Pick<Target, 'disk' | 'file' | 'holds'>): Promise<Copy> {
+    const { process, clock, host, kernel } = this;
+    const target = { ...place, base: null, hasMedium: false, isOversized: false, record: null };
+    const writer = await promised<DiskWriter>((done) => host.openWriter(target, DIGEST_KEY, done));
+    this.#copies += 1;
+    const name = { transferId: this.#copies, epoch: 3, digestKey: DIGEST_KEY };
+    writer.receive(laneOf({ ...name, link: pair.target }, 0), assert.fail);
+    await promised<void>((done) => this.disks.startServer(done));
+    const lane = laneOf({ ...name, link: pair.source }, 0);
+    const offer = offerOf(target, writer, true);
+    const outgoing = { disk: place.disk, offer };
+    const reader = host.openReader(outgoing, lane, kernel.socketPath);
+    const sender = new DiskSender({ ...outgoing, process, clock, lane, reader });
+    return {
+      sender,
+      run: (task) => promised((done) => sender.run(task, done)),
+      survey: async () => {
+        if (offer.isSurveyed)
+          await promised<void>((done) => writer.survey(offer.holds !== 'departure', done));
+      },
+      close: () => {
+        sender.close();
+        return promised((done) => writer.close(done));
+      },
+    };
+  }
+}

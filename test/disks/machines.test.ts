@@ -1,0 +1,209 @@
+/** The order in which the disk machines act, step by step. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { forAllSettled } from '../../src/hypervisors/qemu/disks/fan-out.ts';
+import { nodesIn } from '../../src/protocols/qemu/disks/block-nodes.ts';
+import { DiskCopy } from '../../src/protocols/qemu/disks/copy.ts';
+import {
+  IncomingDisks,
+  type IncomingInput,
+  type IncomingTask,
+} from '../../src/protocols/qemu/disks/incoming.ts';
+import { OutgoingDisks, type OutgoingTag } from '../../src/protocols/qemu/disks/outgoing.ts';
+import { DiskPreparation } from '../../src/protocols/qemu/disks/preparation.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../src/util/errors.ts';
+import { copiedDisk } from './images.ts';
+
+const OK = succeeded(undefined);
+const FULL = failed<never>(new DwcpError('ERR_DWCP_STORAGE', 'the disk is full'));
+
+/** Each effect by its most telling field. An answer shows its error code, or `ok`. */
+function named(effects: readonly object[]): string[] {
+  return effects.map((effect) => {
+    const { type, task, request, command, outcome } = effect as Record<string, string> & {
+      outcome?: Outcome<unknown>;
+    };
+    if (outcome !== undefined) return `${type} ${outcome.ok ? 'ok' : outcome.error.code}`;
+    return String(task ?? request ?? command ?? type);
+  });
+}
+
+describe('the destination of disks', () => {
+  function loading() {
+    const machine = new IncomingDisks();
+    const step = (input: IncomingInput) => named(machine.step(input));
+    const done = (task: IncomingTask, outcome: Outcome<void> = OK) =>
+      step({ type: 'done', task, outcome });
+    step({ type: 'start' });
+    assert.deepEqual(step({ type: 'load' }), ['loadMemory', 'closeImages']);
+    return { step, done };
+  }
+
+  function loaded() {
+    const machine = loading();
+    for (const task of ['loadMemory', 'addHomeBitmaps', 'closeImages'] as const) machine.done(task);
+    return machine;
+  }
+
+  it('has not loaded until its images are closed', () => {
+    const { step, done } = loading();
+    assert.deepEqual(done('loadMemory'), ['addHomeBitmaps']);
+    assert.deepEqual(done('addHomeBitmaps', FULL), []);
+    assert.deepEqual(step({ type: 'arrive', takeover: 'resume' }), [
+      'notArrived ERR_DWCP_PROTOCOL',
+    ]);
+    assert.deepEqual(done('closeImages'), ['loaded ok']);
+  });
+
+  it('has not loaded until its home bitmaps record', () => {
+    const { done } = loading();
+    assert.deepEqual([done('closeImages'), done('loadMemory')], [[], ['addHomeBitmaps']]);
+    assert.deepEqual(done('addHomeBitmaps'), ['loaded ok']);
+  });
+
+  it('fails to load when an image fails to close', () => {
+    assert.deepEqual(loading().done('closeImages', FULL), ['loaded ERR_DWCP_STORAGE']);
+  });
+
+  it('waits for the last image, and reports the first that failed', () => {
+    const closes: Completion<void>[] = [];
+    const outcomes: unknown[] = [];
+    forAllSettled(
+      ['vda', 'vdb'],
+      (_, done) => closes.push(done),
+      (outcome) => outcomes.push(outcome),
+    );
+    closes[1]?.(FULL);
+    assert.equal(outcomes.length, 0);
+    closes[0]?.(OK);
+    assert.deepEqual(outcomes, [FULL]);
+  });
+
+  it('runs the VM only once the records say that it is here, and then leaves them alone', () => {
+    const { step, done } = loaded();
+    assert.deepEqual(step({ type: 'arrive', takeover: 'resume' }), ['settleRecords']);
+    assert.deepEqual(done('settleRecords', FULL), ['notArrived ERR_DWCP_STORAGE']);
+    step({ type: 'arrive', takeover: 'resume' });
+    assert.deepEqual(done('settleRecords'), ['takeOver']);
+    step({ type: 'discard' });
+    assert.deepEqual([done('closeImages'), done('discardMemory')], [[], ['discarded ok']]);
+  });
+
+  it('keeps a discarded image for a retry only after its last write', () => {
+    const { step, done } = loading();
+    assert.deepEqual(step({ type: 'discard' }), ['discardMemory', 'loaded ERR_DWCP_CANCELLED']);
+    assert.deepEqual(done('discardMemory'), []);
+    assert.deepEqual(done('closeImages'), ['keepForRetry', 'discarded ok']);
+  });
+
+  it('unclaims its targets after a failed preparation, once nobody has them open', () => {
+    const machine = new DiskPreparation(2);
+    const steps = [OK, OK, OK, OK, OK, FULL, FULL, OK, OK].flatMap((outcome) =>
+      named(machine.step(outcome)),
+    );
+    const undone = ['close', 'discard', 'unclaim', 'finish ERR_DWCP_STORAGE'];
+    assert.deepEqual(steps, ['sample', 'claim', 'open', 'open', 'launch', ...undone]);
+  });
+});
+
+describe('the source of disks', () => {
+  function paused() {
+    const machine = new OutgoingDisks(false);
+    const ask = (type: 'round' | 'stopAndCopy' | 'fence' | 'abort') =>
+      named(machine.step({ type }));
+    const answer = (tag: OutgoingTag, outcome: Outcome<unknown> = succeeded({})) =>
+      named(machine.step({ type: 'answer', tag, outcome }));
+    assert.deepEqual(ask('round'), ['firstPass']);
+    assert.deepEqual(answer('work'), ['startNaming', 'round', 'pass']);
+    assert.deepEqual(
+      [answer('memory'), answer('work'), answer('work')],
+      [[], ['measure'], ['report ok']],
+    );
+    assert.deepEqual(ask('stopAndCopy'), ['stopNaming', 'stopAndCopy']);
+    assert.deepEqual(answer('memory'), ['query-migrate']);
+    return { ask, answer, status: (status: string) => answer('work', succeeded({ status })) };
+  }
+
+  function freezing() {
+    const machine = paused();
+    const { ask, answer, status } = machine;
+    assert.deepEqual([status('active'), status('pre-switchover')], [['setTimer'], ['lastPass']]);
+    assert.deepEqual(
+      [answer('work'), answer('work'), answer('work')],
+      [['migrate-continue'], ['land'], ['report ok']],
+    );
+    assert.deepEqual([ask('fence'), answer('work')], [['checkAllSent'], ['fence']]);
+    return machine;
+  }
+
+  it('fails when QEMU ends its migration before the last pass', () => {
+    assert.deepEqual(paused().status('completed'), [
+      'closeTransfers',
+      'report ERR_DWCP_GUEST_FAILED',
+    ]);
+  });
+
+  it('is fenced only when its images are marked stale', () => {
+    for (const [noted, last] of [
+      [OK, 'fenced ok'],
+      [FULL, 'fenced ERR_DWCP_STORAGE'],
+    ] as const) {
+      const { answer } = freezing();
+      assert.deepEqual(answer('memory'), ['noteDeparture']);
+      assert.equal(answer('work', noted).at(-1), last);
+    }
+  });
+
+  it('marks no image stale when the freeze ends after an abort', () => {
+    const { ask, answer } = freezing();
+    assert.deepEqual(ask('abort'), [
+      'closeTransfers',
+      'revokeDeparture',
+      'fenced ERR_DWCP_CANCELLED',
+    ]);
+    assert.deepEqual(answer('memory'), []);
+    assert.deepEqual(
+      [answer('abort'), answer('abort'), answer('abort', FULL)],
+      [['abort'], ['cleanUp'], ['aborted ok']],
+    );
+    assert.deepEqual(ask('abort'), ['aborted ok']);
+  });
+
+  it('resumes the VM although the stale marks stay, and says so', () => {
+    const { ask, answer } = freezing();
+    ask('abort');
+    assert.deepEqual([answer('abort', FULL), answer('abort')], [['abort'], ['cleanUp']]);
+    assert.deepEqual(answer('abort'), ['aborted ERR_DWCP_STORAGE']);
+  });
+});
+
+describe('the copy of a disk', () => {
+  it('takes no bitmap for clean that is disabled, inconsistent, missing or malformed', () => {
+    const name = 'dwcp-pass-0';
+    const clean = { name, count: 0, recording: true };
+    const check = (bitmap: unknown): string[] => {
+      const offer = { file: '/b', holds: 'zeros', isSurveyed: false, secret: '' } as const;
+      const copy = new DiskCopy({ disk: copiedDisk(), offer, epoch: 2, namesPages: () => false });
+      copy.step({ type: 'begin', task: 'checkAllSent' });
+      const outcome = succeeded([{ 'node-name': 'disk0', 'dirty-bitmaps': [bitmap] }]);
+      return named(copy.step({ type: 'answer', tag: 'copy', outcome }));
+    };
+    assert.deepEqual(check(clean), ['finish ok']);
+    for (const flaw of [
+      { count: 4096 },
+      { recording: false },
+      { inconsistent: true },
+      { name: 'x' },
+      { count: '0' },
+    ]) {
+      assert.deepEqual(check({ ...clean, ...flaw }), ['finish ERR_DWCP_GUEST_STATE']);
+    }
+    assert.deepEqual(nodesIn([null]), [{ name: '', chain: [], bitmaps: [] }]);
+  });
+});
