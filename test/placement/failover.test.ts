@@ -153,3 +153,21 @@ test('the stop of a plan is answered only once it is stored', () => {
     'done',
   );
 });
+
+test('a host whose registration was held up does not boot what was replaced meanwhile', (t) => {
+  const site = new Site();
+  const { group } = site;
+  const { commands } = group.node('b');
+  assert.equal(
+    site.ask((done) => commands.stop('db', { force: true }, done)),
+    'done',
+  );
+  const { ownership } = group.node('c');
+  const propose = ownership.propose.bind(ownership);
+  t.mock.method(ownership, 'propose', (...args: Parameters<typeof propose>) => {
+    if (args[0].type !== 'register') return propose(...args);
+    commands.define('db', { ...SPEC, memoryBytes: 2 ** 21 }, () => propose(...args));
+  });
+  assert.deepEqual([site.start('c'), site.boots], ['ERR_DWCP_GUEST_STATE', ['a']]);
+  assert.equal(site.start('b'), 'done');
+});

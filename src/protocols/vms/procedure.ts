@@ -27,6 +27,8 @@ export interface HostKnowledge {
   readonly needsOf: (vm: string) => Outcome<VmNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
   readonly bootSpec: (vm: string, host: string) => Outcome<VmSpec>;
+  /** Changes whenever the VM's definition or its current disks do. */
+  readonly bootVersion: (vm: string) => string;
 }
 
 export interface VmNeeds {
@@ -61,6 +63,13 @@ export interface FenceProof {
   readonly bootCount: number | undefined;
 }
 
+export interface BootAction {
+  readonly type: 'boot';
+  readonly spec: VmSpec;
+  /** The `bootVersion` from which `spec` was made. */
+  readonly version: string;
+}
+
 /** Each is about the procedure's VM, and is answered by `done` or `failed` unless its comment names another input. */
 export type VmAction =
   /** Applies all that the cluster has decided so far, which takes a quorum. */
@@ -83,8 +92,8 @@ export type VmAction =
   | { readonly type: 'fenceOwner' }
   /** Fails if this host could not open the spec. Starts nothing. */
   | { readonly type: 'check'; readonly spec: VmSpec }
-  /** Registers the VM in the log, and then starts its process. */
-  | { readonly type: 'boot'; readonly spec: VmSpec }
+  /** Registers the VM in the log, and then starts its process, unless `refusalToOpen` objects. */
+  | BootAction
   | { readonly type: 'unregister'; readonly isSaidOff: boolean }
   | { readonly type: 'stopGuest'; readonly force: boolean };
 

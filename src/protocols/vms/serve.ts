@@ -1,5 +1,6 @@
 /** This host's part in starting or stopping a VM, whichever agent took the command. */
 import { DwcpError } from '../../util/errors.ts';
+import { bootAction } from './boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -56,7 +57,7 @@ class Boot extends Procedure<BootPhase, void> {
       case 'catchingUp': {
         const spec = this.known.bootSpec(this.vm, this.known.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', { type: 'boot', spec: spec.value });
+        return this.enter('booting', bootAction(this.vm, spec.value, this.known));
       }
       case 'booting':
         return this.succeed();

@@ -5,6 +5,7 @@
 import type { VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
+import { bootAction } from './boot.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -78,7 +79,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    return this.enter('booting', { type: 'boot', spec: spec.value });
+    return this.enter('booting', bootAction(vm, spec.value, known));
   }
 
   /** The claim would make an old process on this host the VM, with memory that is older than its disks. */

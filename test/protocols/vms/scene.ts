@@ -42,6 +42,7 @@ export class Scene {
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
+    bootVersion: () => '',
     bootSpec: (_, host) =>
       this.stale.includes(host)
         ? failed(new DwcpError('ERR_DWCP_LOCAL_DISK', 'out of date'))

@@ -51,5 +51,7 @@ export function hostKnowledge(
         diskHost: diskHost(vm, definition, diskFacts(parts)),
       })),
     bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
+    bootVersion: (vm) =>
+      `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
   };
 }

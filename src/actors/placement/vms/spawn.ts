@@ -4,8 +4,10 @@ import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
 import { type DefinedVm, NO_FENCING, type VmSpec } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
+import { refusalToOpen } from '../../../protocols/vms/boot.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
 import type {
+  BootAction,
   FenceProof,
   HostKnowledge,
   VmCore,
@@ -133,7 +135,7 @@ export class SpawnedVms {
         return answer(problem === null ? succeeded(DONE) : failed(problem));
       }
       case 'boot':
-        return this.#boot(vm, action.spec, done);
+        return this.#boot(vm, action, done);
       case 'unregister':
         return adoption.giveUp(vm, action.isSaidOff, done);
       case 'stopGuest':
@@ -147,11 +149,15 @@ export class SpawnedVms {
     else done(definition);
   }
 
-  #boot(vm: string, spec: VmSpec, done: Completion<unknown>): void {
+  #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
     const { adoption, ports } = this.#parts;
-    const problem = ports.check(vm, spec);
+    const problem = ports.check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
-    const open = (opened: Completion<Guest>): void => ports.open(vm, spec, opened);
+    const open = (opened: Completion<Guest>): void => {
+      const refusal = refusalToOpen(vm, action, this.known);
+      if (refusal === null) ports.open(vm, action.spec, opened);
+      else opened(failed(refusal));
+    };
     adoption.adopt({ name: vm, open }, done);
   }
 
