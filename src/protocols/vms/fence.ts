@@ -80,7 +80,9 @@ export class Fence<Asker> {
   #look(): Effects<Asker> {
     const { log, group, deadHosts } = this.#known;
     // Without a leader this host may be the host that is cut off, so that time does not count.
-    const isBlind = this.#settings.command.length === 0 || group().leader === null;
+    // A host whose state differs from the quorum's cannot tell who owns what.
+    const { leader, cluster } = group();
+    const isBlind = this.#settings.command.length === 0 || leader === null || cluster?.isOutvoted;
     const dead = isBlind ? [] : deadHosts();
     const effects = [...this.#deaths.values()]
       .filter(

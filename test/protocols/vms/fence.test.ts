@@ -104,6 +104,11 @@ test('time without a leader does not count', () => {
   assert.match(scene.prove('v'), /has not passed/);
 });
 
+test("a host whose state differs from the quorum's fences nobody", () => {
+  const scene = Object.assign(new FenceScene(), { nowUs: 10_000, isOutvoted: true });
+  assert.match(scene.prove('v'), /has not fenced/);
+});
+
 test('nothing is fenced without a command', () => {
   assert.match(new FenceScene([]).prove('v'), /is not set/);
 });

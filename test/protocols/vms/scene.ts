@@ -21,6 +21,7 @@ export class Scene {
   dead: string[] = ['b'];
   leader: string | null = 'a';
   engine: 'raft' | 'pbft' = 'raft';
+  isOutvoted = false;
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
   stale: string[] = [];
@@ -30,10 +31,11 @@ export class Scene {
     self: 'a',
     log: () => this.log,
     group: () => {
-      const { leader, engine } = this;
+      const { leader, engine, isOutvoted } = this;
       return {
         leader,
         voters: ['a', 'b', 'c', 'd'],
+        cluster: { isOutvoted },
         consensus: { engine },
       } as unknown as GroupView;
     },
