@@ -2,6 +2,7 @@
  * Who may import whom: design section 2 as a table. A folder that is not listed is refused, so that
  * a new one gets its row on purpose.
  */
+import { dirname } from 'node:path';
 import type { SourceFile } from './source-file.ts';
 
 /** `src/native` is the file `src/native.ts` with its folder, whose `addon.ts` alone loads the addon. */
@@ -100,6 +101,24 @@ export function importCycles(files: readonly SourceFile[]): string[] {
       ),
     ]),
   );
+  return cyclesIn(graph);
+}
+
+/** Cycles between the files below `root`, and between their folders. Imports of types count too. */
+export function cyclesBelow(root: string, files: readonly SourceFile[]): string[] {
+  const edges = files
+    .flatMap(({ path, imports }) => imports.map(({ target }) => [path, target ?? ''] as const))
+    .filter((edge) => edge.every((path) => path.startsWith(`${root}/`)));
+  return [(path: string) => path, dirname].flatMap((nodeOf) => {
+    const graph = new Map<string, Set<string>>();
+    for (const [from, to] of edges.map((edge) => edge.map(nodeOf) as [string, string])) {
+      if (from !== to) graph.set(from, (graph.get(from) ?? new Set<string>()).add(to));
+    }
+    return cyclesIn(graph);
+  });
+}
+
+function cyclesIn(graph: ReadonlyMap<string, Iterable<string>>): string[] {
   const done = new Set<string>();
   const problems: string[] = [];
   const visit = (path: string, trail: readonly string[]): void => {

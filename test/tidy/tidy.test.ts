@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { describe, it } from 'node:test';
-import { importCycles, layerProblems, packagesAtStart } from './layers.ts';
+import { cyclesBelow, importCycles, layerProblems, packagesAtStart } from './layers.ts';
 import {
   leftoverProblems,
   nativeBoundaryProblems,
@@ -94,6 +94,18 @@ describe('layers', () => {
     ];
     assert.equal(importCycles(cycle('import')).length, 1);
     assert.deepEqual(importCycles(cycle('import type')), []);
+  });
+
+  it('have no cycle in the QEMU driver, not even of types or between folders', () =>
+    assert.deepEqual(cyclesBelow('src/hypervisors/qemu', typescript), []));
+
+  it('would refuse a cycle of types, and one between folders', () => {
+    const a = sourceFile('src/q/a.ts', "import type { B } from './x/b.ts';");
+    const b = (back: string) => sourceFile('src/q/x/b.ts', `import type { A } from '../${back}';`);
+    assert.equal(cyclesBelow('src/q', [a, b('a.ts')]).length, 2);
+    assert.deepEqual(cyclesBelow('src/q', [a, b('c.ts')]), [
+      'import cycle: src/q -> src/q/x -> src/q',
+    ]);
   });
 });
 
