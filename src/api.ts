@@ -30,10 +30,11 @@ export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-
 export type { Cipher } from './ports/encryption.ts';
 export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
 export type { GroupView } from './ports/group/ownership.ts';
-export type { GuestHandle, QemuBinary } from './ports/hypervisor.ts';
+export type { GuestHandle } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
+export type { QemuBinary } from './ports/qemu/host.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 

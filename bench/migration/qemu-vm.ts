@@ -14,7 +14,8 @@ import {
   type RunningQemu,
 } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { MemoryRoad, QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { MemoryRoad } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';

@@ -2,9 +2,9 @@
 import type { Logger } from 'pino';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import type { Cipher } from '../ports/encryption.ts';
-import type { QemuBinary } from '../ports/hypervisor.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
+import type { QemuBinary } from '../ports/qemu/host.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { Fencing } from '../ports/vms.ts';
 

@@ -215,5 +215,3 @@ export class PageRounds {
     if (!this.#isClosed) this.#onFailure(error);
   }
 }
-
-export { attempt };

@@ -1,6 +1,7 @@
 /** QEMU guests: started by us or adopted by their QMP socket, and migrated like any other guest. */
-import type { Guest, GuestHandle, GuestHost, Hypervisor, QemuBinary } from '../ports/hypervisor.ts';
-import { DIRECT_UNDER_KVM } from '../ports/hypervisor.ts';
+import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
+import type { QemuBinary } from '../ports/qemu/host.ts';
+import { DIRECT_UNDER_KVM } from '../ports/qemu/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
@@ -17,6 +18,7 @@ import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
 import { withHugePagesSaid } from './qemu/ram-words.ts';
+import { awaitStarted } from './qemu/ready.ts';
 import {
   findRecord,
   findReleased,
@@ -30,7 +32,6 @@ import { SANDBOX } from './qemu/startup/destination.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
-import { awaitStarted } from './qemu/startup/ready.ts';
 
 export { DEFAULT_QEMU, SANDBOX };
 

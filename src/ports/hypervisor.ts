@@ -1,6 +1,8 @@
 /**
  * The Hypervisor port: VMs that run, and the two ends of migrating one. The migration session drives every kind of
  * VM through these same steps. How a kind finds its dirty pages or carries its stream is its own affair.
+ * Every hypervisor implements the required members. An optional member is a feature that the session does without, and
+ * `ports/qemu/` has what only QEMU needs.
  *
  *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> destroySource
  *                                                                     \-> abort, before `fenced` was sent
@@ -16,6 +18,14 @@ import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { GuestKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
+import type { QemuSettings } from './qemu/host.ts';
+import type {
+  PostcopyGuest,
+  PostcopySource,
+  ReturnPathSource,
+  StreamDestinationOptions,
+  StreamSourceOptions,
+} from './qemu/stream.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, TransferName } from './transport.ts';
 
@@ -61,7 +71,7 @@ export interface GuestDescription {
   readonly pageBytes: number;
   /** Compared for equality by the preflight; the key names what differs. */
   readonly machine: Readonly<Record<string, string>>;
-  /** The data from which the destination builds the empty twin; opaque to the session. */
+  /** The data from which the destination builds the empty incoming guest; opaque to the session. */
   readonly launch: Readonly<Record<string, unknown>>;
   /** The disks that move with the guest. Absent means none. */
   readonly disks?: readonly DiskDescription[];
@@ -92,18 +102,18 @@ export interface DiskWishes {
   readonly overwriteDisks?: boolean;
 }
 
-/** The options of a move that decide what its guest takes along, and by which road. */
+/** The options of a migration that decide what its guest takes along, and by which data path. */
 export interface MoveWishes extends DiskWishes {
   readonly mayThrottle: boolean;
   readonly mayPostcopy?: boolean;
-  /** The flag `direct-memory`; asked only where nothing else speaks against the direct road. */
+  /** The flag `direct-memory`; asked only where nothing else speaks against the direct path. */
   readonly mayGoDirect?: () => boolean;
 }
 
-export interface Guest {
+export interface Guest extends Partial<PostcopyGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /** The road found by the last probe. Null before the first probe. Absent for kinds that always go direct. */
+  /** The data path found by the last probe. Null before the first probe. Absent for kinds that always go direct. */
   readonly memory?: MemoryRoad | null;
   /** As the last call of `state` found them. Absent for kinds that any host can run. */
   readonly needs?: GuestNeeds;
@@ -130,8 +140,6 @@ export interface Guest {
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
   /** Continues receiving a partial guest over a new link. Absent when the process cannot continue without its agent. */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** After post-copy: true when the guest's last page has reached the destination. */
-  hasLeft?(done: Completion<boolean>): void;
   /** Presses the power button; the guest may take its time, or ignore that. Absent where there is no button. */
   powerOff?(done: Completion<void>): void;
   /** Completes when the process has exited. */
@@ -142,9 +150,6 @@ export interface Guest {
   release?(done: Completion<void>): void;
 }
 
-/** The default of `migrations.directUnderKvm`. */
-export const DIRECT_UNDER_KVM: boolean = true;
-
 /** What placement must know of a guest beyond its description. */
 export interface GuestNeeds {
   /** Null while unknown. */
@@ -154,32 +159,14 @@ export interface GuestNeeds {
 }
 
 export interface CpuNeeds {
-  /** The key in {@link QemuOffer.cpuFeatures} to compare with: the accelerator, followed by ` host` for `-cpu host`. */
+  /** The key in `QemuOffer.cpuFeatures` to compare with: the accelerator, followed by ` host` for `-cpu host`. */
   readonly kind: string;
   readonly features: readonly string[];
 }
 
-/** What a host's QEMU can give a guest. An absent key means unknown. */
-export interface QemuOffer {
-  /** The keys are those of {@link GuestDescription.machine}. */
-  readonly machine: Readonly<Record<string, readonly string[]>>;
-  /** An empty list means that the accelerator does not work on the host. */
-  readonly cpuFeatures: Readonly<Record<string, readonly string[]>>;
-}
-
-export interface QemuProbe {
-  /** Completes when QEMU has answered, or after a few seconds. Never fails. */
-  ask(done: Completion<void>): void;
-  /** Empty until QEMU has answered. */
-  offer(): QemuOffer;
-}
-
 /** The host's settings for opening a guest. */
-export interface GuestHost {
-  readonly qemu?: QemuBinary | undefined;
+export interface GuestHost extends QemuSettings {
   readonly dataDir: string;
-  /** Guests under KVM may take the direct path; default {@link DIRECT_UNDER_KVM}. */
-  readonly directUnderKvm?: boolean | undefined;
 }
 
 /** Made by `memoryGuest(...)` or `qemuGuest(...)`. */
@@ -197,18 +184,9 @@ export interface GuestHandle {
   readonly declareAgain?: (host: { readonly dataDir: string; readonly pid: number }) => boolean;
 }
 
-/** The QEMU of a host. */
-export interface QemuBinary {
-  readonly binary: string;
-  /** Arguments placed before all others, such as `-L` paths. */
-  readonly args: readonly string[];
-  /** Variables that override the agent's environment. */
-  readonly env: Readonly<Record<string, string>>;
-}
-
 export type GuestState = 'running' | 'paused' | 'fenced';
 
-/** Figures that the guest keeps in its own memory, so that they survive every move. */
+/** Figures that the guest keeps in its own memory, so that they survive every migration. */
 export interface WorkloadReport {
   readonly operations: number;
   /** Longest time between two operations since the last reset, as the guest's clock saw it. */
@@ -221,7 +199,7 @@ export interface WorkloadReport {
 }
 
 export interface PreflightOptions {
-  /** How the move will be checked; not every guest can be compared after it runs elsewhere. */
+  /** How the migration will be checked; not every guest can be compared after it runs elsewhere. */
   readonly verify: 'after' | 'strict' | 'off';
   /** The disks that move with the guest, and so need not be shared. */
   readonly disks?: readonly DiskDescription[];
@@ -231,41 +209,34 @@ export interface PreflightOptions {
   readonly allowPostcopy?: boolean;
 }
 
-export interface OutgoingOptions extends TransferName {
+export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
   /** From the destination's prepareIncoming. */
   readonly endpoint: IncomingEndpoint;
-  /** The `launch` that the twin was built from. The guest must still match at the fence. */
+  /** The `launch` that the incoming guest was built from. The guest must still match at the fence. */
   readonly launch?: GuestDescription['launch'];
   /** The disks announced to the destination. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
-  /** Memory is compared once the twin runs, so the destination must digest landing pages; default false. */
+  /** Memory is compared once the VM runs at the destination, so the destination must digest landing pages; default false. */
   readonly comparesAfter?: boolean;
   /** The guest may be slowed down so that it converges; default false. */
   readonly mayThrottle?: boolean;
-  /** Both ends get ready for post-copy; default false. */
-  readonly mayPostcopy?: boolean;
-  /**
-   * Called when the stopped guest's process has written all its state. The guest may then be fenced while the twin
-   * still loads. Never called for a QEMU stream that passes through unparsed.
-   */
-  readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
 }
 
 /**
- * The way a guest's memory travels. On the `direct` road dwcp's engine reads and writes the RAM in place. On the
- * `stream` road the hypervisor's own stream carries the RAM, and `reason` says why.
+ * The way a guest's memory travels. On the `direct` path dwcp's engine reads and writes the RAM in place. On the
+ * `stream` path the hypervisor's own stream carries the RAM, and `reason` says why.
  */
 export type MemoryRoad =
   | { readonly road: 'direct'; readonly reason: null }
   | { readonly road: 'stream'; readonly reason: string };
 
-export interface OutgoingMigration {
+export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
   /** Absent for kinds of guest that always go direct. */
   readonly memory?: MemoryRoad;
   /** True when the default comparison should run before the switchover, if it fits into the downtime. */
@@ -278,7 +249,7 @@ export interface OutgoingMigration {
   readonly holdKey?: Uint8Array;
   /**
    * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
-   * the equal pages. Completes with their count. Absent when a move cannot reuse earlier pages.
+   * the equal pages. Completes with their count. Absent when a migration cannot reuse earlier pages.
    */
   held?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
   /**
@@ -295,16 +266,6 @@ export interface OutgoingMigration {
   stopAndCopy(done: Completion<RoundReport>): void;
   /** Completes when every thread of the guest is stopped. Only `unfence` or `abort` can then run the guest. */
   fence(done: Completion<void>): void;
-  /**
-   * Replaces `stopAndCopy` and `fence` in post-copy. The guest is paused, and only `abort` resumes it. The process is
-   * not frozen, because it must serve pages. Absent without post-copy.
-   */
-  stopForPostcopy?(done: Completion<void>): void;
-  /**
-   * Sends the device state and then the pages, while the destination runs the guest. Irreversible, so the commit must
-   * already be applied. Completes when the last page has arrived.
-   */
-  postcopy?(done: Completion<void>): void;
   /** Digests of the frozen memory itself, never of send buffers; all ones for a page that the guest gave up. */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
@@ -316,8 +277,6 @@ export interface OutgoingMigration {
   destroySource(done: Completion<void>): void;
   /** The node stops: closes what this process holds, and leaves the guest as a dead agent would. Absent in models. */
   detach?(): void;
-  /** Bytes of the destination's `onReturn`, in order. Ignored by guests that have no such stream. */
-  writeReturn(bytes: Uint8Array): void;
 }
 
 export interface RoundReport {
@@ -341,7 +300,7 @@ export interface TransferProgress extends PageClasses {
   readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
 
-export interface IncomingOptions extends TransferName {
+export interface IncomingOptions extends TransferName, StreamDestinationOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
@@ -349,13 +308,6 @@ export interface IncomingOptions extends TransferName {
   /** The source's verify mode. When absent, no comparison is possible once the guest runs. */
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
-  /**
-   * Receives the incoming guest's return-path bytes, at most 64 KiB per call. The session carries them in order over
-   * the control channel to {@link OutgoingMigration.writeReturn}. QEMU only.
-   */
-  readonly onReturn: (bytes: Uint8Array) => void;
-  /** As {@link OutgoingOptions.mayPostcopy}. */
-  readonly mayPostcopy?: boolean;
   /** The incoming guest's process died and another has taken its place, from the first page on. */
   readonly onReplaced?: (reference: GuestReference, reason: string) => void;
   /** The incoming guest of an earlier attempt, which is ended; see {@link IncomingGuest.keepsPages}. */
@@ -386,7 +338,7 @@ export interface IncomingGuest {
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
    * Hashes the memory itself under `key`, `PAGE_HASH_BYTES` per page. No page may be landing meanwhile. Absent when a
-   * move cannot reuse earlier pages.
+   * migration cannot reuse earlier pages.
    */
   held?(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void;
   /** Stops receiving, and keeps the landed pages for {@link Guest.resumeIncoming}. */

@@ -4,8 +4,8 @@ import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { Qcow2Server } from '../../src/hypervisors/qemu/disks/images/qcow2-server.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
 import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { comesTo } from '../integration/operator.ts';
 
 export const MIB: number = 2 ** 20;

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freeze } from '../../src/hypervisors/process-fence.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import { DiskImage } from '../../src/native.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/waiting.ts';
 

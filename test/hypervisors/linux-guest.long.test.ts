@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { kill, until } from './waiting.ts';
 
 const PAGE_BYTES = 4096;

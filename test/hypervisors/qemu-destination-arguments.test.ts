@@ -12,7 +12,7 @@ import { destinationArguments } from '../../src/hypervisors/qemu/launch/destinat
 import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { kill } from './waiting.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-twin-'));

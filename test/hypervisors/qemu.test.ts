@@ -19,7 +19,7 @@ import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { checkDisks, describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { ReturnPath } from '../../src/protocols/qemu/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';

@@ -18,7 +18,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { type DemoClient, type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;

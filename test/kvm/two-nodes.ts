@@ -15,7 +15,7 @@ import {
   type StartNodeOptions,
   startNode,
 } from '../../src/index.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 
 const POLL_MS = 10;
 const WAIT_WITHIN_MS = 300_000;

@@ -6,7 +6,7 @@ import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
 import { runDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { comesTo } from '../integration/operator.ts';
 
 const DISC_BYTES = 2 ** 20;

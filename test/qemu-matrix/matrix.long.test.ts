@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { comesTo } from '../integration/operator.ts';
 
 const MAX_DOWNTIME_MS = 300;

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, type TestContext } from 'node:test';
 import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
-import type { QemuBinary } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import type { QemuProcess } from '../../src/ports/qemu/process.ts';
 import { kill, until } from '../hypervisors/waiting.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';

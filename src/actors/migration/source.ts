@@ -155,7 +155,7 @@ export class SourceSession {
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
-    context.effect(() => outgoing?.writeReturn(data));
+    context.effect(() => outgoing?.writeReturn?.(data));
     if (returns.tellNow()) this.#tellTaken(context);
   }
 

@@ -2,7 +2,8 @@
  * A VM's CPU features on the wire, as bits over its host's list. A running plan asks every host four times a second,
  * and the names would take 2 KiB per VM.
  */
-import type { CpuNeeds, QemuOffer } from '../../ports/hypervisor.ts';
+import type { CpuNeeds } from '../../ports/hypervisor.ts';
+import type { QemuOffer } from '../../ports/qemu/host.ts';
 
 export interface WireCpu {
   readonly cpuKind: string;

@@ -1,7 +1,8 @@
 /** The facts that this host reports to planners. */
 import type { GuestStatus } from '../../api.ts';
-import type { GuestNeeds, QemuOffer, QemuProbe } from '../../ports/hypervisor.ts';
+import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
+import type { QemuOffer, QemuProbe } from '../../ports/qemu/host.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../node/view.ts';

@@ -2,8 +2,9 @@
  * The actor of placement: answers what this host has and runs, plans over what all hosts say, runs plans, and moves the
  * VMs of this host that somebody's plan asks for.
  */
-import type { QemuProbe } from '../../ports/hypervisor.ts';
+
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
+import type { QemuProbe } from '../../ports/qemu/host.ts';
 import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';

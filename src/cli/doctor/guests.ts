@@ -1,6 +1,6 @@
 /** QEMU and KVM: which virtual machines this host can run and move. */
 import { fileURLToPath } from 'node:url';
-import type { QemuBinary } from '../../ports/hypervisor.ts';
+import type { QemuBinary } from '../../ports/qemu/host.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 

@@ -97,8 +97,4 @@ export class MemoryOutgoing implements OutgoingMigration {
   detach(): void {
     this.#rounds.close();
   }
-
-  writeReturn(): void {
-    throw new DwcpError('ERR_DWCP_PROTOCOL', 'a memory guest has no return path');
-  }
 }

@@ -2,14 +2,14 @@
 import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { QemuBinary } from '../../ports/hypervisor.ts';
+import type { QemuBinary } from '../../ports/qemu/host.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { leaveOurGroup } from '../control-group.ts';
 import { isAlive, type ProcessIdentity, pollUntil, readStartTicks } from '../process-fence.ts';
 import { RUN_DIRECTORY } from './launch-arguments.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
-import { listenForReady } from './startup/ready.ts';
+import { listenForReady } from './ready.ts';
 
 export interface RunningQemu {
   readonly process: ProcessIdentity;

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import { type CommandOption, Settings } from './command-line.ts';
 import { placed } from './inventory.ts';
 import { chardevMonitorOf, RUN_DIRECTORY } from './launch-arguments.ts';
-import { readyPath } from './startup/ready.ts';
+import { readyPath } from './ready.ts';
 
 export interface Monitor {
   /** The socket path. A path under `@RUN@` differs on each host. */

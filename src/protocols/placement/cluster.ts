@@ -1,5 +1,5 @@
 /** The whole input of placement: the hosts' reports on themselves and their VMs, and the operators' rules. */
-import type { CpuNeeds, QemuOffer } from '../../ports/hypervisor.ts';
+import type { CpuNeeds } from '../../ports/hypervisor.ts';
 import {
   type GroupMove,
   type HostLimits,
@@ -7,6 +7,7 @@ import {
   NO_LIMITS,
   type VmRules,
 } from '../../ports/placement.ts';
+import type { QemuOffer } from '../../ports/qemu/host.ts';
 import type { GuestProfile } from '../forecast/move-meter.ts';
 
 export interface HostFacts extends HostLimits {

@@ -151,7 +151,6 @@ export class SimulatedHypervisor implements Hypervisor {
         this.#answer(done, new Uint8Array(pageCount * PAGE_DIGEST_BYTES)),
       abort: (done) => become('running', done),
       destroySource: (done) => become('killed', done),
-      writeReturn: () => {},
     };
   }
 

@@ -11,7 +11,7 @@ import { acceleratorOf } from '../../../src/hypervisors/qemu/accelerator.ts';
 import { otherWriter } from '../../../src/hypervisors/qemu/direct/other-writers.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
-import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { kill } from '../waiting.ts';
 

@@ -13,7 +13,7 @@ import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluste
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../../src/hypervisors/qemu/find-process.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;

@@ -9,7 +9,7 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { commandLine, socketOwner } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 import { comesTo } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });

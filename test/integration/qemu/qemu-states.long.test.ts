@@ -11,7 +11,7 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
-import type { QemuBinary } from '../../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 import { comesTo, OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync } from 'node:fs';
 import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
-import { DIRECT_UNDER_KVM } from '../../../ports/hypervisor.ts';
+import { DIRECT_UNDER_KVM } from '../../../ports/qemu/host.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import {
   type CommandOption,

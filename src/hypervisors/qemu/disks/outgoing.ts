@@ -119,7 +119,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    this.#parts.memory.writeReturn(bytes);
+    this.#parts.memory.writeReturn?.(bytes);
   }
 
   #perform(effect: OutgoingEffect): void {

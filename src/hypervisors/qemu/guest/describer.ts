@@ -1,6 +1,7 @@
 /** Describes a QEMU VM for a migration, and remembers what was last found out about its data path. */
 import type { GuestDescription, MemoryRoad, MoveWishes } from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
+import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
 import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -64,7 +65,7 @@ export class Describer {
       ...description,
       // Memory modules count only on the direct path, where they travel like all other RAM.
       ...(road === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
-      launch: { ...launch, settings, memory: road },
+      launch: { ...launch, settings, ...launchMemory(road) },
       ...(copiesDisks ? { disks } : {}),
     };
   }

@@ -15,6 +15,7 @@ import type {
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import { openImages } from '../../../protocols/qemu/open-images.ts';
 import {
   RunState,
@@ -240,8 +241,8 @@ export class QemuGuest implements Guest {
   }
 
   #offersDirect(launchJson = '{}'): boolean {
-    const { memory = this.memory?.road } = JSON.parse(launchJson) as { readonly memory?: unknown };
-    return memory === 'direct';
+    const launch = JSON.parse(launchJson) as GuestDescription['launch'];
+    return (readLaunchMemory(launch) ?? this.memory?.road) === 'direct';
   }
 
   #noteOwn(noteMore: () => void = () => {}): void {

@@ -1,5 +1,6 @@
 /** The launch settings of a destination QEMU, validated because they come from a peer. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
 import { readCommandLine, writeCommandLine } from '../command-line.ts';
@@ -7,8 +8,8 @@ import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
 import { checkPeerArguments, checkWords } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
-import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTapLinks, type TapLink } from './networks.ts';
+import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
 import { plainTaps } from './tap-links.ts';
 
 export interface DestinationTerms {
@@ -37,7 +38,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
   const { folder, sharedDisks } = launch;
   return {
     args: checkPeerArguments(args),
-    isDirectOffered: launch['memory'] === 'direct',
+    isDirectOffered: readLaunchMemory(launch) === 'direct',
     folder: typeof folder === 'string' ? folder : '',
     sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isText) : [],
     monitors: asMonitors(launch['monitors']),

@@ -2,9 +2,9 @@
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
+import { settingsSchema } from '../launch/settings-schema.ts';
 import { placeMonitors } from '../monitors.ts';
 import { type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
-import { settingsSchema } from '../settings-schema.ts';
 
 const SETTINGS_FILE = 'settings.json';
 

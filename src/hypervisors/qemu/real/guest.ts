@@ -1,10 +1,6 @@
 /** A `QemuGuest` on a real QEMU process. */
-import {
-  DIRECT_UNDER_KVM,
-  type GuestDescription,
-  type GuestReference,
-  type QemuBinary,
-} from '../../../ports/hypervisor.ts';
+import type { GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
+import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/qemu/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { GuestDisks } from '../disks/guest-disks.ts';

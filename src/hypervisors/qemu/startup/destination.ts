@@ -1,5 +1,6 @@
 /** Starts the destination QEMU of a migration or a dry run, and checks that it is the source's VM. */
-import type { GuestDescription, QemuBinary } from '../../../ports/hypervisor.ts';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';

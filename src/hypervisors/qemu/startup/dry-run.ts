@@ -2,8 +2,7 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksRoom } from '../../room.ts';
-import { withTrialImages } from '../checks/trial-images.ts';
-import { checkTargets } from '../disks/images/check-targets.ts';
+import { checkTargets } from '../disks/check-targets.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { checkTaps } from '../launch/tap-links.ts';
@@ -12,6 +11,7 @@ import { makeRunDirectory, removeRunDirectory } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';
 import { RealSlot } from './slot.ts';
+import { withTrialImages } from './trial-images.ts';
 
 /** Rejects where `prepareIncoming` would fail, and leaves nothing behind. */
 export async function checkDestination(

@@ -1,5 +1,6 @@
 /** Takes a running QEMU under management, and finds or kills the processes of a run directory. */
-import type { GuestReference, QemuBinary } from '../../../ports/hypervisor.ts';
+import type { GuestReference } from '../../../ports/hypervisor.ts';
+import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { promised } from '../../../util/promised.ts';
 import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';

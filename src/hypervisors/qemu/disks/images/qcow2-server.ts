@@ -5,8 +5,8 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ImagePlace } from '../../../../native.ts';
-import type { QemuBinary } from '../../../../ports/hypervisor.ts';
 import type { Base, CopiedDisk } from '../../../../ports/qemu/disk-terms.ts';
+import type { QemuBinary } from '../../../../ports/qemu/host.ts';
 import { nodeIn } from '../../../../protocols/qemu/disks/block-nodes.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { promised } from '../../../../util/promised.ts';

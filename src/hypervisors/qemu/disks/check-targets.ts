@@ -1,14 +1,14 @@
 /** The refusals that a migration would get for its disks, for a dry run. Nothing is changed. */
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { GuestDescription } from '../../../../ports/hypervisor.ts';
-import type { Likenesses } from '../../../../ports/qemu/disk-images.ts';
-import { filesToLookFor } from '../../../../protocols/qemu/disks/targets.ts';
-import { guestError, promised } from '../../../../util/promised.ts';
-import { readDiskTerms } from '../../disk-terms.ts';
-import { findTargets, targetError } from '../prepare-incoming.ts';
-import { IMAGE_FILES as files } from './files.ts';
-import { ImageRecords } from './records.ts';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { Likenesses } from '../../../ports/qemu/disk-images.ts';
+import { filesToLookFor } from '../../../protocols/qemu/disks/targets.ts';
+import { guestError, promised } from '../../../util/promised.ts';
+import { readDiskTerms } from '../disk-terms.ts';
+import { IMAGE_FILES as files } from './images/files.ts';
+import { ImageRecords } from './images/records.ts';
+import { findTargets, targetError } from './prepare-incoming.ts';
 
 export async function checkTargets(dataDir: string, description: GuestDescription): Promise<void> {
   const terms = readDiskTerms(description);

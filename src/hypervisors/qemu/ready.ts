@@ -8,8 +8,8 @@ import { readdirSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ProcessIdentity } from '../../process-fence.ts';
-import { textOf } from '../find-process.ts';
+import type { ProcessIdentity } from '../process-fence.ts';
+import { textOf } from './find-process.ts';
 
 export interface ReadyMonitor {
   /** Arguments that make QEMU connect to the agent. They must follow all other monitors. */

@@ -1,0 +1,47 @@
+/**
+ * What QEMU's migration stream adds to the Hypervisor port: a return path, a visible end, and post-copy. A hypervisor
+ * without such a stream ignores the options and omits the methods.
+ */
+import type { Completion } from '../../util/errors.ts';
+
+export interface StreamSourceOptions {
+  /** Both ends get ready for post-copy; default false. */
+  readonly mayPostcopy?: boolean;
+  /**
+   * Called when the paused VM's process has written all its state. It may then be frozen while the destination still
+   * loads. Never called for a stream that passes through unparsed.
+   */
+  readonly onWritten: () => void;
+}
+
+export interface StreamDestinationOptions {
+  /** As {@link StreamSourceOptions.mayPostcopy}. */
+  readonly mayPostcopy?: boolean;
+  /**
+   * Receives the destination QEMU's return-path bytes, at most 64 KiB per call. The session carries them in order over
+   * the control channel to {@link ReturnPathSource.writeReturn}.
+   */
+  readonly onReturn: (bytes: Uint8Array) => void;
+}
+
+export interface ReturnPathSource {
+  writeReturn(bytes: Uint8Array): void;
+}
+
+export interface PostcopySource {
+  /**
+   * Replaces `stopAndCopy` and `fence`. The VM is paused, and only `abort` resumes it. The process is not frozen,
+   * because it must serve pages.
+   */
+  stopForPostcopy(done: Completion<void>): void;
+  /**
+   * Sends the device state and then the pages, while the destination runs the VM. Irreversible, so the commit must
+   * already be applied. Completes when the last page has arrived.
+   */
+  postcopy(done: Completion<void>): void;
+}
+
+export interface PostcopyGuest {
+  /** True when the VM's last page has reached the destination. */
+  hasLeft(done: Completion<boolean>): void;
+}
