@@ -66,6 +66,8 @@ export class GuestTable {
         return this.#recordRemoved(news, context);
       case 'observed':
         return this.#observed(news.guest, news.state, news.workload);
+      case 'confirmedState':
+        return news.runs ? undefined : this.#resumeConfirmed(news.guest, context);
       case 'poll':
         return this.poll(context);
       default:
@@ -210,13 +212,22 @@ export class GuestTable {
     if (managed.isUnwoken) return;
     this.#recordEpoch(managed, context);
     const { guest } = managed;
+    // A guest that does not answer may be paused too.
+    const read = context.completion<GuestState>((state) => {
+      return { type: 'confirmedState', guest, runs: state.ok && state.value === 'running' };
+    });
+    context.effect(() => guest.state(read));
+  }
+
+  /** A slow QEMU may answer after a migration has begun. Resuming the guest then would cancel that migration, or thaw its copy. */
+  #resumeConfirmed(guest: Guest, context: NodeContext): void {
+    const managed = this.#guests.get(guest.reference.name);
+    if (managed?.guest !== guest) return;
+    managed.isUnwoken = managed.migrationId !== null;
+    if (managed.isUnwoken) return;
     context.effect(() =>
-      guest.state((state) => {
-        // A guest that does not answer may be stopped too.
-        if (state.ok && state.value === 'running') return;
-        guest.unfence((outcome) => {
-          if (!outcome.ok) reportFault(this.#options, outcome.error);
-        });
+      guest.unfence((outcome) => {
+        if (!outcome.ok) reportFault(this.#options, outcome.error);
       }),
     );
   }

@@ -132,6 +132,8 @@ export type GuestNews =
   | GuestReleased
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
+  /** Whether a guest runs, asked after the log confirmed this host as its owner. */
+  | { readonly type: 'confirmedState'; readonly guest: Guest; readonly runs: boolean }
   | {
       readonly type: 'observed';
       readonly guest: Guest;

@@ -199,6 +199,7 @@ export class NodeState {
       case 'recordRemoved':
       case 'guestExited':
       case 'observed':
+      case 'confirmedState':
       case 'imagesRead':
       case 'runReported':
       case 'flushLate':
