@@ -164,3 +164,10 @@ test('a QEMU that could still start the VM is killed before its resume fails', (
   const killed = give({ type: 'answer', tag: 'kill', outcome: OK });
   assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed']);
 });
+
+test('"loaded" passes to a post-copy source that finished before the commit, and to no other', () => {
+  assert.deepEqual(arrival('stream', SHUT, COMPLETED)({ type: 'resume' }), ['cont', 'sendReturn']);
+  const precopy = arrival('stream', { type: 'load' }, { type: 'revoked', outcome: OK });
+  precopy(SHUT, COMPLETED);
+  assert.deepEqual(precopy({ type: 'resume' }), ['cont']);
+});

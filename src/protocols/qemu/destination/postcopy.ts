@@ -50,7 +50,7 @@ export function lastChancePassed(state: ArrivalState): void {
 }
 
 /** The VM cannot go back to its source any more, so the source's QEMU may finish. */
-function passLoaded(state: ArrivalState): void {
+export function passLoaded(state: ArrivalState): void {
   const withheld = state.returnPath.letGo();
   if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });
 }

@@ -6,7 +6,7 @@ import type { Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../machine.ts';
 import { ANNOUNCE } from '../settings.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
-import { earlyContAnswered, runsEarly } from './postcopy.ts';
+import { earlyContAnswered, passLoaded, runsEarly } from './postcopy.ts';
 
 const ASK_AGAIN_MS = 1_000;
 
@@ -18,6 +18,8 @@ export function resume(state: ArrivalState): void {
   // QEMU remembers an early `cont`, and runs once the device state has arrived.
   state.phase.enter(state.phase.is('loaded') ? 'resuming' : 'resumingEarly');
   state.emit(execute('cont', 'cont'));
+  // Only post-copy resumes before `load`. Its source waits for "loaded" even if QEMU has finished by pre-copy.
+  if (state.phase.is('resuming') && state.load === 'unasked') passLoaded(state);
 }
 
 export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): void {
