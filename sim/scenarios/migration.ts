@@ -115,7 +115,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
-      ...(change.hasQemuFaults ? Object.values(QEMU_FAULTS) : []),
+      ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

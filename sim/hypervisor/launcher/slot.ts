@@ -1,6 +1,6 @@
 /** The `DestinationSlot` port on a simulated host. */
 
-import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
+import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
 import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
@@ -22,10 +22,8 @@ import { PAGE_BYTES, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { simQemuGuest } from '../source/guest.ts';
+import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
-
-const EARLY_DEATH_PERMYRIAD = 2_000;
-const EARLY_DEATH_US = [5_000, 100_000] as const;
 
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
@@ -59,12 +57,11 @@ export class SimSlot implements DestinationSlot {
       const started = attempt(() => this.#start());
       if (!started.ok) return done(started);
       const { guest } = started.value;
-      if (!(guest instanceof QemuGuest)) return done(started);
       guest.settings.begin(this.#settings, (saved) => done(saved.ok ? started : saved));
     });
   }
 
-  #start(): LaunchedQemu {
+  #start(): LaunchedQemu & { readonly guest: QemuGuest } {
     const guests = this.#guests;
     const { world } = guests.host;
     const { description, epoch } = this.#options;
@@ -83,7 +80,7 @@ export class SimSlot implements DestinationSlot {
     const isAgain = this.#started.length > 0;
     world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
     this.#started.push(qemu);
-    this.#maybeDieEarly(qemu);
+    troubleDestination(guests, qemu, this.#options.mayPostcopy === true);
     return {
       guest: simQemuGuest(guests, qemu),
       streamPath: `${qemu.reference.socketPath}-incoming`,
@@ -91,18 +88,6 @@ export class SimSlot implements DestinationSlot {
       hasRoomToStage: !world.buggify('a destination has no room to stage'),
       connectNetworks: (connected) => guests.answer(connected, () => succeeded(undefined)),
     };
-  }
-
-  /** Only before the commit, so that the VM is never lost. In post-copy the commit does not wait for QEMU. */
-  #maybeDieEarly(qemu: SimQemu): void {
-    const { host, world } = this.#guests;
-    const dies = world.allowsQemuFault?.('destinationDeath')
-      ? host.random('early death').chance(EARLY_DEATH_PERMYRIAD)
-      : host.world.buggify('a waiting destination QEMU dies');
-    if (!dies || this.#options.mayPostcopy === true) return;
-    this.#guests.later(EARLY_DEATH_US, () => {
-      if (qemu.runState === 'inmigrate') qemu.kill();
-    });
   }
 
   killAll(done: Completion<void>): void {

@@ -1,0 +1,42 @@
+/** Faults aimed at the short moments in which a destination decides: its replacement, and its resume. */
+import type { HostGuests } from '../host-guests.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+
+const DEATH_PERMYRIAD = 2_500;
+const SILENCE_PERMYRIAD = 800;
+const EARLY_DEATH_US = [5_000, 100_000] as const;
+const LOOK_US = [2_000, 6_000] as const;
+/** Longer than QMP's time-out. */
+const SILENCE_US = [10_100_000, 12_000_000] as const;
+
+export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcopy: boolean): void {
+  const { host, world } = guests;
+  const random = host.random('destination faults');
+  const dies = world.allowsQemuFault?.('destinationDeath')
+    ? random.chance(DEATH_PERMYRIAD)
+    : host.world.buggify('a waiting destination QEMU dies');
+  // A death before the load loses no VM, except in post-copy, whose commit does not wait for QEMU.
+  if (dies && !mayPostcopy) {
+    if (random.below(2) === 0) guests.later(EARLY_DEATH_US, () => killIfWaiting(qemu));
+    else killAtSwitchover(guests, qemu);
+  }
+  const { onStatus } = qemu;
+  qemu.onStatus = (status) => {
+    onStatus(status);
+    if (status !== 'completed' || qemu.sending !== null) return;
+    if (!world.allowsQemuFault?.('silence') || !random.chance(SILENCE_PERMYRIAD)) return;
+    host.world.sometimes('a loaded QEMU was silent');
+    qemu.monitor.silence(random.between(...SILENCE_US));
+  };
+}
+
+function killAtSwitchover(guests: HostGuests, qemu: SimQemu): void {
+  guests.later(LOOK_US, () => {
+    if (guests.world.log.vm(qemu.vm).runner === null) killIfWaiting(qemu);
+    else if (qemu.isAlive) killAtSwitchover(guests, qemu);
+  });
+}
+
+function killIfWaiting(qemu: SimQemu): void {
+  if (qemu.runState === 'inmigrate') qemu.kill();
+}
