@@ -18,7 +18,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
   const storage = storageOf(guests.host);
   return {
     files: simImageFiles(guests),
-    records: new SimImageRecords(guests.host),
+    records: new SimImageRecords(guests.host, () => guests.faults?.beforeNote()),
     openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
     openSourceImage: ({ file }, digestKey) => ({
       digests: (firstPage, pageCount, done) =>
