@@ -77,7 +77,9 @@ async function openMove(t: TestContext) {
     complete(async () => ({ status: 'pre-switchover' }), done);
   };
   const memory = { round: report, stopAndCopy: report };
-  const parts = { ...vm, memory, process: { execute }, senders: [sender], options: {} };
+  const listen = () => () => {};
+  const process = { execute, onEvent: listen, onExit: listen };
+  const parts = { ...vm, memory, process, senders: [sender], options: {} };
   const move = new OutgoingWithDisks(parts as unknown as OutgoingWithDisksParts);
   return {
     round: (during = async () => {}) => {

@@ -127,7 +127,14 @@ describe('the source of disks', () => {
     );
     assert.deepEqual(ask('stopAndCopy'), ['stopNaming', 'stopAndCopy']);
     assert.deepEqual(answer('memory'), ['query-migrate']);
-    return { ask, answer, status: (status: string) => answer('work', succeeded({ status })) };
+    const event = () =>
+      named(machine.step({ type: 'event', event: { name: 'MIGRATION', data: {} } }));
+    return {
+      ask,
+      answer,
+      event,
+      status: (status: string) => answer('poll', succeeded({ status })),
+    };
   }
 
   function freezing() {
@@ -141,6 +148,12 @@ describe('the source of disks', () => {
     assert.deepEqual([ask('fence'), answer('work')], [['checkAllSent'], ['fence']]);
     return machine;
   }
+
+  it("asks again at QEMU's event, and takes no second answer for the end of the last pass", () => {
+    const { event, status } = paused();
+    assert.deepEqual([event(), status('pre-switchover')], [['query-migrate'], ['lastPass']]);
+    assert.deepEqual([status('pre-switchover'), event()], [[], []]);
+  });
 
   it('fails when QEMU ends its migration before the last pass', () => {
     assert.deepEqual(paused().status('completed'), [

@@ -61,6 +61,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#machine = new OutgoingDisks(senders.some(({ offer }) => offer.isSurveyed));
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
+    this.#runner.listen();
   }
 
   round(done: Completion<RoundReport>): void {
@@ -153,6 +154,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         for (const { reader } of senders) reader[effect.type]();
         return;
       case 'closeTransfers':
+        this.#runner.stopListening();
         this.#cue?.close();
         for (const sender of senders) sender.close();
         return;

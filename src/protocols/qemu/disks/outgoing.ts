@@ -60,7 +60,7 @@ const TRANSITIONS: Transitions<Phase> = {
 const AFTER_WORK = [...ENDS, 'resuming', 'cleaning', 'aborted'] as const;
 
 /** The answers to an abort have a tag of their own, because the answers to the aborted work may still come. */
-export type OutgoingTag = 'work' | 'memory' | 'abort';
+export type OutgoingTag = 'work' | 'memory' | 'poll' | 'abort';
 export type OutgoingRequest = 'round' | 'stopAndCopy' | 'fence' | 'abort';
 export type OutgoingInput = { readonly type: OutgoingRequest | 'close' };
 
@@ -80,7 +80,9 @@ export type OutgoingEffect =
 type Input = OutgoingInput | ProcessInput<OutgoingTag>;
 type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
 
-const POLL_MS = 2;
+/** QEMU's event normally comes first. The poll covers one that was lost with its connection. */
+const POLL_MS = 100;
+const POLL = execute<OutgoingTag>('poll', 'query-migrate');
 
 export class OutgoingDisks implements Machine<Input, Effects[number]> {
   /** The first pass has landed, so QEMU's own migration may begin. */
@@ -118,8 +120,13 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'close':
         return this.#fail(migrationEnded());
       case 'timer':
-        return [execute<OutgoingTag>('work', 'query-migrate')];
+        return this.#phases.is('awaitingSwitchover') ? [POLL] : [];
+      case 'event':
+        return this.#phases.is('awaitingSwitchover') && input.event.name === 'MIGRATION'
+          ? [POLL]
+          : [];
       case 'answer':
+        if (input.tag === 'poll' && !this.#phases.is('awaitingSwitchover')) return [];
         if (!input.outcome.ok) return this.#fail(input.outcome.error);
         return this.#advance(input.tag, input.outcome.value);
       default:
@@ -144,7 +151,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#report('betweenRounds');
       case 'pausing':
         this.#memoryReport = answer as RoundReport;
-        return this.#enter('awaitingSwitchover', execute<OutgoingTag>('work', 'query-migrate'));
+        return this.#enter('awaitingSwitchover', POLL);
       case 'awaitingSwitchover':
         return this.#polled(answer);
       case 'lastPass': {
@@ -178,7 +185,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   #polled(answer: unknown): Effects {
     const info = migrationInfo(answer);
     if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
-    if (!isOver(info)) return [{ type: 'setTimer', tag: 'work', afterMs: POLL_MS }];
+    if (!isOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
     const what = `QEMU's migration is ${info.status} before the last block was sent`;
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
   }
