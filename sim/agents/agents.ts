@@ -4,7 +4,7 @@ import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
-import { type Completion, succeeded } from '../../src/util/errors.ts';
+import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { Landings } from '../checkers/landings.ts';
 import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
@@ -14,10 +14,8 @@ import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
-import { MemoryHypervisorModel, memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
+import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
 import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
-import { SimQemu } from '../hypervisor/qemu/qemu.ts';
-import { simQemuGuest } from '../hypervisor/source/guest.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -26,9 +24,10 @@ import { simControl } from '../transport/control.ts';
 import { SimTcp } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
+import { bootGuest } from './boot-guest.ts';
 import { randomOf, sha256 } from './group.ts';
 import { NO_VM_PORTS } from './no-vm-ports.ts';
-import { tellingLogs, tellingStorage } from './telling-storage.ts';
+import { type RecordStep, tellingLogs, tellingStorage } from './telling-storage.ts';
 
 export interface AgentOptions {
   readonly streams: number;
@@ -58,7 +57,11 @@ export interface AgentOptions {
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
   /** Asked before each change of a record. */
-  readonly failsRecord: () => boolean;
+  readonly failsRecord: (host: SimHost) => boolean;
+  readonly onRecord: (host: SimHost, step: RecordStep) => void;
+  readonly labels: (host: SimHost) => Readonly<Record<string, string>>;
+  /** Takes the place of the supervisor: ends an agent that gave up or could not start, and decides when it starts again. */
+  readonly onExit?: (host: SimHost, error: DwcpError) => void;
   /** Receives each line that an agent logs. */
   readonly onLog: (
     host: SimHost,
@@ -89,6 +92,8 @@ const DEFAULT_OPTIONS: AgentOptions = {
   strangers: [],
   vms: () => NO_VM_PORTS,
   failsRecord: () => false,
+  onRecord: () => {},
+  labels: () => ({}),
   onLog: () => {},
 };
 
@@ -198,7 +203,11 @@ export class SimAgents {
     }
     const { tcp, ledger, landings, nonces: seals } = this;
     const { sockets } = guests;
-    const storage = tellingStorage(host, this.#options.failsRecord, () => this.hurt.add(host));
+    const storage = tellingStorage(host, {
+      fails: () => this.#options.failsRecord(host),
+      onError: () => this.hurt.add(host),
+      onStep: (step) => this.#options.onRecord(host, step),
+    });
     spawnNode(
       host.actorHost(),
       {
@@ -214,6 +223,7 @@ export class SimAgents {
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
         fencing: this.#options.fencing ?? {},
+        labels: this.#options.labels(host),
         meshHostsMax: this.#options.meshHostsMax,
         group: strangers.includes(host.name)
           ? { voters: [], join: true }
@@ -229,13 +239,9 @@ export class SimAgents {
         digest: sha256,
         openRaftLog: tellingLogs(host, () => this.hurt.add(host)),
         pbft: simPbftParts(host, storage, () => this.hurt.add(host)),
-        // With a failed disk, which a supervisor starts again.
         onHalt: (error) => {
           this.halted.add(host.name);
-          // A removed agent that went on voting would hide that the cluster still needs it.
-          if (this.dismissed.has(host.name)) return this.#end(host);
-          if (this.hurt.has(host)) return;
-          world.violate('owner-halted', `${host.name}: ${error.message}`);
+          this.#exit(host, error);
         },
         notary: simNotary(host.name),
         figures: () => FIGURES,
@@ -255,7 +261,8 @@ export class SimAgents {
         capacity: () => ({ roomBytes: GUEST_MEMORY_BYTES, machine: {} }),
       },
       (started) => {
-        if (!started.ok) return this.#startAgain(host);
+        world.sometimes('an agent could not start', !started.ok);
+        if (!started.ok) return this.#exit(host, started.error);
         this.#nodes.set(host.name, started.value);
         this.#watch(started.value);
         this.#options.onStarted(host, started.value);
@@ -329,18 +336,8 @@ export class SimAgents {
     this.#launching.set(spec.vm, { host, incarnation: host.incarnation });
     const unnoted = 'its agent ended before it had noted it';
     history.lostBecause = unnoted;
-    const open = (opened: Completion<Guest>): void => {
-      guests.afterStart(() => {
-        const process = guests.start(spec);
-        process.fill();
-        process.setRunning(true);
-        const guest =
-          process instanceof SimQemu
-            ? simQemuGuest(guests, process)
-            : memoryGuestIn(guests, process);
-        opened(succeeded(guest));
-      });
-    };
+    const open = (opened: Completion<Guest>): void =>
+      guests.afterStart(() => bootGuest(guests, spec, opened));
     this.node(host)?.adoption.adopt({ name: spec.vm, open }, (outcome) => {
       this.#launching.delete(spec.vm);
       done(outcome);
@@ -384,17 +381,15 @@ export class SimAgents {
     return found;
   }
 
-  #end(host: SimHost): void {
+  /** The process ends right after this event. An agent that went on voting would hide that the cluster still needs it. */
+  #exit(host: SimHost, error: DwcpError): void {
     const { world } = this;
-    const { incarnation } = host;
-    world.schedule(world.nowUs, 'exit', host.name, null, () => {
-      if (host.up && host.incarnation === incarnation) host.crash();
+    const { onExit } = this.#options;
+    host.after(0, 'exit', () => {
+      if (onExit !== undefined) return onExit(host, error);
+      if (this.dismissed.has(host.name) && this.halted.has(host.name)) return host.crash();
+      if (this.node(host) === null || this.hurt.has(host)) return this.restart(host);
+      world.violate('owner-halted', `${host.name}: ${error.message}`);
     });
-  }
-
-  /** Restarts an agent that exited because its start failed. */
-  #startAgain(host: SimHost): void {
-    this.world.sometimes('an agent could not start');
-    this.restart(host);
   }
 }

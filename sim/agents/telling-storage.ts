@@ -8,8 +8,21 @@ import { type Completion, DwcpError, failed, succeeded } from '../../src/util/er
 import type { SimHost } from '../world/host.ts';
 import { sha256 } from './group.ts';
 
-/** `fails` draws whether one record fails on a disk that otherwise works. Such a record may be there all the same. */
-export function tellingStorage(host: SimHost, fails: () => boolean, onError: () => void): Storage {
+/** A step in the change of one record. */
+export interface RecordStep {
+  readonly key: string;
+  readonly change: 'put' | 'remove';
+  readonly stage: 'begun' | 'done' | 'failed';
+}
+
+export interface StorageHooks {
+  /** Draws whether one record fails on a disk that otherwise works. Such a record may be there all the same. */
+  readonly fails: () => boolean;
+  readonly onError: () => void;
+  readonly onStep: (step: RecordStep) => void;
+}
+
+export function tellingStorage(host: SimHost, { fails, onError, onStep }: StorageHooks): Storage {
   const storage = new DiskStorage(host.disk);
   const told =
     <T>(done: Completion<T>): Completion<T> =>
@@ -17,11 +30,17 @@ export function tellingStorage(host: SimHost, fails: () => boolean, onError: () 
       if (!outcome.ok) onError();
       done(outcome);
     };
-  const change = (
+  const apply = (
     key: string,
+    change: RecordStep['change'],
     work: (done: Completion<void>) => void,
-    done: Completion<void>,
+    changed: Completion<void>,
   ): void => {
+    const done: Completion<void> = (outcome) => {
+      onStep({ key, change, stage: outcome.ok ? 'done' : 'failed' });
+      changed(outcome);
+    };
+    onStep({ key, change, stage: 'begun' });
     if (!fails()) return work(told(done));
     host.world.sometimes('one record alone failed');
     const error = new DwcpError('ERR_DWCP_STORAGE', `the record ${key} failed`, { errno: 'EIO' });
@@ -30,8 +49,8 @@ export function tellingStorage(host: SimHost, fails: () => boolean, onError: () 
     else host.after(0, 'failed record', fail);
   };
   return {
-    put: (key, value, done) => change(key, (next) => storage.put(key, value, next), done),
-    remove: (key, done) => change(key, (next) => storage.remove(key, next), done),
+    put: (key, value, done) => apply(key, 'put', (next) => storage.put(key, value, next), done),
+    remove: (key, done) => apply(key, 'remove', (next) => storage.remove(key, next), done),
     list: (prefix, done) => storage.list(prefix, told(done)),
   };
 }

@@ -30,6 +30,7 @@ const scenarios = new Map<string, () => Promise<AnyScenario>>([
   ['rdma', async () => (await import('../scenarios/rdma.ts')).rdmaScenario()],
   ['byzantine', async () => (await import('../scenarios/byzantine.ts')).byzantineScenario()],
   ['eras', async () => (await import('../scenarios/eras.ts')).erasScenario()],
+  ['operations', async () => (await import('../scenarios/operations.ts')).operationsScenario()],
   ['fleet', async () => (await import('../scenarios/fleet.ts')).fleetScenario()],
 ]);
 

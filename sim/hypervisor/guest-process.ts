@@ -59,6 +59,7 @@ export class GuestProcess implements GuestInstance {
   readonly #exitListeners = new Set<() => void>();
   #isAlive = true;
   #isFrozen = false;
+  #isBlocked = false;
   #runs = false;
   #executing = false;
   /** Virtual time up to which its operations were done. */
@@ -132,6 +133,13 @@ export class GuestProcess implements GuestInstance {
       this.#runs = runs;
       // QEMU drains its disks whenever its guest stops.
       if (!runs) this.ram?.drain();
+    });
+  }
+
+  /** A guest that is cut off from its storage executes nothing, although its hypervisor calls it running. */
+  setBlocked(isBlocked: boolean): void {
+    this.#change(() => {
+      this.#isBlocked = isBlocked;
     });
   }
 
@@ -221,7 +229,7 @@ export class GuestProcess implements GuestInstance {
   #change(how: () => void): void {
     this.catchUp();
     how();
-    const executing = this.#isAlive && this.#runs && !this.#isFrozen;
+    const executing = this.#isAlive && this.#runs && !this.#isFrozen && !this.#isBlocked;
     if (executing === this.#executing) return;
     this.#executing = executing;
     const { nowUs } = this.#host.world;

@@ -66,6 +66,11 @@ export class Clients<I, O> {
     for (const wake of this.#idle.splice(0)) wake();
   }
 
+  /** No further operation begins. */
+  dismiss(): void {
+    this.#limit = this.#serial;
+  }
+
   start(): void {
     const clients = this.#world.nodes.slice(this.#world.hosts.length);
     for (const [index, node] of clients.entries()) this.#startOne(node, index);

@@ -53,6 +53,8 @@ export interface Scenario<I = unknown, O = unknown> {
 export interface Variation {
   readonly hosts?: number;
   readonly workload?: Partial<Workload>;
+  /** The most faults that the drawn plan may hold. */
+  readonly faultsMax?: number;
 }
 
 /** How long each phase takes, in simulated time. */

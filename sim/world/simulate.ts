@@ -100,6 +100,7 @@ export function configure<I, O>(
       durationUs: timing.chaosUs,
       kinds: scenario.faults ?? DEFAULT_FAULTS,
       ...scenario.faultBounds,
+      ...(varied.faultsMax === undefined ? {} : { faultsMax: varied.faultsMax }),
       ...(scenario.models === undefined ? {} : { models: scenario.models }),
       ...(scenario.driftMaxPpm === undefined ? {} : { driftMaxPpm: scenario.driftMaxPpm }),
       faultyHostsMax: scenario.faultyHostsMax ?? Math.max(1, Math.floor((hosts - 1) / 2)),

@@ -21,6 +21,7 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
 import { votersOf } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
@@ -93,6 +94,7 @@ export interface SpawnedNode {
   readonly actor: ActorRef<NodeMessage>;
   readonly adoption: Adoption;
   readonly ownership: Ownership;
+  readonly log: AppliedLog;
   readonly placement: SpawnedPlacement;
   readonly changes: ActorRef<ChangesMessage>;
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
@@ -242,6 +244,7 @@ function spawnActors(
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const spawned = {
     commands,
+    log,
     view,
     actor,
     adoption,

@@ -1,0 +1,30 @@
+/** Starts a new VM's process on a simulated host, and hands it to the shipped driver. */
+import type { Guest } from '../../src/ports/hypervisor.ts';
+import { refuseStale } from '../../src/protocols/qemu/disks/records.ts';
+import { type Completion, outcomeOf } from '../../src/util/errors.ts';
+import { SimImageRecords } from '../hypervisor/disk/records.ts';
+import { storageOf } from '../hypervisor/disk/storage.ts';
+import type { GuestSpec, HostGuests } from '../hypervisor/host-guests.ts';
+import { memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
+import { SimQemu } from '../hypervisor/qemu/qemu.ts';
+import { simQemuGuest } from '../hypervisor/source/guest.ts';
+
+export function bootGuest(guests: HostGuests, spec: GuestSpec, done: Completion<Guest>): void {
+  const booted = outcomeOf(() => {
+    const { host } = guests;
+    const images = (spec.diskFiles ?? []).flatMap(
+      (file) => storageOf(host).find(file)?.chain ?? [],
+    );
+    refuseStale(
+      new SimImageRecords(host),
+      images.map(({ path }) => path),
+    );
+    const process = guests.start(spec);
+    process.fill();
+    process.setRunning(true);
+    return process instanceof SimQemu
+      ? simQemuGuest(guests, process)
+      : memoryGuestIn(guests, process);
+  });
+  done(booted);
+}

@@ -1,0 +1,23 @@
+/**
+ * An agent gives up only after its disk failed, its directory was replaced, or an operator asked for its removal. A
+ * removed host that gives up leaves no VM running.
+ */
+import type { Site } from '../../operations/site/site.ts';
+
+export function watchExits({ journal, world, agents, copies }: Site): void {
+  const leaving = new Set<string>();
+  const replaced = new Set<string>();
+  journal.on('asked', (_, { call: { command } }) => {
+    if (command.type !== 'group') return;
+    const { change } = command;
+    if (change.type === 'remove' || change.type === 'replace') leaving.add(change.host);
+  });
+  journal.on('directoryReplaced', (host) => replaced.add(host.name));
+  journal.on('agentExited', (host, { error, hadStarted }) => {
+    if (!hadStarted || agents.hurt.has(host) || replaced.has(host.name)) return;
+    if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);
+    const left = copies.on(host).find(({ process }) => process.runs && !process.isFrozen);
+    if (left === undefined) return;
+    world.violate('exits', `${host.name} leaves ${left.process.vm} running: ${error.message}`);
+  });
+}

@@ -1,0 +1,45 @@
+/**
+ * Fencing claims a VM only on a host whose own fencing command has succeeded since the VM last ran on the dead host. The
+ * command runs only against a host that has been unreachable for `fencing.afterMs`.
+ */
+import { FENCING } from '../../operations/site/fencing-device.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
+
+/** An agent looks for dead hosts once a second, and may miss a link that was up for less than two. */
+const NOTICED_US = 2 * SECOND_US;
+/** Leaves room for the clocks' drift. */
+const WAITED_US = FENCING.afterMs * 990;
+
+export function watchFencing({ journal, world, agents }: Site): void {
+  /** All keyed by the names of a host and its peer. */
+  const upSinceUs = new Map<string, number>();
+  const downSinceUs = new Map<string, number>();
+  const fencedUs = new Map<string, number>();
+  const judged = new Set<string>();
+  journal.on('event', (host, { event }) => {
+    if (event.type !== 'peerUp' && event.type !== 'peerDown') return;
+    const pair = `${host.name} ${event.peer}`;
+    if (event.type === 'peerUp') return void upSinceUs.set(pair, world.nowUs);
+    const isNoticed = world.nowUs - (upSinceUs.get(pair) ?? world.nowUs) >= NOTICED_US;
+    if (isNoticed) downSinceUs.set(pair, world.nowUs);
+    upSinceUs.delete(pair);
+  });
+  journal.on('fencing', (host, { target, stage }) => {
+    const pair = `${host.name} ${target.name}`;
+    if (stage === 'succeeded') fencedUs.set(pair, world.nowUs);
+    if (stage !== 'begun') return;
+    const isLinked = agents.node(host)?.view.links.has(target.name) === true;
+    if (host !== target && !isLinked && world.nowUs - (downSinceUs.get(pair) ?? 0) >= WAITED_US)
+      return;
+    world.violate('fenced-first', `${host.name} fences ${target.name}, which it has just heard`);
+  });
+  journal.on('entry', (_, { vm, now }) => {
+    if (now?.by.type !== 'claimed' || now.by.operator !== 'fencing') return;
+    if (judged.has(`${vm} ${now.epoch}`)) return;
+    judged.add(`${vm} ${now.epoch}`);
+    const { from } = now.by;
+    const lastRun = agents.log.starts.findLast((start) => start.vm === vm && start.host === from);
+    if ((fencedUs.get(`${now.owner} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0)) return;
+    world.violate('fenced-first', `${now.owner} claimed ${vm} without having fenced ${from}`);
+  });
+}

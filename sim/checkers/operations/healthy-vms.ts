@@ -1,0 +1,102 @@
+/** No agent ends the process that holds a VM's current state, unless an operator asked for that or a fault had doomed it. */
+import type { Command } from '../../operations/operator/commands.ts';
+import type { Copy } from '../../operations/site/copies.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
+import type { SimHost } from '../../world/host.ts';
+
+/** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */
+const LATE_STOP_US = 30 * SECOND_US;
+const REFUSALS: readonly string[] = [
+  'ERR_DWCP_GUEST_UNKNOWN',
+  'ERR_DWCP_GUEST_STATE',
+  'ERR_DWCP_UNSUPPORTED',
+];
+
+export class HealthyVms {
+  readonly #site: Site;
+  /** By VM, the copy that took over from one that ended without having run since, as when a paused VM migrates. */
+  readonly #heirs = new Map<string, Copy>();
+  /** Copies that an agent may end. */
+  readonly #doomed = new Set<Copy>();
+  /** Booted copies without a stored record. The start has not succeeded, and may be taken back. */
+  readonly #unrecorded = new Set<Copy>();
+  readonly #booting = new Set<string>();
+  readonly #openStops = new Map<Command, number>();
+  /** Hosts that an operator has declared fenced. */
+  readonly #declaredFenced = new Set<string>();
+
+  constructor(site: Site) {
+    this.#site = site;
+    const { journal, copies, world } = site;
+    journal.on('booting', (host, { vm }) => {
+      this.#booting.add(`${host.name} ${vm}`);
+      this.#heirs.delete(vm);
+    });
+    journal.on('copyStarted', (host, { copy }) => {
+      if (this.#booting.delete(`${host.name} ${copy.process.vm}`)) this.#unrecorded.add(copy);
+    });
+    journal.on('record', (host, { key, change, stage }) => {
+      if (change !== 'put' || stage !== 'done') return;
+      for (const copy of copies.on(host)) {
+        if (key === `guest/${copy.process.vm}`) this.#unrecorded.delete(copy);
+      }
+    });
+    journal.on('asked', (_, { call: { command } }) => this.#asked(command));
+    journal.on('answered', (_, { call: { command }, outcome }) => {
+      if (command.type !== 'stop') return;
+      if (outcome.ok || REFUSALS.includes(outcome.error.code)) this.#openStops.delete(command);
+      else this.#openStops.set(command, world.nowUs + LATE_STOP_US);
+    });
+    journal.on('directoryReplaced', (host) => this.#declaredFenced.delete(host.name));
+    journal.on('copyEnded', (host, { copy }) => this.#ended(host, copy));
+  }
+
+  #asked(command: Command): void {
+    if (command.type === 'stop') this.#openStops.set(command, Number.POSITIVE_INFINITY);
+    if (command.type !== 'group' || !('hostIsFenced' in command.change)) return;
+    const { host } = command.change;
+    const { isPowered, isIsolated } = this.#site.machine(this.#site.world.hostNamed(host));
+    if (!isPowered || isIsolated) this.#declaredFenced.add(host);
+  }
+
+  #ended(host: SimHost, copy: Copy): void {
+    const { copies, agents, world } = this.#site;
+    const { process } = copy;
+    const others = copies.of(process.vm);
+    if (copy.isKilledFromOutside || this.#mayEnd(host, copy)) {
+      // The log may have given the VM to this copy, or post-copy may have depended on it.
+      for (const other of others) if (!other.process.isExecuting) this.#doomed.add(other);
+      return;
+    }
+    const { last } = agents.log.vm(process.vm);
+    const isHeir =
+      this.#heirs.get(process.vm) === copy && !others.some((each) => each.process === last);
+    if (last !== process && !isHeir) return;
+    const successor = others.find((other) => other.process.instance > process.instance);
+    if (successor !== undefined && !copies.wasExecuting(copy))
+      return void this.#heirs.set(process.vm, successor);
+    world.violate(
+      'healthy-vms',
+      `the agent of ${host.name} ended ${process.vm}, which nobody had stopped or fenced`,
+    );
+  }
+
+  #mayEnd(host: SimHost, copy: Copy): boolean {
+    const { process } = copy;
+    const { nowUs } = this.#site.world;
+    const isStopped = [...this.#openStops].some(([stop, untilUs]) => {
+      return 'vm' in stop && stop.vm === process.vm && nowUs <= untilUs;
+    });
+    if (
+      isStopped ||
+      process.missingPages.size > 0 ||
+      this.#unrecorded.has(copy) ||
+      this.#declaredFenced.has(host.name)
+    )
+      return true;
+    return (
+      this.#site.machine(host).isIsolated ||
+      (this.#doomed.has(copy) && !this.#site.copies.wasExecuting(copy))
+    );
+  }
+}

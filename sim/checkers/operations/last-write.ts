@@ -1,0 +1,114 @@
+/**
+ * A VM that boots or resumes sees the last write to its disks, a resumed copy goes on exactly where the VM was, and a VM
+ * that its operator paused does not run. There are two excuses, for what no agent can know:
+ *
+ * - A claim resumes the frozen copy of a VM without disks, and nobody has heard that the VM ran at its destination.
+ * - A VM boots without a snapshot's overlay, because it died before its agent could tell the log.
+ */
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { GuestStart } from '../../hypervisor/guest-log.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
+import type { SimHost } from '../../world/host.ts';
+
+/** A stop reports the VM's images first, and gives up on that only after a longer time than this. */
+const PROMPT_STOP_US = 1.5 * SECOND_US;
+
+interface Snapshot {
+  readonly file: string;
+  readonly atUs: number;
+}
+
+export class LastWrite {
+  readonly #site: Site;
+  /** The frozen instances that an operator has claimed while nobody knew them to be outdated. */
+  readonly #claimed = new Set<number>();
+  /** The instances whose agent has reported that the VM went on elsewhere. */
+  readonly #knownOutdated = new Set<number>();
+  /** By VM, the last snapshot while the log may lack it. */
+  readonly #unreported = new Map<string, Snapshot>();
+  /** The VMs of which a fault has ended a process since they booted. */
+  readonly #killed = new Set<string>();
+  #seen = 0;
+
+  constructor(site: Site) {
+    this.#site = site;
+    const { journal, agents, world } = site;
+    journal.on('asked', (host, { call: { command } }) => {
+      if (command.type !== 'claim' || command.discardCopy === true) return;
+      if (site.hasRunAtOwner(host, command.vm)) return;
+      for (const instance of this.#frozen(host, command.vm)) this.#claimed.add(instance);
+    });
+    journal.on('event', (host, { event }) => {
+      if (event.type !== 'migration' || event.status.side !== 'source') return;
+      const { phase, guest } = event.status;
+      const { last } = agents.log.vm(guest);
+      if (phase !== 'verifying' || last === null || last.host === host.name) return;
+      for (const instance of this.#frozen(host, guest)) this.#knownOutdated.add(instance);
+    });
+    journal.on('snapshot', (_, { vm, file }) =>
+      this.#unreported.set(vm, { file, atUs: world.nowUs }),
+    );
+    journal.on('answered', (_, { call: { command, beganUs }, outcome }) => {
+      if (command.type !== 'stop' || !outcome.ok || world.nowUs - beganUs > PROMPT_STOP_US) return;
+      const isEarlier = (this.#unreported.get(command.vm)?.atUs ?? beganUs) < beganUs;
+      if (isEarlier && !this.#killed.has(command.vm)) this.#unreported.delete(command.vm);
+    });
+    journal.on('booting', (_, { vm }) => this.#killed.delete(vm));
+    journal.on('copyEnded', (_, { copy }) => {
+      if (copy.isKilledFromOutside) this.#killed.add(copy.process.vm);
+    });
+  }
+
+  look(): string | null {
+    const { log } = this.#site.agents;
+    for (; this.#seen < log.starts.length; this.#seen += 1) {
+      const start = log.starts[this.#seen] as GuestStart;
+      const history = log.vm(start.vm);
+      const isClaimed =
+        this.#claimed.delete(start.instance) && !this.#knownOutdated.has(start.instance);
+      if (isClaimed) history.isPausedByOperator = false;
+      if (history.isPausedByOperator) return `${start.vm} was paused, and runs on ${start.host}`;
+      const flaw = flawOf(start);
+      if (flaw === null) continue;
+      const hasDisks = history.last?.block.images.length !== 0;
+      if (!(hasDisks ? this.#missesUnreportedSnapshot(start) : isClaimed)) return flaw;
+      this.#site.world.sometimes('a VM lost writes that no agent knew of');
+      history.done = start.counter;
+      storageOf(this.#site.world.hostNamed(start.host)).lastWrites.forget(start.vm);
+    }
+    return log.wrongLatePage;
+  }
+
+  #missesUnreportedSnapshot({ vm, host, counter }: GuestStart): boolean {
+    const { agents, world } = this.#site;
+    const file = this.#unreported.get(vm)?.file;
+    const logged = agents.node(world.hostNamed(host))?.ownership.history(vm)?.images ?? [];
+    const isLogged = logged.some((image) =>
+      [image.file, ...image.formerFiles].includes(file ?? ''),
+    );
+    return counter === 0 && this.#unreported.delete(vm) && !isLogged;
+  }
+
+  #frozen(host: SimHost, vm: string): readonly number[] {
+    const processes = this.#site.copies.on(host).map(({ process }) => process);
+    return processes
+      .filter((each) => each.vm === vm && !each.isExecuting)
+      .map(({ instance }) => instance);
+  }
+}
+
+function flawOf({
+  vm,
+  host,
+  counter,
+  doneBefore,
+  differentPage,
+  diskFlaw,
+}: GuestStart): string | null {
+  if (counter !== doneBefore)
+    return `${vm} goes on at ${host} from operation ${counter}, it had done ${doneBefore}`;
+  if (diskFlaw !== null) return `${vm} runs at ${host} on a disk that ${diskFlaw}`;
+  return differentPage === null
+    ? null
+    : `${vm} runs at ${host} with another page ${differentPage} than it had before`;
+}

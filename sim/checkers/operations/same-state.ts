@@ -1,0 +1,36 @@
+/**
+ * Hosts that have applied the same index of the same era hold the same state. After a second bootstrap there may be two
+ * clusters, and then each host is held against the leader that it follows.
+ */
+import type { Site } from '../../operations/site/site.ts';
+import type { SimHost } from '../../world/host.ts';
+
+interface Seen {
+  readonly host: SimHost;
+  readonly state: Uint8Array;
+}
+
+export function watchStates(site: Site): void {
+  const { journal, world } = site;
+  const first = new Map<string, Seen>();
+  /** By host, the states since its data directory was last replaced. */
+  const histories = new Map<string, Map<string, Seen>>();
+  journal.on('directoryReplaced', (host) => histories.delete(host.name));
+  journal.on('agentStarted', (host, { node }) => {
+    const log = node.log;
+    log.entryListeners.push(() => {
+      const { appliedIndex, leader } = log.group();
+      if (appliedIndex === 0) return;
+      const place = `index ${appliedIndex} of era ${log.machine.charter.era.number}`;
+      const seen = { host, state: log.machine.encode() };
+      histories.set(host.name, (histories.get(host.name) ?? new Map()).set(place, seen));
+      if (!first.has(place)) first.set(place, seen);
+      const other = (site.isBootstrappedTwice ? histories.get(leader ?? '') : first)?.get(place);
+      if (other === undefined || Buffer.compare(other.state, seen.state) === 0) return;
+      world.violate(
+        'same-state',
+        `${host.name} and ${other.host.name} hold different states at ${place}`,
+      );
+    });
+  });
+}

@@ -1,0 +1,32 @@
+/** Sets every checker on a site. Most follow its journal, and report to the world themselves. */
+import type { Site } from '../../operations/site/site.ts';
+import { OneRunner } from '../one-runner.ts';
+import { watchAnswers } from './answers.ts';
+import { Custody } from './custody.ts';
+import { watchExits } from './exits.ts';
+import { watchFencing } from './fenced-first.ts';
+import { HealthyVms } from './healthy-vms.ts';
+import { LastWrite } from './last-write.ts';
+import { watchPlans } from './plans.ts';
+import { watchStates } from './same-state.ts';
+import { Unanswered } from './unanswered.ts';
+
+export interface SiteChecks {
+  readonly oneRunner: OneRunner;
+  readonly lastWrite: LastWrite;
+  readonly custody: Custody;
+  readonly unanswered: Unanswered;
+}
+
+export function watchSite(site: Site): SiteChecks {
+  const custody = new Custody(site);
+  new HealthyVms(site);
+  for (const watch of [watchAnswers, watchExits, watchFencing, watchPlans, watchStates])
+    watch(site);
+  return {
+    oneRunner: new OneRunner(site.agents.log),
+    lastWrite: new LastWrite(site),
+    custody,
+    unanswered: new Unanswered(site),
+  };
+}

@@ -1,0 +1,25 @@
+/** What has to come about within a time. */
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { SECOND_US } from '../site/site.ts';
+
+/** Returns null on success, and otherwise the obstacle. */
+export type Attempt = () => Script<string | null>;
+
+/** Repeats the attempt. The last obstacle is a violation of `checker`. */
+export function* demand(op: Operator, checker: string, seconds: number, attempt: Attempt): Script {
+  const { world } = op.site;
+  const endUs = world.nowUs + seconds * SECOND_US;
+  for (let obstacle = yield* attempt(); obstacle !== null; obstacle = yield* attempt()) {
+    if (world.nowUs >= endUs) world.violate(checker, `${obstacle} (after ${seconds} calm seconds)`);
+    yield* op.sleep(0.5);
+  }
+}
+
+/** An attempt that only looks. */
+export function holds(op: Operator, look: () => string | null): Attempt {
+  return function* () {
+    yield* op.sleep(0);
+    return look();
+  };
+}

@@ -1,0 +1,110 @@
+/** Under faults any command may be refused. On a healthy cluster it has to work, so each run ends with one such drill. */
+import { faultyMax, MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
+import type { SimHost } from '../../world/host.ts';
+import { commits, printed } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { type CatalogVm, mayRunOn } from '../site/catalog.ts';
+import { SECOND_US } from '../site/site.ts';
+import { changeGroup } from '../tasks/cluster.ts';
+import { migrate } from '../tasks/migrations.ts';
+import { runPlan } from '../tasks/plans.ts';
+import { bringUp } from '../tasks/recovery.ts';
+import { demand, holds } from './demand.ts';
+
+type Drill = (op: Operator, vm: CatalogVm, host: SimHost) => Script;
+
+const DRILLS: readonly Drill[] = [
+  restart,
+  move,
+  evacuate,
+  loseHost,
+  loseHost,
+  loseVoters,
+  changeCluster,
+];
+/** Links and the hosts' views of each other may lag behind the last repair. */
+const RETRY_SECONDS = 25;
+const OFF_US = 200 * SECOND_US;
+
+export function* drill(op: Operator): Script {
+  const vm = op.pick(op.site.vms) as CatalogVm;
+  const host = op.hostOf(vm.name);
+  if (host !== undefined) yield* (op.pick(DRILLS) as Drill)(op, vm, host);
+  for (const machine of op.site.machines) machine.hurry();
+}
+
+function* restart(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const stopped = yield* op.run(host, {
+    type: 'stop',
+    vm,
+    force: op.chance(50),
+  });
+  if (!stopped.ok) op.site.world.violate('drill', `${vm} does not stop: ${printed(stopped)}`);
+  yield* demand(op, 'drill', RETRY_SECONDS, () => bringUp(op, vm));
+}
+
+function* move(op: Operator, vm: CatalogVm): Script {
+  yield* demand(op, 'drill', RETRY_SECONDS, function* () {
+    const moved = yield* migrate(op, vm);
+    return moved === null || moved.ok ? null : `${vm.name} does not migrate: ${printed(moved)}`;
+  });
+}
+
+function* evacuate(op: Operator, vm: CatalogVm, host: SimHost): Script {
+  const hasTarget = op.agents.some((other) => other !== host && mayRunOn(vm, other));
+  if (vm.rules.isPinned || op.hasLocalDisk(vm.name) || !hasTarget) return;
+  yield* demand(op, 'drill', RETRY_SECONDS, function* () {
+    const at = isPbft(op, host) ? host : (op.pick(op.agents) ?? host);
+    const plan = yield* runPlan(op, at, { type: 'evacuate', subject: host.name });
+    const isLeft = op.listed(host, vm.name)?.migrationId === null;
+    return plan === null || isLeft ? `${vm.name} is not evacuated: ${JSON.stringify(plan)}` : null;
+  });
+}
+
+/** The VM of a dead host runs again: by fencing where the site has that, and otherwise by an operator's claim. */
+function* loseHost(op: Operator, vm: CatalogVm, host: SimHost): Script {
+  const hasTarget = op.agents.some((other) => other !== host && mayRunOn(vm, other));
+  if (op.hasLocalDisk(vm.name) || !hasTarget || tolerated(op, host) === 0) return;
+  const machine = op.site.machine(host);
+  if (op.chance(50)) machine.stopAgent(OFF_US);
+  else machine.powerOff(OFF_US, op.chance(50));
+  const isBack = (): string | null =>
+    op.hostOf(vm.name) === undefined ? `fencing does not restart ${vm.name}` : null;
+  if (op.site.features.has('fencing')) yield* demand(op, 'drill', 60, holds(op, isBack));
+  else yield* demand(op, 'drill', 60, () => bringUp(op, vm.name));
+}
+
+/** As many agents of voters end as the cluster tolerates. */
+function* loseVoters(op: Operator, _: CatalogVm, host: SimHost): Script {
+  const voters = op.status(host)?.voters ?? [];
+  const others = op.agents.filter((other) => other !== host && voters.includes(other.name));
+  for (const voter of others.slice(0, tolerated(op, host)))
+    op.site.machine(voter).stopAgent(OFF_US);
+  yield* demand(op, 'quorum-commits', 40, function* () {
+    return (yield* commits(op, host)) ? null : `a quorum of ${voters.join(', ')} commits nothing`;
+  });
+}
+
+function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
+  const newcomer = op.members(at).find(({ vote }) => vote === 'no')?.host;
+  const engine = isPbft(op, at) ? 'raft' : 'pbft';
+  if (newcomer === undefined && (op.status(at)?.voters.length ?? 0) < MEMBERS_MIN) return;
+  const change =
+    newcomer === undefined
+      ? ({ type: 'consensus', engine } as const)
+      : ({ type: 'add', host: newcomer } as const);
+  yield* demand(op, 'drill', 40, function* () {
+    const changed = yield* changeGroup(op, at, change);
+    return changed.ok ? null : `group ${change.type} fails: ${printed(changed)}`;
+  });
+}
+
+function tolerated(op: Operator, host: SimHost): number {
+  const voters = op.status(host)?.voters.length ?? 1;
+  return isPbft(op, host) ? faultyMax(voters) : Math.floor((voters - 1) / 2);
+}
+
+function isPbft(op: Operator, host: SimHost): boolean {
+  return op.status(host)?.consensus?.engine === 'pbft';
+}

@@ -1,0 +1,108 @@
+/** After the healing one operator puts the site in order, by commands alone. Each stage has a deadline. */
+import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import type { Custody } from '../../checkers/operations/custody.ts';
+import type { Unanswered } from '../../checkers/operations/unanswered.ts';
+import type { SimHost } from '../../world/host.ts';
+import { commits } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { endBrokenPostcopies, resume } from '../tasks/monitor.ts';
+import { reconnect } from '../tasks/outages.ts';
+import { bringUp } from '../tasks/recovery.ts';
+import { needsRepair, repair } from '../tasks/repair.ts';
+import { demand, holds } from './demand.ts';
+import { drill } from './drills.ts';
+
+export interface FinalChecks {
+  readonly custody: Custody;
+  readonly unanswered: Unanswered;
+}
+
+/** Returns why the site cannot be expected to recover, or null once it has. */
+export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Script<string | null> {
+  const { site } = op;
+  yield* op.sleep(2);
+  if (site.isBootstrappedTwice) return 'a quorum of the voters was reinstalled';
+  let isQuorumLost = false;
+  yield* demand(op, 'quorum-commits', 150, function* () {
+    const obstacle = yield* repairCluster(op);
+    isQuorumLost = obstacle !== null && hasLostQuorum(op);
+    return isQuorumLost ? null : obstacle;
+  });
+  if (isQuorumLost) return 'a quorum of the voters lost their data directories';
+  for (const host of site.world.hosts) yield* reconnect(op, host);
+  yield* demand(op, 'custody', 90, function* () {
+    endBrokenPostcopies(op);
+    yield* op.sleep(0);
+    return custody.unattended();
+  });
+  yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+  yield* demand(
+    op,
+    'answers',
+    90,
+    holds(op, () => unanswered.find()),
+  );
+  yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  yield* drill(op);
+  yield* demand(
+    op,
+    'custody',
+    30,
+    holds(op, () => custody.unattended()),
+  );
+  return null;
+}
+
+/** Returns null once the cluster commits for every host. */
+function* repairCluster(op: Operator): Script<string | null> {
+  const { machines, world } = op.site;
+  const isLed = (host: SimHost): boolean => (op.status(host)?.leader ?? null) !== null;
+  const at = op.pick(
+    op.agents.filter((host) => isLed(host) && !machines[host.index]?.hasLostRecords),
+  );
+  if (at === undefined || !(yield* commits(op, at))) return `nothing is committed: ${problems(op)}`;
+  for (const host of world.hosts) {
+    const obstacle = needsRepair(op, at, host) ? yield* repair(op, at, host) : null;
+    if (obstacle !== null) return `${host.name} cannot be repaired: ${obstacle}`;
+  }
+  for (const host of world.hosts) {
+    if (!(yield* commits(op, host)))
+      return `nothing is committed for ${host.name}: ${problems(op)}`;
+  }
+  return null;
+}
+
+function* startAll(op: Operator, custody: Custody): Script<string | null> {
+  const { vms, copies } = op.site;
+  for (const { name } of vms) {
+    resume(op, name);
+    if (custody.unsettled(name) === null) continue;
+    const obstacle = yield* bringUp(op, name);
+    if (obstacle !== null) return `${name} does not start: ${obstacle}`;
+  }
+  // The manual has the operator look for processes on a host that lost its records.
+  for (const copy of copies.living)
+    if (copy.isForgotten && !copies.isListed(copy)) copies.kill(copy);
+  return vms.map(({ name }) => custody.unsettled(name)).find((problem) => problem !== null) ?? null;
+}
+
+/** Only voters whose directories the operators destroyed count as lost. A voter that gave up by itself is no excuse. */
+function hasLostQuorum(op: Operator): boolean {
+  const { machines } = op.site;
+  const intact = machines.filter(({ hasLostRecords }) => !hasLostRecords).map(({ host }) => host);
+  const views = intact.flatMap((host) => op.status(host) ?? []);
+  return views.some(({ voters, consensus }) => {
+    const left = intact.filter(({ name }) => voters.includes(name)).length;
+    return consensus?.engine === 'pbft'
+      ? left < quorumOf(voters.length)
+      : 2 * left <= voters.length;
+  });
+}
+
+function problems(op: Operator): string {
+  const said = op.site.machines.map(({ host, exit }) => {
+    return `${host.name}: ${op.status(host)?.problem ?? exit?.message ?? 'no problem'}`;
+  });
+  return said.join('; ');
+}

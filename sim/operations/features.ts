@@ -1,0 +1,36 @@
+/** Each seed draws a subset of the features. A run with all of them would spread thin, and would seldom recover. */
+import type { World } from '../world/world.ts';
+
+/** The share of seeds that have each feature, in percent. */
+const SHARES = {
+  pbft: 25,
+  hostsWithoutVote: 50,
+  fencing: 45,
+  rules: 30,
+  sharedDisk: 50,
+  localDisk: 45,
+  sharedRam: 35,
+  postcopy: 30,
+  migrations: 70,
+  restarts: 60,
+  plans: 40,
+  monitor: 40,
+  mistakes: 30,
+  outages: 55,
+  hangs: 30,
+  shutdowns: 15,
+  lostDirectories: 25,
+  secondBootstrap: 6,
+  voterChanges: 35,
+  engineChanges: 25,
+  failingRecords: 20,
+  qemuFaults: 30,
+  sabotage: 65,
+} as const;
+
+export type Feature = keyof typeof SHARES;
+
+export function drawFeatures(world: World): ReadonlySet<Feature> {
+  const names = Object.keys(SHARES) as Feature[];
+  return new Set(names.filter((name) => world.random(`feature/${name}`).below(100) < SHARES[name]));
+}

@@ -1,0 +1,45 @@
+/** What happens at a site, step by step. The checkers and the saboteur listen. The operator does not. */
+import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { NodeEvent } from '../../src/api.ts';
+import type { Plan } from '../../src/ports/placement.ts';
+import type { VmSpec } from '../../src/ports/vms.ts';
+import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { DwcpError, Outcome } from '../../src/util/errors.ts';
+import type { RecordStep } from '../agents/telling-storage.ts';
+import type { SimHost } from '../world/host.ts';
+import type { Call } from './operator/commands.ts';
+import type { Copy } from './site/copies.ts';
+
+interface Happenings {
+  readonly agentStarted: { readonly node: SpawnedNode };
+  /** The agent gave up by itself. `hadStarted` is false when its start failed. */
+  readonly agentExited: { readonly error: DwcpError; readonly hadStarted: boolean };
+  readonly event: { readonly event: NodeEvent };
+  /** The host applied a change of a VM's entry. */
+  readonly entry: { readonly vm: string; readonly now: VmOwnership | null };
+  readonly record: RecordStep;
+  readonly directoryReplaced: { readonly by: 'nothing' | 'backup' };
+  readonly booting: { readonly vm: string; readonly spec: VmSpec };
+  readonly snapshot: { readonly vm: string; readonly file: string };
+  readonly copyStarted: { readonly copy: Copy };
+  readonly copyEnded: { readonly copy: Copy };
+  readonly fencing: { readonly target: SimHost; readonly stage: 'begun' | 'succeeded' | 'failed' };
+  readonly asked: { readonly call: Call };
+  readonly answered: { readonly call: Call; readonly outcome: Outcome<unknown> };
+  /** An operator has followed a plan to its end. */
+  readonly planEnded: { readonly plan: Plan };
+}
+
+export type Listener<K extends keyof Happenings> = (host: SimHost, what: Happenings[K]) => void;
+
+export class Journal {
+  readonly #listeners = new Map<string, Listener<never>[]>();
+
+  on<K extends keyof Happenings>(kind: K, listener: Listener<K>): void {
+    this.#listeners.set(kind, [...(this.#listeners.get(kind) ?? []), listener]);
+  }
+
+  note<K extends keyof Happenings>(kind: K, host: SimHost, what: Happenings[K]): void {
+    for (const listener of this.#listeners.get(kind) ?? []) listener(host, what as never);
+  }
+}

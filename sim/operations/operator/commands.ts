@@ -1,0 +1,77 @@
+/** The commands of the command line that change something, as data. */
+import type { NodeCommands } from '../../../src/actors/node/operator/commands.ts';
+import type {
+  ClaimReceipt,
+  ClaimTerms,
+  GroupChange,
+  GroupMember,
+  MigrationReceipt,
+} from '../../../src/api.ts';
+import type { MigrateOptions } from '../../../src/ports/move.ts';
+import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
+import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
+import type { Completion } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+
+export type Command =
+  | { readonly type: 'define'; readonly vm: string; readonly spec: VmSpec | null }
+  | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
+  | { readonly type: 'start'; readonly vm: string; readonly host?: string }
+  | { readonly type: 'stop'; readonly vm: string; readonly force: boolean }
+  | { readonly type: 'alreadyOff'; readonly vm: string }
+  | ({ readonly type: 'claim'; readonly vm: string } & ClaimTerms)
+  | { readonly type: 'migrate'; readonly vm: string; readonly options: MigrateOptions }
+  | { readonly type: 'cancel'; readonly migrationId: string }
+  | { readonly type: 'proposePlan'; readonly goal: PlanGoal }
+  | { readonly type: 'runPlan'; readonly planId: string }
+  | { readonly type: 'stopPlan'; readonly planId: string }
+  | { readonly type: 'group'; readonly change: GroupChange };
+
+interface Results {
+  readonly start: VmPlace;
+  readonly claim: ClaimReceipt;
+  readonly migrate: MigrationReceipt;
+  readonly proposePlan: Plan;
+  readonly runPlan: Plan;
+  readonly stopPlan: Plan;
+  readonly group: readonly GroupMember[];
+}
+
+export type ResultOf<T extends Command['type']> = T extends keyof Results ? Results[T] : unknown;
+
+export interface Call {
+  readonly host: SimHost;
+  readonly command: Command;
+  readonly beganUs: number;
+}
+
+const OPERATOR = 'ada';
+
+export function send(commands: NodeCommands, command: Command, done: Completion<unknown>): void {
+  switch (command.type) {
+    case 'define':
+      return commands.define(command.vm, command.spec, done);
+    case 'setRules':
+      return commands.setRules(command.vm, command.rules, done);
+    case 'start':
+      return commands.start(command.vm, command, done);
+    case 'stop':
+      return commands.stop(command.vm, command, done);
+    case 'alreadyOff':
+      return commands.stop(command.vm, { alreadyOff: true }, done);
+    case 'claim':
+      return commands.claim(command.vm, OPERATOR, command, done);
+    case 'migrate':
+      return void commands.migrate(command.vm, command.options, done);
+    case 'cancel':
+      return commands.cancel(command.migrationId, done);
+    case 'proposePlan':
+      return commands.proposePlan(command.goal, done);
+    case 'runPlan':
+      return commands.runPlan(command.planId, OPERATOR, done);
+    case 'stopPlan':
+      return commands.stopPlan(command.planId, done);
+    case 'group':
+      return commands.changeGroup(command.change, done);
+  }
+}

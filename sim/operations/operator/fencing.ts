@@ -1,0 +1,35 @@
+/** The physical acts behind `--host-is-fenced`. They keep the operator's word true for as long as a command relies on it. */
+import type { Outcome } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Command, ResultOf } from './commands.ts';
+import type { Operator } from './operator.ts';
+import { type Script, wait } from './script.ts';
+
+/** Powers `dead` off, or cuts a hung host from its storage, and keeps it so during `work`. */
+export function* whileFenced<T>(op: Operator, dead: SimHost, work: Script<T>): Script<T> {
+  const machine = op.site.machine(dead);
+  if (machine.isHung && (machine.isIsolated || op.chance(80))) machine.setIsolated(true);
+  else machine.powerOff(op.drawUs(0, 4), op.chance(50));
+  const unlock = machine.lock();
+  try {
+    return yield* work;
+  } finally {
+    unlock();
+  }
+}
+
+/** For use within `whileFenced`. The lock outlasts an operator who walks away from the command. */
+export function* runFenced<C extends Command>(
+  op: Operator,
+  host: SimHost,
+  dead: SimHost,
+  command: C,
+): Script<Outcome<ResultOf<C['type']>>> {
+  const unlock = op.site.machine(dead).lock();
+  return yield* wait((resume) =>
+    op.begin(host, command, (outcome) => {
+      unlock();
+      resume(outcome);
+    }),
+  );
+}

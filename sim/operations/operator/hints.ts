@@ -1,0 +1,47 @@
+/** What an operator reads from an error. */
+import type { Outcome } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Command, ResultOf } from './commands.ts';
+import type { Operator } from './operator.ts';
+import type { Script } from './script.ts';
+
+/** The message and the hint. Empty after a success. */
+export function printed(outcome: Outcome<unknown>): string {
+  return outcome.ok ? '' : `${outcome.error.message}. ${outcome.error.hint ?? ''}`;
+}
+
+/** The host whose name follows `words` in the error. */
+export function hostAfter(op: Operator, words: string, outcome: Outcome<unknown>): SimHost | null {
+  const name = new RegExp(`${words} "?(host-\\d+)`).exec(printed(outcome))?.[1];
+  return name === undefined ? null : op.site.world.hostNamed(name);
+}
+
+export function needsConsent(outcome: Outcome<unknown>): boolean {
+  return !outcome.ok && outcome.error.code === 'ERR_DWCP_CONSENT';
+}
+
+/** The voters that `dwcp status` on `host` names, and whose agents answer. */
+export function otherVoters(op: Operator, host: SimHost): readonly SimHost[] {
+  const voters = op.status(host)?.voters ?? [];
+  return op.agents.filter((other) => other !== host && voters.includes(other.name));
+}
+
+/** Runs the command on `host`, and on one voter after another while the answers ask for that. */
+export function* withConsent<C extends Command>(
+  op: Operator,
+  host: SimHost,
+  command: C,
+): Script<Outcome<ResultOf<C['type']>>> {
+  let outcome = yield* op.run(host, command);
+  for (const voter of needsConsent(outcome) ? otherVoters(op, host) : []) {
+    outcome = yield* op.run(voter, command);
+    if (outcome.ok) break;
+  }
+  return outcome;
+}
+
+/** Whether the cluster commits for `host`: an agent that says that it knows no such VM has asked the log. */
+export function* commits(op: Operator, host: SimHost): Script<boolean> {
+  const outcome = yield* op.run(host, { type: 'define', vm: 'nothing', spec: null });
+  return !outcome.ok && outcome.error.code === 'ERR_DWCP_GUEST_UNKNOWN';
+}

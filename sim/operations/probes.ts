@@ -1,0 +1,156 @@
+/** A probe for each feature. They count what the agents did, not what the operators tried. */
+import type { GroupChange, MigrationReceipt } from '../../src/api.ts';
+import type { SimHost } from '../world/host.ts';
+import type { Command } from './operator/commands.ts';
+import type { Site } from './site/site.ts';
+
+export const PROBES = [
+  'a VM started',
+  'a VM stopped',
+  'a VM started on a host without a vote',
+  'a VM started under PBFT',
+  'a start failed for its record',
+  'a VM was declared off',
+  'an operator claimed a VM',
+  'a claim resumed a frozen copy',
+  'a late claim was refused',
+  'fencing claimed a VM',
+  'fencing claimed a VM under PBFT',
+  'the fencing command failed',
+  'a host that was back killed its old copy',
+  'a memory guest migrated',
+  'a QEMU migrated by its stream',
+  'a QEMU migrated by the direct path',
+  'a VM migrated with a local disk',
+  'a VM migrated on a shared disk',
+  'a VM migrated under PBFT',
+  'a VM migrated by post-copy',
+  'a paused VM migrated',
+  'a VM booted from a snapshot',
+  'a VM booted from a disk that had migrated',
+  'a migration was cancelled',
+  'a plan moved a VM',
+  'a plan was stopped',
+  'a voter was added',
+  'a voter was replaced',
+  'a host was removed',
+  'a host was removed as fenced',
+  'the cluster changed to PBFT',
+  'the cluster changed to Raft',
+  'a directory was emptied under a VM',
+  'a directory was restored under a VM',
+  'a quorum of voters was reinstalled',
+  'all hosts were off',
+  'an operator made a mistake',
+  'a fault followed a step',
+] as const;
+
+type Count = (probe: (typeof PROBES)[number], isHit?: boolean) => void;
+
+export function countFeatures(site: Site): void {
+  const { journal, world, copies, machines } = site;
+  const count: Count = (probe, isHit = true) => world.sometimes(probe, isHit);
+  journal.on('answered', (host, { call: { command }, outcome }) => {
+    if (outcome.ok) return countSuccess(site, count, host, command, outcome.value);
+    const { code, message } = outcome.error;
+    count('a start failed for its record', command.type === 'start' && code === 'ERR_DWCP_STORAGE');
+    count(
+      'a late claim was refused',
+      command.type === 'claim' && /not by the host|already/.test(message),
+    );
+    count('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
+  });
+  journal.on('entry', (host, { now }) => {
+    if (now?.owner !== host.name || now.by.type !== 'claimed' || now.by.operator !== 'fencing')
+      return;
+    count(isPbft(site, host) ? 'fencing claimed a VM under PBFT' : 'fencing claimed a VM');
+  });
+  journal.on('booting', (host, { spec }) => {
+    const args = spec.kind === 'qemu' ? spec.args.join() : '';
+    count('a VM booted from a snapshot', args.includes('.qcow2'));
+    count('a VM booted from a disk that had migrated', args.includes('/data/'));
+    const voters = site.agents.node(host)?.ownership.group().voters ?? [];
+    count('a VM started on a host without a vote', !voters.includes(host.name));
+    count('a VM started under PBFT', isPbft(site, host));
+  });
+  journal.on('fencing', (_, { stage }) => count('the fencing command failed', stage === 'failed'));
+  journal.on('copyEnded', (host, { copy }) => {
+    const isByAgent = site.machine(host).isIsolated && !copy.isKilledFromOutside;
+    count('a host that was back killed its old copy', isByAgent);
+  });
+  journal.on('planEnded', (_, { plan: { moves } }) => {
+    count(
+      'a plan moved a VM',
+      moves.some(({ state }) => state === 'moved'),
+    );
+    count(
+      'a plan was stopped',
+      moves.some(({ state }) => state === 'stopped'),
+    );
+  });
+  journal.on('directoryReplaced', (host, { by }) => {
+    const how = by === 'backup' ? 'restored' : 'emptied';
+    count(`a directory was ${how} under a VM`, copies.on(host).length > 0);
+    count('a quorum of voters was reinstalled', site.isBootstrappedTwice);
+  });
+  for (const host of world.hosts) {
+    host.whenCrashed(() => {
+      count('all hosts were off', !site.isCalm && machines.every(({ isPowered }) => !isPowered));
+    });
+  }
+}
+
+function countSuccess(
+  site: Site,
+  count: Count,
+  host: SimHost,
+  command: Command,
+  value: unknown,
+): void {
+  switch (command.type) {
+    case 'start':
+      return count('a VM started');
+    case 'stop':
+      return count('a VM stopped');
+    case 'alreadyOff':
+      return count('a VM was declared off');
+    case 'claim':
+      count('a claim resumed a frozen copy', (value as { resumed: boolean }).resumed);
+      return count('an operator claimed a VM');
+    case 'migrate':
+      count('a VM migrated under PBFT', isPbft(site, host));
+      return countMigration(site, count, value as MigrationReceipt);
+    case 'group':
+      return countChange(count, command.change);
+    default:
+      return;
+  }
+}
+
+function countMigration({ vms }: Site, count: Count, receipt: MigrationReceipt): void {
+  const spec = vms.find(({ name }) => name === receipt.guest)?.spec;
+  if (spec?.kind !== 'qemu') return count('a memory guest migrated');
+  count(
+    receipt.memory === 'direct'
+      ? 'a QEMU migrated by the direct path'
+      : 'a QEMU migrated by its stream',
+  );
+  count('a VM migrated by post-copy', receipt.postcopy);
+  count('a VM migrated with a local disk', receipt.disks.length > 0);
+  count('a VM migrated on a shared disk', spec.sharedDisks.length > 0);
+}
+
+function countChange(count: Count, change: GroupChange): void {
+  if (change.type === 'add') count('a voter was added');
+  if (change.type === 'replace') count('a voter was replaced');
+  if (change.type === 'remove') {
+    count(change.hostIsFenced === true ? 'a host was removed as fenced' : 'a host was removed');
+  }
+  if (change.type === 'consensus') {
+    count(change.engine === 'pbft' ? 'the cluster changed to PBFT' : 'the cluster changed to Raft');
+  }
+}
+
+function isPbft({ agents }: Site, host: SimHost): boolean {
+  return agents.node(host)?.ownership.group().consensus?.engine === 'pbft';
+}

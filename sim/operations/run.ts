@@ -1,0 +1,122 @@
+/** One world of scenario `operations`: a site, its operators, the saboteur and the checkers. */
+import { type SiteChecks, watchSite } from '../checkers/operations/watch.ts';
+import type { Fault } from '../world/fault-plan.ts';
+import type { SimHost } from '../world/host.ts';
+import type { World } from '../world/world.ts';
+import { wrapUp } from './ending/wrap-up.ts';
+import type { Feature } from './features.ts';
+import { Operator } from './operator/operator.ts';
+import { perform, type Script } from './operator/script.ts';
+import { countFeatures } from './probes.ts';
+import { Saboteur } from './saboteur.ts';
+import type { CatalogVm } from './site/catalog.ts';
+import { SECOND_US, Site } from './site/site.ts';
+import { drawTask } from './tasks/choice.ts';
+import { takeBackups } from './tasks/directories.ts';
+import { bringUp } from './tasks/recovery.ts';
+import { install } from './tasks/vms.ts';
+
+export class OperationsRun {
+  readonly site: Site;
+  readonly checks: SiteChecks;
+  /** The host of the latest command, at which aimed faults strike. */
+  focus: SimHost | null = null;
+  /** Why the site cannot be expected to recover. */
+  excuse: string | null = null;
+  #phase: 'installing' | 'operating' | 'wrappingUp' | 'over' = 'installing';
+  /** How to end each task that is under way. */
+  readonly #tasks = new Set<() => void>();
+  #tasksBegun = 0;
+  #isHealed = false;
+
+  constructor(world: World, features: ReadonlySet<Feature>) {
+    const site = new Site(world, features);
+    this.site = site;
+    this.checks = watchSite(site);
+    countFeatures(site);
+    if (features.has('sabotage')) new Saboteur(site, (vm) => this.beginTask(vm, () => {}));
+    site.journal.on('asked', (host) => {
+      this.focus = host;
+    });
+    for (const kind of ['reset', 'guest-kill', 'power-loss'] as const) {
+      world.faultHandlers.set(kind, (fault) => this.#apply(fault));
+    }
+    perform(world, this.#install(new Operator(site, 'installer')), () => {});
+  }
+
+  /** `done` gets the name of the task. Without `vm` the operator picks one. */
+  beginTask(vm: string | null, done: (name: string) => void): void {
+    const { site } = this;
+    if (this.#phase !== 'operating' || site.isBootstrappedTwice) return done('nothing');
+    this.#tasksBegun += 1;
+    const op = new Operator(site, `${this.#tasksBegun}`);
+    const subject = site.vms.find(({ name }) => name === vm) ?? (op.pick(site.vms) as CatalogVm);
+    const { name, run } = drawTask(op);
+    const finish = (): void => {
+      if (this.#tasks.delete(end)) done(name);
+    };
+    const stop = perform(site.world, run(op, subject), finish);
+    const end = (): void => {
+      stop();
+      finish();
+    };
+    this.#tasks.add(end);
+  }
+
+  /** The first call, which follows the healing, begins the wrap-up. */
+  hasRecovered(): boolean {
+    if (!this.#isHealed) this.#heal();
+    return this.#phase === 'over' && this.excuse === null;
+  }
+
+  *#install(op: Operator): Script {
+    const { site } = this;
+    for (const vm of site.vms) yield* install(op, vm);
+    if (site.features.has('lostDirectories')) yield* takeBackups(op);
+    for (const { name } of site.vms) yield* bringUp(op, name);
+    this.#phase = 'operating';
+    site.isCalm = this.#isHealed;
+  }
+
+  #heal(): void {
+    const { site } = this;
+    this.#isHealed = true;
+    site.isCalm = true;
+    site.failingRecords.clear();
+    for (const end of [...this.#tasks]) end();
+    for (const machine of site.machines) machine.hurry();
+    perform(site.world, this.#wrapUp(new Operator(site, 'last')), () => {});
+  }
+
+  *#wrapUp(op: Operator): Script {
+    const { site } = this;
+    while (this.#phase === 'installing') yield* op.sleep(1);
+    this.#phase = 'wrappingUp';
+    // An agent whose disk failed is restarted, as its errors ask.
+    for (const host of site.agents.hurt) site.machine(host).stopAgent(0);
+    this.excuse = yield* wrapUp(op, this.checks);
+    this.#phase = 'over';
+    // Hosts that are off cost no events while the deadline passes.
+    if (this.excuse === null) return;
+    for (const machine of site.machines) machine.powerOff(3_600 * SECOND_US, true);
+  }
+
+  #apply(fault: Fault): boolean {
+    const { world, agents, copies } = this.site;
+    if (fault.kind === 'reset') {
+      const [from, to] = [world.hostAt(fault.from), world.hostAt(fault.to)];
+      agents.tcp.reset(from, to, { both: [from, to], from: [from], to: [to] }[fault.told]);
+      return from !== to;
+    }
+    if (!('host' in fault)) return false;
+    const host = world.hostAt(fault.host);
+    if (fault.kind === 'power-loss') {
+      this.site.machine(host).losePower();
+      return true;
+    }
+    const living = copies.on(host);
+    const copy = living[host.random('guest-kill').below(Math.max(1, living.length))];
+    if (copy !== undefined) copies.kill(copy);
+    return copy !== undefined;
+  }
+}

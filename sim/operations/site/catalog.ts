@@ -1,0 +1,76 @@
+/** The VMs of a site, and the process that a definition starts. */
+import { NO_RULES, type VmRules } from '../../../src/ports/placement.ts';
+import type { VmSpec } from '../../../src/ports/vms.ts';
+import { SimRamFile } from '../../hypervisor/direct/ram-file.ts';
+import type { SimImage } from '../../hypervisor/disk/image.ts';
+import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
+import type { GuestSpec } from '../../hypervisor/host-guests.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Feature } from '../features.ts';
+
+type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
+
+export interface CatalogVm {
+  readonly name: string;
+  readonly spec: VmSpec;
+  readonly rules: VmRules;
+}
+
+export const DISK_PAGES = 8;
+/** Far less than any definition may say, so that a migration takes few events. */
+const MEMORY_PAGES = 24;
+const SHARED_RAM = ['-object', 'memory-backend-memfd,id=ram0,size=1M,share=on'];
+
+export function catalogOf(features: ReadonlySet<Feature>): readonly CatalogVm[] {
+  const ruled = (rules: Partial<VmRules>): VmRules =>
+    features.has('rules') ? { ...NO_RULES, ...rules } : NO_RULES;
+  const args = ['-m', '1M', ...(features.has('sharedRam') ? SHARED_RAM : [])];
+  const diskless: QemuSpec = { kind: 'qemu', args, sharedDisks: [], localDisks: [] };
+  const onDisk = (name: string, directory: string): CatalogVm => {
+    const image = { path: `${directory}${name}.raw`, format: 'raw' } as const;
+    return { name, spec: withDisk(diskless, image, directory === SHARED_VOLUME), rules: NO_RULES };
+  };
+  const vms: CatalogVm[] = [
+    { name: 'web', spec: memorySpec(0), rules: NO_RULES },
+    features.has('sharedDisk')
+      ? onDisk('db', SHARED_VOLUME)
+      : { name: 'cache', spec: diskless, rules: ruled({ isPinned: true }) },
+  ];
+  if (features.has('localDisk')) vms.push(onDisk('files', '/images/'));
+  if (features.has('rules')) {
+    vms.push({ name: 'mail', spec: memorySpec(0), rules: ruled({ requires: { rack: ['even'] } }) });
+  }
+  return vms;
+}
+
+export function rackOf({ index }: SimHost): string {
+  return index % 2 === 0 ? 'even' : 'odd';
+}
+
+export function mayRunOn({ rules }: CatalogVm, host: SimHost): boolean {
+  return rules.requires['rack']?.includes(rackOf(host)) ?? true;
+}
+
+/** The rate has no effect here. It tells one definition from another. */
+export function memorySpec(revision: number): VmSpec {
+  return { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: revision };
+}
+
+export function guestSpecOf(vm: string, spec: VmSpec, epoch: number): GuestSpec {
+  const common = { kind: spec.kind, vm, pageCount: MEMORY_PAGES, epoch };
+  if (spec.kind === 'memory') return common;
+  const diskFiles = spec.args.flatMap((arg) => /(?:^|,)file=([^,]+)/.exec(arg)?.[1] ?? []);
+  const ram = spec.args.includes('-object') ? new SimRamFile(MEMORY_PAGES) : null;
+  return { ...common, diskFiles, ram };
+}
+
+/** `spec` with this one disk in the place of any that it has. */
+export function withDisk(
+  spec: QemuSpec,
+  { path, format }: Pick<SimImage, 'path' | 'format'>,
+  isShared: boolean,
+): QemuSpec {
+  const others = spec.args.filter((arg) => arg !== '-drive' && !arg.includes('file='));
+  const args = [...others, '-drive', `id=vda,file=${path},format=${format},if=virtio`];
+  return { ...spec, args, sharedDisks: isShared ? [path] : [], localDisks: isShared ? [] : [path] };
+}

@@ -1,0 +1,84 @@
+/** Every process that a VM has had, and what was done to it from outside the agents. */
+import type { SimAgents } from '../../agents/agents.ts';
+import type { GuestProcess } from '../../hypervisor/guest-process.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Journal } from '../journal.ts';
+
+export interface Copy {
+  readonly process: GuestProcess;
+  readonly bornUs: number;
+  /** A fault or an operator's hand ended the process. */
+  isKilledFromOutside: boolean;
+  /** The host's data directory was emptied or restored while the process lived. */
+  isForgotten: boolean;
+}
+
+export class Copies {
+  living: readonly Copy[] = [];
+  readonly #agents: SimAgents;
+  readonly #journal: Journal;
+  #nextInstance = 1;
+
+  constructor(agents: SimAgents, journal: Journal) {
+    this.#agents = agents;
+    this.#journal = journal;
+  }
+
+  /** Notes the processes that have started or ended since the last call. Runs after every event. */
+  look(): void {
+    this.#noteStarts();
+    if (this.living.every(isAlive)) return;
+    const ended = this.living.filter((copy) => !isAlive(copy));
+    this.living = this.living.filter(isAlive);
+    for (const copy of ended) {
+      // The QEMU model's own faults leave this mark.
+      const history = this.#agents.log.vm(copy.process.vm);
+      copy.isKilledFromOutside ||= history.lostBecause !== null;
+      history.lostBecause = null;
+      this.#journal.note('copyEnded', copy.process.simHost, { copy });
+    }
+  }
+
+  of(vm: string): readonly Copy[] {
+    return this.living.filter(({ process }) => process.vm === vm && process.isAlive);
+  }
+
+  on(host: SimHost): readonly Copy[] {
+    return this.living.filter(({ process }) => process.simHost === host && process.isAlive);
+  }
+
+  /** Whether `dwcp vm list` on the copy's host shows this very process. */
+  isListed({ process }: Copy): boolean {
+    return this.#agents.node(process.simHost)?.view.guests.get(process.vm)?.pid === process.pid;
+  }
+
+  /** Whether the copy, which has just ended, was executing until then. */
+  wasExecuting({ process }: Copy): boolean {
+    const { log, world } = this.#agents;
+    const run = log.intervals.findLast(({ instance }) => instance === process.instance);
+    return run?.toUs === world.nowUs;
+  }
+
+  kill(copy: Copy): void {
+    copy.isKilledFromOutside = true;
+    copy.process.kill();
+  }
+
+  #noteStarts(): void {
+    const { world } = this.#agents;
+    const { nextInstance } = this.#agents.guests(world.hostAt(0)).world;
+    const firstNew = this.#nextInstance;
+    if (nextInstance === firstNew) return;
+    this.#nextInstance = nextInstance;
+    for (const process of world.hosts.flatMap((host) => this.#agents.guests(host).living)) {
+      if (process.instance < firstNew) continue;
+      const copy = { process, bornUs: world.nowUs, isKilledFromOutside: false, isForgotten: false };
+      this.living = [...this.living, copy];
+      this.#journal.note('copyStarted', process.simHost, { copy });
+    }
+  }
+}
+
+function isAlive({ process }: Copy): boolean {
+  return process.isAlive;
+}

@@ -1,0 +1,35 @@
+/** Backups of a host's data directory, and their replacing it. The images of VMs are kept. */
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Site } from './site.ts';
+
+export interface Backup {
+  readonly files: Readonly<Record<string, Uint8Array>>;
+  readonly imageRecords: ReadonlyMap<string, string>;
+}
+
+const RESTART_US = 500_000;
+
+export function backUp(host: SimHost): Backup {
+  const files = Object.entries(host.disk.durableState());
+  return {
+    files: Object.fromEntries(files.map(([name, bytes]) => [name, bytes.slice()])),
+    imageRecords: new Map(storageOf(host).records),
+  };
+}
+
+/** Restarts the agent on `backup`, or on an empty directory. The host's guests live on. */
+export function replaceDirectory(site: Site, host: SimHost, backup: Backup | null): void {
+  const machine = site.machine(host);
+  machine.stopAgent(RESTART_US);
+  machine.hasLostRecords = true;
+  machine.exit = null;
+  host.disk.replace(backup?.files ?? {});
+  const { records } = storageOf(host);
+  records.clear();
+  for (const [path, record] of backup?.imageRecords ?? []) records.set(path, record);
+  for (const copy of site.copies.on(host)) copy.isForgotten = true;
+  // An agent finds guests by their sockets, which a restore leaves in place and an emptied directory lacks.
+  if (backup === null) site.agents.guests(host).processes.clear();
+  site.journal.note('directoryReplaced', host, { by: backup === null ? 'nothing' : 'backup' });
+}

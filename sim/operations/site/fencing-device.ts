@@ -1,0 +1,35 @@
+/** The fencing command. It reports success only once it has powered the host off, but it may be slow, fail or hang. */
+import type { Fencing } from '../../../src/ports/vms.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Site } from './site.ts';
+
+export const FENCING: Fencing = { command: ['off', '@HOST@'], afterMs: 3_000, timeoutMs: 4_000 };
+
+const MANNERS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'] as const;
+/** Some devices cycle the power, and others leave it off until somebody comes. */
+const OFF_US = [200_000, 3_000_000, 15_000_000];
+
+/** Returns the function that kills the command. */
+export function runFencingCommand(
+  site: Site,
+  host: SimHost,
+  target: SimHost,
+  done: Completion<void>,
+): () => void {
+  const random = host.random('fencing');
+  const manner = site.isCalm ? 'quick' : MANNERS[random.below(MANNERS.length)];
+  let isOver = false;
+  const end = (isOff: boolean): void => {
+    if (isOver) return;
+    isOver = true;
+    if (isOff) site.machine(target).powerOff(OFF_US[random.below(OFF_US.length)] ?? 0, true);
+    site.journal.note('fencing', host, { target, stage: isOff ? 'succeeded' : 'failed' });
+    const error = new DwcpError('ERR_DWCP_TIMEOUT', `the power switch of ${target.name} is silent`);
+    done(isOff ? succeeded(undefined) : failed(error));
+  };
+  site.journal.note('fencing', host, { target, stage: 'begun' });
+  const takesUs = manner === 'slow' ? random.between(500_000, 3_500_000) : 20_000;
+  if (manner !== 'hanging') host.after(takesUs, 'fencing', () => end(manner !== 'failing'));
+  return () => void host.after(100, 'fencing', () => end(false));
+}

@@ -1,0 +1,114 @@
+/** One host as its operator can touch it: the power switch, the storage cable, and the supervisor of its agent. */
+import type { StartNodeOptions } from '../../../src/api.ts';
+import type { DwcpError } from '../../../src/util/errors.ts';
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Site } from './site.ts';
+
+export class Machine {
+  readonly host: SimHost;
+  /** The `group` section of the agent's configuration. */
+  group: Partial<StartNodeOptions['group']>;
+  /** The error with which the agent last gave up. Null again once the host was reinstalled. */
+  exit: DwcpError | null = null;
+  /** The data directory was emptied or restored, and the host has not committed anything since. */
+  hasLostRecords = false;
+  isPowered = true;
+  isHung = false;
+  /** The host is cut off from its storage, so its guests block for good and can harm nothing. */
+  isIsolated = false;
+  readonly #site: Site;
+  #isAgentHeld = false;
+  #isUnplugged = false;
+  #backAtUs = 0;
+  #locks = 0;
+
+  constructor(site: Site, host: SimHost, group: Machine['group']) {
+    this.#site = site;
+    this.host = host;
+    this.group = group;
+  }
+
+  /** The end of an ordinary fault restarts the agent, unless the host is being kept down. */
+  boot(): void {
+    if (this.#isAgentHeld) this.host.crash();
+    else this.#site.agents.boot(this.host);
+  }
+
+  /** The guests live on. The supervisor starts the agent again after `forUs`. */
+  stopAgent(forUs: number): void {
+    this.#isAgentHeld = true;
+    if (this.host.up) this.host.crash();
+    this.#comeBackAfter(forUs);
+  }
+
+  /** Peers of a host that goes `silently` see no reset, and have to wait for their links to time out. */
+  powerOff(forUs: number, silently: boolean): void {
+    if (silently) this.#unplug();
+    this.losePower();
+    this.isPowered = false;
+    this.stopAgent(forUs);
+  }
+
+  losePower(): void {
+    storageOf(this.host).losePower();
+    for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);
+    this.isHung = false;
+    this.isIsolated = false;
+  }
+
+  /** The agent and the network stand still. The guests go on. */
+  hang(forUs: number): void {
+    if (!this.isPowered) return;
+    this.isHung = true;
+    this.#unplug();
+    if (this.host.up) this.host.pause();
+    this.#comeBackAfter(forUs);
+  }
+
+  setIsolated(isIsolated: boolean): void {
+    this.isIsolated = isIsolated;
+    for (const { process } of this.#site.copies.on(this.host)) process.setBlocked(isIsolated);
+  }
+
+  /** The host stays as it is, off or hung, until the returned function is called. */
+  lock(): () => void {
+    this.#locks += 1;
+    return () => {
+      this.#locks -= 1;
+      this.#comeBackAfter(0);
+    };
+  }
+
+  /** Cuts the current outage short. */
+  hurry(): void {
+    this.#backAtUs = 0;
+    this.#comeBackAfter(0);
+  }
+
+  #unplug(): void {
+    if (!this.#isUnplugged) this.host.world.network.cut([this.host.index], false, 1);
+    this.#isUnplugged = true;
+  }
+
+  #comeBackAfter(us: number): void {
+    const { world, name } = this.host;
+    this.#backAtUs = Math.max(this.#backAtUs, world.nowUs + us);
+    world.schedule(this.#backAtUs, 'back', name, null, () => this.#comeBack());
+  }
+
+  #comeBack(): void {
+    const { host } = this;
+    if (this.#locks > 0 || host.world.nowUs < this.#backAtUs) return;
+    if (this.#isUnplugged) host.world.network.cut([host.index], false, -1);
+    if (this.isHung) host.resume();
+    const mustBoot = this.#isAgentHeld && !host.up;
+    this.#isUnplugged = false;
+    this.#isAgentHeld = false;
+    this.isHung = false;
+    this.isPowered = true;
+    if (!mustBoot) return;
+    host.restart();
+    this.boot();
+  }
+}

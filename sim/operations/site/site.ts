@@ -1,0 +1,132 @@
+/** The hosts of one world with their agents, configured by the seed's features. Nothing here cleans up for an agent. */
+import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { Guest } from '../../../src/ports/hypervisor.ts';
+import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
+import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
+import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
+import { SimAgents } from '../../agents/agents.ts';
+import { bootGuest } from '../../agents/boot-guest.ts';
+import { SimImageRecords } from '../../hypervisor/disk/records.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { World } from '../../world/world.ts';
+import type { Feature } from '../features.ts';
+import { Journal } from '../journal.ts';
+import { type CatalogVm, catalogOf, guestSpecOf, rackOf } from './catalog.ts';
+import { Copies } from './copies.ts';
+import type { Backup } from './data-directory.ts';
+import { FENCING, runFencingCommand } from './fencing-device.ts';
+import { Machine } from './machine.ts';
+
+export const SECOND_US = 1_000_000;
+const SUPERVISOR_US = 2 * SECOND_US;
+/** Long time-outs mean few heartbeats, which would otherwise be most events of a run. */
+const ELECTION_MS = [400, 1_000, 1_000];
+const GRACE_MS = [0, 2_000, 8_000];
+const FAILING_RECORD_PERMYRIAD = 400;
+
+export class Site {
+  readonly world: World;
+  readonly features: ReadonlySet<Feature>;
+  readonly journal: Journal = new Journal();
+  readonly agents: SimAgents;
+  readonly copies: Copies;
+  readonly vms: readonly CatalogVm[];
+  readonly machines: readonly Machine[];
+  readonly backups: Map<SimHost, Backup> = new Map();
+  /** Hosts whose next record fails. */
+  readonly failingRecords: Set<SimHost> = new Set();
+  /** No fault happens: before the chaos, and after the healing. */
+  isCalm = true;
+  /** A quorum of the voters was reinstalled, so there may be two clusters. */
+  isBootstrappedTwice = false;
+
+  constructor(world: World, features: ReadonlySet<Feature>) {
+    this.world = world;
+    this.features = features;
+    this.vms = catalogOf(features);
+    const random = world.random('site');
+    const group = {
+      ...firstVoters(world, features),
+      electionMs: ELECTION_MS[random.below(ELECTION_MS.length)] as number,
+    };
+    this.machines = world.hosts.map((host) => new Machine(this, host, group));
+    this.agents = new SimAgents(world, {
+      streams: 1,
+      resumeGraceMs: GRACE_MS[random.below(GRACE_MS.length)] as number,
+      group: (host) => this.machine(host).group,
+      labels: (host) => ({ rack: rackOf(host) }),
+      fencing: features.has('fencing') ? FENCING : {},
+      vms: (host) => this.#vmPorts(host),
+      failsRecord: (host) => this.#failsRecord(host),
+      allowsQemuFault: () => !this.isCalm && features.has('qemuFaults'),
+      onRecord: (host, step) => this.journal.note('record', host, step),
+      onStarted: (host, node) => this.#started(host, node),
+      onExit: (host, error) => this.#exited(host, error),
+    });
+    this.copies = new Copies(this.agents, this.journal);
+    this.journal.on('copyStarted', (host, { copy }) => {
+      if (this.machine(host).isIsolated) copy.process.setBlocked(true);
+    });
+  }
+
+  machine(host: SimHost): Machine {
+    return this.machines[host.index] as Machine;
+  }
+
+  /** Whether the log of `host` says that the VM has run under its present owner. */
+  hasRunAtOwner(host: SimHost, vm: string): boolean {
+    const ownership = this.agents.node(host)?.ownership;
+    return (ownership?.history(vm)?.ranEpoch ?? 0) === ownership?.get(vm)?.epoch;
+  }
+
+  #started(host: SimHost, node: SpawnedNode): void {
+    node.view.events$.subscribe((event) => this.journal.note('event', host, { event }));
+    node.ownership.onChange((vm, now) => this.journal.note('entry', host, { vm, now }));
+    this.journal.note('agentStarted', host, { node });
+  }
+
+  #exited(host: SimHost, error: DwcpError): void {
+    this.journal.note('agentExited', host, { error, hadStarted: this.agents.node(host) !== null });
+    this.machine(host).exit = error;
+    this.machine(host).stopAgent(SUPERVISOR_US);
+  }
+
+  #failsRecord(host: SimHost): boolean {
+    if (this.failingRecords.delete(host)) return true;
+    if (this.isCalm || !this.features.has('failingRecords')) return false;
+    return host.random('failing records').chance(FAILING_RECORD_PERMYRIAD);
+  }
+
+  #vmPorts(host: SimHost): VmPorts {
+    return {
+      check: () => null,
+      open: (vm, spec, done) => this.#boot(host, vm, spec, done),
+      lastImageEpoch: (vm) => new SimImageRecords(host).of(vm)[0]?.epoch ?? 0,
+      fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
+    };
+  }
+
+  #boot(host: SimHost, vm: string, spec: VmSpec, done: Completion<Guest>): void {
+    this.agents.guests(host).afterStart(() => {
+      if (
+        this.machine(host).isIsolated ||
+        (this.world.buggify('a VM fails to boot') && !this.isCalm)
+      ) {
+        return done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', `"${vm}" ended as it started`)));
+      }
+      this.journal.note('booting', host, { vm, spec });
+      this.agents.log.vm(vm).isPausedByOperator = false;
+      this.agents.log.beginsAnew(vm);
+      const epoch = this.agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
+      bootGuest(this.agents.guests(host), guestSpecOf(vm, spec, epoch), done);
+    });
+  }
+}
+
+function firstVoters({ hosts }: World, features: ReadonlySet<Feature>): Machine['group'] {
+  const isPbft = features.has('pbft') && hosts.length >= MEMBERS_MIN;
+  const needsFour = isPbft || features.has('engineChanges');
+  const fewest = features.has('hostsWithoutVote') ? (needsFour ? MEMBERS_MIN : 3) : hosts.length;
+  const voters = hosts.slice(0, fewest).map(({ name }) => name);
+  return { voters, consensus: isPbft ? 'pbft' : 'raft' };
+}

@@ -1,0 +1,57 @@
+/** Draws an operator's next task from the features of the seed. */
+import type { Feature } from '../features.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
+import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
+import { migrate } from './migrations.ts';
+import { makeMistake } from './mistakes.ts';
+import { pauseAWhile, takeSnapshot } from './monitor.ts';
+import { claimTwice, failHost, hangAndReturn, shutDownSite } from './outages.ts';
+import { anyPlan } from './plans.ts';
+import { repairAnyHost } from './repair.ts';
+import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
+
+export interface Task {
+  /** Null: every seed has the task. */
+  readonly needs: Feature | null;
+  readonly weight: number;
+  readonly run: (op: Operator, vm: CatalogVm) => Script<unknown>;
+}
+
+const TASKS: Readonly<Record<string, Task>> = {
+  patrol: { needs: null, weight: 6, run: patrol },
+  repair: { needs: null, weight: 2, run: repairAnyHost },
+  migrate: { needs: 'migrations', weight: 10, run: migrate },
+  plan: { needs: 'plans', weight: 4, run: (op, { name }) => anyPlan(op, name) },
+  restart: { needs: 'restarts', weight: 3, run: (op, { name }) => restart(op, name) },
+  startTwice: { needs: 'restarts', weight: 1, run: (op, { name }) => startTwice(op, name) },
+  crash: { needs: 'restarts', weight: 1, run: (op, { name }) => crash(op, name) },
+  redefine: { needs: 'restarts', weight: 1, run: redefine },
+  pause: { needs: 'monitor', weight: 3, run: pauseAWhile },
+  snapshot: { needs: 'monitor', weight: 3, run: takeSnapshot },
+  mistake: { needs: 'mistakes', weight: 4, run: (op, { name }) => makeMistake(op, name) },
+  failHost: { needs: 'outages', weight: 3, run: (op, { name }) => failHost(op, name) },
+  claimTwice: { needs: 'outages', weight: 1, run: (op, { name }) => claimTwice(op, name) },
+  hang: { needs: 'hangs', weight: 3, run: (op, { name }) => hangAndReturn(op, name) },
+  shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
+  backUp: { needs: 'lostDirectories', weight: 1, run: takeBackups },
+  loseDirectory: {
+    needs: 'lostDirectories',
+    weight: 2,
+    run: (op, { name }) => loseDirectory(op, name),
+  },
+  reinstallVoters: { needs: 'secondBootstrap', weight: 2, run: reinstallVoters },
+  changeVoters: { needs: 'voterChanges', weight: 3, run: changeVoters },
+  leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
+  changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
+};
+
+export function drawTask(op: Operator): Task & { readonly name: string } {
+  const lots = Object.entries(TASKS).flatMap(([name, task]) => {
+    const isOn = task.needs === null || op.site.features.has(task.needs);
+    return Array.from({ length: isOn ? task.weight : 0 }, () => ({ name, ...task }));
+  });
+  return op.pick(lots) as (typeof lots)[number];
+}

@@ -1,0 +1,36 @@
+/** Defines a VM again with its current disks, where the log cannot name them. */
+import type { Outcome } from '../../../src/util/errors.ts';
+import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
+import type { SimHost } from '../../world/host.ts';
+import { printed, withConsent } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { withDisk } from '../site/catalog.ts';
+
+/** In all other cases the log has the files, and the VM has to start without a new definition. */
+export function isBeyondTheLog(refusal: Outcome<unknown>): boolean {
+  return /not enough under pbft|does not know their names/.test(printed(refusal));
+}
+
+/** Searches the hosts for the newest image with the VM's last write, while no other operator is at work. Returns its host. */
+export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | undefined> {
+  const { site } = op;
+  const spec = site.vms.find(({ name }) => name === vm)?.spec;
+  if (spec?.kind !== 'qemu' || !site.isCalm || site.copies.of(vm).length > 0) return undefined;
+  const last = site.agents.log.vm(vm).last;
+  const found = op.agents.flatMap((host) => {
+    const { images, lastWrites } = storageOf(host);
+    const isCurrent = images.filter((image) => {
+      return image.path.includes(vm) && lastWrites.firstStaleBlock(vm, 'vda', image) === null;
+    });
+    return isCurrent.map((image) => ({ host, image }));
+  });
+  const { host, image } =
+    found.find((each) => each.host.name === last?.host && last.block.images.includes(each.image)) ??
+    found.at(-1) ??
+    {};
+  if (host === undefined || image === undefined) return undefined;
+  const named = withDisk(spec, image, image.path.startsWith(SHARED_VOLUME));
+  const command = { type: 'define', vm, spec: { ...named, disksAreCurrent: true } } as const;
+  return (yield* withConsent(op, host, command)).ok ? host : undefined;
+}

@@ -1,0 +1,92 @@
+/** Hosts that fail, hang or are shut down, and what operators do then. */
+import type { SimHost } from '../../world/host.ts';
+import { whileFenced } from '../operator/fencing.ts';
+import { commits } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { removeHost } from './cluster.ts';
+import { bringUp, claim } from './recovery.ts';
+import { stop } from './vms.ts';
+
+/** The host of the VM loses its power, its agent, or all sign of life. Patrols and fencing take it from there. */
+export function* failHost(op: Operator, vm: string): Script {
+  const host = op.hostOf(vm);
+  if (host === undefined || !isWhole(op)) return;
+  const machine = op.site.machine(host);
+  const forUs = op.drawUs(6, 25);
+  const how = op.random.below(4);
+  if (how === 0) machine.hang(forUs);
+  else if (how === 1) machine.stopAgent(forUs);
+  else machine.powerOff(forUs, how === 2);
+  yield* op.sleep(0, 1);
+}
+
+/** Two operators answer the same alarm. The second comes when the VM runs again, perhaps while its new agent is away. */
+export function* claimTwice(op: Operator, vm: string): Script {
+  const dead = op.hostOf(vm);
+  if (dead === undefined || !isWhole(op)) return;
+  function* both(dead: SimHost): Script {
+    const first = yield* claimAndStart(op, vm, dead);
+    if (first === undefined) return;
+    if (op.chance(60)) op.site.machine(first).stopAgent(op.drawUs(2, 8));
+    yield* op.sleep(0, 3);
+    const second = op.pick(op.agents.filter((host) => host !== first));
+    if (second === undefined) return;
+    if ((yield* claim(op, vm, dead, second)).ok) yield* bringUp(op, vm, second);
+  }
+  yield* whileFenced(op, dead, both(dead));
+}
+
+/** A host hangs, loses its VM and perhaps its place in the cluster, and returns. */
+export function* hangAndReturn(op: Operator, vm: string): Script {
+  const hung = op.hostOf(vm);
+  if (hung === undefined || !isWhole(op)) return;
+  const machine = op.site.machine(hung);
+  if (op.chance(60)) machine.stopAgent(0);
+  machine.hang(op.drawUs(1, 5));
+  function* meanwhile(hung: SimHost): Script {
+    yield* op.sleep(2);
+    const at = op.pick(op.agents);
+    if (at !== undefined && op.chance(30)) yield* removeHost(op, at, hung);
+    const claimant = yield* claimAndStart(op, vm, hung);
+    if (claimant !== undefined && op.chance(50)) yield* stop(op, vm);
+  }
+  yield* whileFenced(op, hung, meanwhile(hung));
+  yield* op.sleep(6);
+}
+
+/** Gives a host that is back its storage again. Whatever its agent has left alive goes on. */
+export function* reconnect(op: Operator, host: SimHost): Script {
+  if (!op.site.machine(host).isIsolated || !(yield* commits(op, host))) return;
+  yield* op.sleep(3);
+  op.site.machine(host).setIsolated(false);
+}
+
+/** Each host ends its guests, and a moment later its agent. The last ones do so without a quorum. */
+export function* shutDownSite(op: Operator): Script {
+  const { machines, copies } = op.site;
+  const first = op.random.below(machines.length);
+  const unlocks: (() => void)[] = [];
+  try {
+    for (const machine of [...machines.slice(first), ...machines.slice(0, first)]) {
+      for (const copy of copies.on(machine.host)) copies.kill(copy);
+      yield* op.sleep(0, 0.6);
+      machine.powerOff(op.drawUs(0, 4), false);
+      unlocks.push(machine.lock());
+    }
+  } finally {
+    for (const unlock of unlocks) unlock();
+  }
+}
+
+function* claimAndStart(op: Operator, vm: string, dead: SimHost): Script<SimHost | undefined> {
+  const at = op.pick(op.agents);
+  if (at === undefined || !(yield* claim(op, vm, dead, at)).ok) return undefined;
+  yield* op.run(at, { type: 'start', vm, host: at.name });
+  return at;
+}
+
+/** One outage at a time, or the cluster would spend most runs without a quorum. */
+export function isWhole(op: Operator): boolean {
+  return op.agents.length === op.site.world.hosts.length;
+}

@@ -1,0 +1,128 @@
+/** Gets a VM running by `vm start` and whatever its errors advise, without a false statement. */
+import type { ClaimReceipt } from '../../../src/api.ts';
+import type { Outcome } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+import { runFenced, whileFenced } from '../operator/fencing.ts';
+import { hostAfter, needsConsent, otherVoters, printed } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { isBeyondTheLog, nameCurrentDisk } from './disks.ts';
+
+const ATTEMPTS = 4;
+
+/** Returns null once the VM was started or runs, and otherwise the last error. */
+export function* bringUp(op: Operator, vm: string, first?: SimHost): Script<string | null> {
+  let at = first ?? op.pick(op.agents);
+  let host = op.chance(40) ? op.pick(op.agents)?.name : undefined;
+  let obstacle = 'no agent answers';
+  for (let attempt = 0; attempt < ATTEMPTS && at !== undefined; attempt += 1) {
+    const started = yield* op.run(at, { type: 'start', vm, ...(host && { host }) });
+    if (started.ok) return null;
+    obstacle = printed(started);
+    host = undefined;
+    const holder = hostAfter(op, 'runs on', started);
+    if (holder !== null && !isFrozen(op, holder, vm)) return null;
+    at = yield* followAdvice(op, vm, at, started);
+  }
+  return obstacle;
+}
+
+/** Returns the host at which to try again. */
+function* followAdvice(
+  op: Operator,
+  vm: string,
+  at: SimHost,
+  refusal: Outcome<unknown>,
+): Script<SimHost | undefined> {
+  const holder = hostAfter(op, 'runs on', refusal);
+  const dead = holder === null ? hostAfter(op, '--from', refusal) : op.ownerOf(holder, vm);
+  if (holder !== null && dead === holder)
+    return (yield* decideCopy(op, vm, holder)).ok ? at : undefined;
+  if (dead !== null) {
+    const isLost = holder === null || op.listed(dead, vm) === null;
+    return isLost ? yield* takeOver(op, vm, dead) : undefined;
+  }
+  if (isBeyondTheLog(refusal)) return yield* nameCurrentDisk(op, vm);
+  if (printed(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
+  return hostAfter(op, '(?:agent of|are on|VM on)', refusal) ?? undefined;
+}
+
+/** Fences `dead` and claims the VM, perhaps long after another operator has done so. Returns the claimant. */
+export function* takeOver(op: Operator, vm: string, dead: SimHost): Script<SimHost | undefined> {
+  function* claimLate(): Script<SimHost | undefined> {
+    if (!op.site.isCalm && op.chance(35)) yield* op.sleep(1, 12);
+    const holder = op.agents.find((host) => isFrozen(op, host, vm));
+    const at = holder !== undefined && op.chance(85) ? holder : op.pick(op.agents);
+    return at !== undefined && (yield* claim(op, vm, dead, at)).ok ? at : undefined;
+  }
+  return yield* whileFenced(op, dead, claimLate());
+}
+
+/** For use within `whileFenced`. */
+export function* claim(
+  op: Operator,
+  vm: string,
+  dead: SimHost,
+  at: SimHost,
+): Script<Outcome<ClaimReceipt>> {
+  const discardCopy = op.chance(20);
+  // The log knows better in this case, and must not take the operator's word.
+  const resumeCopy = !discardCopy && op.site.hasRunAtOwner(at, vm) && op.chance(30);
+  const isNamed = op.chance(60);
+  const command = () => {
+    const from = isNamed || !isGuarded(op, vm, dead, at) ? { from: dead.name } : {};
+    return { type: 'claim', vm, discardCopy, resumeCopy, ...from } as const;
+  };
+  let claimed = yield* runFenced(op, at, dead, command());
+  for (const voter of needsConsent(claimed) ? otherVoters(op, at) : []) {
+    // A vouch names no owner, so the operator looks first.
+    if (op.ownerOf(voter, vm) !== dead) break;
+    const change = { type: 'vouch', vm, host: at.name } as const;
+    yield* runFenced(op, voter, dead, { type: 'group', change });
+    claimed = yield* runFenced(op, at, dead, command());
+    if (!needsConsent(claimed)) break;
+  }
+  return claimed.ok && claimed.value.isCopyUndecided ? yield* decideCopy(op, vm, at) : claimed;
+}
+
+/** The VM's own service tells its operator whether it has run since the copy on `at` was frozen. */
+function* decideCopy(op: Operator, vm: string, at: SimHost): Script<Outcome<ClaimReceipt>> {
+  const resumeCopy = op.site.agents.log.vm(vm).last?.host === at.name && op.chance(70);
+  return yield* op.run(at, {
+    type: 'claim',
+    vm,
+    from: at.name,
+    resumeCopy,
+    discardCopy: !resumeCopy,
+  });
+}
+
+/**
+ * A claim without `--from` is promised to be safe only while the log remembers the dead host. After that no agent can
+ * know which host the operator means, so such a claim is not made.
+ */
+function isGuarded(op: Operator, vm: string, dead: SimHost, at: SimHost): boolean {
+  const ownership = op.site.agents.node(at)?.ownership;
+  return (
+    ownership?.get(vm)?.owner === dead.name || ownership?.history(vm)?.claimedFrom === dead.name
+  );
+}
+
+/**
+ * Looks for the VM's process on its owner before `--already-off`. The operator ends a process that has lost its
+ * records. Any other process is its agent's business, and the operator says nothing while one lives.
+ */
+function* declareOff(op: Operator, vm: string, at: SimHost): Script<SimHost | undefined> {
+  const { copies } = op.site;
+  const owner = op.ownerOf(at, vm);
+  if (owner === null || !op.agents.includes(owner)) return undefined;
+  const found = copies.on(owner).filter(({ process }) => process.vm === vm);
+  if (found.some((copy) => !copy.isForgotten || copies.isListed(copy))) return undefined;
+  for (const copy of found) copies.kill(copy);
+  return (yield* op.run(owner, { type: 'alreadyOff', vm })).ok ? at : undefined;
+}
+
+function isFrozen(op: Operator, host: SimHost, vm: string): boolean {
+  const state = op.listed(host, vm)?.state;
+  return state === 'fenced' || state === 'outcomeUnknown';
+}

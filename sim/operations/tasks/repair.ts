@@ -1,0 +1,56 @@
+/** Brings a host back into the cluster as the manual says: after its removal, or after it lost its data directory. */
+import type { SimHost } from '../../world/host.ts';
+import { commits, printed } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { replaceDirectory } from '../site/data-directory.ts';
+import { changeGroup, removeHost } from './cluster.ts';
+
+export function* repairAnyHost(op: Operator): Script {
+  const at = op.pick(op.agents);
+  if (at === undefined) return;
+  const host = op.pick(op.site.world.hosts.filter((each) => needsRepair(op, at, each)));
+  if (host !== undefined && (yield* commits(op, at))) yield* repair(op, at, host);
+}
+
+export function needsRepair(op: Operator, at: SimHost, host: SimHost): boolean {
+  return host !== at && (op.site.machine(host).hasLostRecords || !isMember(op, at, host));
+}
+
+/** The cluster has just committed for `at`. Returns null once it commits for `host` too, and otherwise the obstacle. */
+export function* repair(op: Operator, at: SimHost, host: SimHost): Script<string | null> {
+  const machine = op.site.machine(host);
+  const engine = op.status(at)?.consensus?.engine ?? 'raft';
+  if (isMember(op, at, host)) {
+    if (machine.exit === null && (yield* isRepaired(op, host))) return null;
+    if (!machine.hasLostRecords) return `nothing is committed for ${host.name}`;
+    if (engine === 'raft') {
+      const removed = yield* removeHost(op, at, host);
+      if (!removed.ok) return printed(removed);
+    } else if (machine.exit !== null) replaceDirectory(op.site, host, null);
+  }
+  if (!isMember(op, at, host)) {
+    const voters = op.status(at)?.voters ?? [host.name];
+    if (voters.includes(host.name)) return `${host.name} is removed and still votes`;
+    machine.group = { ...machine.group, voters, consensus: engine };
+    // The manual has the operator end the VMs of a removed host, because it may never hear of its removal.
+    machine.powerOff(0, false);
+    replaceDirectory(op.site, host, null);
+  }
+  yield* op.sleep(3);
+  if (engine === 'pbft') {
+    const added = yield* changeGroup(op, at, { type: 'add', host: host.name });
+    if (!added.ok) return printed(added);
+  }
+  return (yield* isRepaired(op, host)) ? null : `${host.name} has not joined`;
+}
+
+function* isRepaired(op: Operator, host: SimHost): Script<boolean> {
+  if (!(yield* commits(op, host))) return false;
+  op.site.machine(host).hasLostRecords = false;
+  return true;
+}
+
+function isMember(op: Operator, at: SimHost, { name }: SimHost): boolean {
+  return op.members(at).some(({ host }) => host === name);
+}

@@ -1,0 +1,77 @@
+/** Whole agents under operators who run every command, while hosts fail, hang, lose their records and change the cluster. */
+import { checkers } from '../checkers/checkers.ts';
+import { frozenTooEarly } from '../checkers/devices-left.ts';
+import { drawFeatures, type Feature } from '../operations/features.ts';
+import { PROBES } from '../operations/probes.ts';
+import { OperationsRun } from '../operations/run.ts';
+import { nodeState } from '../viewer/node-state.ts';
+import type { Run, Scenario } from '../world/scenario.ts';
+import type { Checker } from '../world/violation.ts';
+import type { World } from '../world/world.ts';
+
+const HOSTS = [3, 3, 4, 4, 4, 5, 5];
+const FAULTS_MAX = [0, 4, 4, 12, 30];
+
+export interface OperationsOptions {
+  /** Default: drawn for each seed. */
+  readonly features?: readonly Feature[];
+  /** Sees each world as it begins, so that a test can plant a fault. */
+  readonly onRun?: (run: OperationsRun) => void;
+}
+
+export function operationsScenario({ features, onRun }: OperationsOptions = {}): Scenario<null> {
+  const runs = new WeakMap<World, OperationsRun>();
+  const runOf = (world: World): OperationsRun => {
+    const known = runs.get(world);
+    if (known !== undefined) return known;
+    const run = new OperationsRun(world, features ? new Set(features) : drawFeatures(world));
+    runs.set(world, run);
+    onRun?.(run);
+    return run;
+  };
+  const rule = (name: string, look: (run: OperationsRun) => string | null): Checker<Run<null>> =>
+    checkers.invariant(name, ({ world }) => look(runOf(world)));
+  return {
+    name: 'operations',
+    depth: 'whole agents',
+    describe: 'operators start, stop, claim, fence, evacuate and change the cluster under faults',
+    hosts: 4,
+    boot: (host) => runOf(host.world).site.machine(host).boot(),
+    clients: {
+      next: () => null,
+      perform: ({ world }, _, done) => runOf(world).beginTask(null, done),
+    },
+    workload: { thinkMinUs: 100_000, thinkMaxUs: 1_500_000, timeoutUs: 15_000_000 },
+    vary: (random) => ({
+      hosts: HOSTS[random.below(HOSTS.length)] as number,
+      workload: { clients: random.between(1, 3), operations: 150 },
+      faultsMax: FAULTS_MAX[random.below(FAULTS_MAX.length)] as number,
+    }),
+    timing: { setUpUs: 4_000_000, chaosUs: 45_000_000, progressUs: 900_000_000 },
+    faults: [
+      ...(['partition', 'clog', 'loss', 'slow', 'reset', 'damage', 'clock'] as const),
+      ...(['crash', 'pause', 'guest-kill', 'power-loss'] as const),
+      ...(['disk-stall', 'disk-full', 'disk-fsync-error'] as const),
+    ],
+    faultyHostsMax: 3,
+    focus: (world) => runOf(world).focus?.index ?? null,
+    checkers: [
+      // The journal hears of processes here, so this comes first.
+      rule('copies', ({ site }) => site.copies.look() ?? null),
+      rule('one-runner', ({ checks }) => checks.oneRunner.look()?.message ?? null),
+      rule('last-write', ({ checks }) => checks.lastWrite.look()),
+      rule('devices-left', ({ site }) => frozenTooEarly(site.agents.log)),
+      rule('ledger', ({ site }) => site.agents.ledger.finding),
+      rule('landings', ({ site }) => site.agents.landings.look()?.message ?? null),
+      rule('nonces', ({ site }) => site.agents.nonces.look()?.message ?? null),
+    ],
+    progressed: ({ world, clients }) => {
+      clients.dismiss();
+      return runOf(world).hasRecovered();
+    },
+    unrecoverable: ({ world }) => runOf(world).excuse,
+    stateOf: (host) => nodeState(runs.get(host.world)?.site.agents.node(host) ?? null),
+    finalState: ({ world }) => runOf(world).site.agents.log.intervals,
+    probes: PROBES,
+  };
+}

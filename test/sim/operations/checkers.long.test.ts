@@ -1,0 +1,185 @@
+/** Each checker of scenario `operations` against the fault that it is there for, planted in a calm site. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import { commits } from '../../../sim/operations/operator/hints.ts';
+import { Operator } from '../../../sim/operations/operator/operator.ts';
+import { perform, type Script } from '../../../sim/operations/operator/script.ts';
+import type { OperationsRun } from '../../../sim/operations/run.ts';
+import type { Copy } from '../../../sim/operations/site/copies.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import type { SimHost } from '../../../sim/world/host.ts';
+import { DwcpError, succeeded } from '../../../src/util/errors.ts';
+
+interface Scene extends Pick<OperationsRun, 'site' | 'checks'> {
+  readonly op: Operator;
+  /** The process of `db`, which has a shared disk. */
+  readonly db: Copy;
+  readonly owner: SimHost;
+  readonly other: SimHost;
+}
+
+/** Plants the fault once the VMs run, and returns the run's violation. */
+function finding(plant: (scene: Scene) => Script<unknown> | void): string {
+  const onRun = ({ site, checks }: OperationsRun): void => {
+    const op = new Operator(site, 'test');
+    function* script(): Script {
+      while (site.isCalm) yield* op.sleep(0.2);
+      yield* op.sleep(0.5);
+      const db = site.copies.of('db')[0] ?? assert.fail();
+      const owner = db.process.simHost;
+      const other = site.world.hostAt(owner.index + 1);
+      yield* plant({ site, checks, op, db, owner, other }) ?? [];
+    }
+    perform(site.world, script(), () => {});
+  };
+  const scenario = operationsScenario({ features: ['sharedDisk'], onRun });
+  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 4_000_000 } };
+  const { violation } = simulate(scenario, { seed: 1, hosts: 3, ...idle });
+  return violation === null ? 'none' : `${violation.checker}: ${violation.message}`;
+}
+
+/** Ends the run with what a final check says now, to spare the test the wrap-up's patience. */
+function report({ site }: Scene, problem: string | null): void {
+  if (problem !== null) site.world.violate('final', problem);
+}
+
+describe('the checkers of scenario operations', () => {
+  it('find nothing at a site without a fault', () => {
+    assert.equal(
+      finding(() => {}),
+      'none',
+    );
+  });
+
+  it('find a healthy VM that is killed, and tell that from a fault', () => {
+    assert.match(
+      finding(({ db }) => db.process.kill()),
+      /^healthy-vms: .* ended db/,
+    );
+    assert.equal(
+      finding(({ site, db }) => site.copies.kill(db)),
+      'none',
+    );
+  });
+
+  it('find a process that no agent lists', () => {
+    const found = finding(function* (scene) {
+      scene.site.agents
+        .guests(scene.other)
+        .start({ kind: 'memory', vm: 'web', pageCount: 4, epoch: 1 });
+      yield* scene.op.sleep(0.1);
+      report(scene, scene.checks.custody.unattended());
+    });
+    assert.match(found, /a process of web lives on .* does not list it/);
+  });
+
+  it('find an entry that outlives its process', () => {
+    const found = finding(function* (scene) {
+      scene.site.machine(scene.owner).powerOff(60_000_000, false);
+      yield* scene.op.sleep(0.1);
+      report(scene, scene.checks.custody.unattended());
+    });
+    assert.match(found, /the log has an entry for \w+, which has ended/);
+  });
+
+  it('find a VM that cannot start again', () => {
+    const found = finding(({ site, db, owner }) => {
+      site.copies.kill(db);
+      storageOf(owner).remove('/shared/db.raw');
+    });
+    assert.match(found, /^way-out: db does not start/);
+  });
+
+  it('find a boot from a disk that lacks a write', () => {
+    const found = finding(({ site, db, owner }) => {
+      site.copies.kill(db);
+      storageOf(owner).install('/shared/db.raw', 8);
+    });
+    assert.match(found, /^last-write: db runs at .* on a disk that lost a write/);
+  });
+
+  it('find a paused VM that runs', () => {
+    const found = finding(({ site, db }) => {
+      db.process.setRunning(false);
+      site.agents.log.vm('db').isPausedByOperator = true;
+      db.process.setRunning(true);
+    });
+    assert.match(found, /^last-write: db was paused/);
+  });
+
+  it('find a cluster that commits nothing, although no voter lost its directory', () => {
+    const found = finding(({ site, owner, other }) => {
+      for (const machine of [owner, other].map((host) => site.machine(host))) {
+        machine.stopAgent(0);
+        machine.lock();
+      }
+    });
+    assert.match(found, /^quorum-commits: nothing is committed/);
+  });
+
+  it('find two states at one index', () => {
+    const found = finding(({ site, op, other }) => {
+      site.agents.node(other)?.log.machine.apply({ type: 'register', vm: 'x', host: other.name });
+      return commits(op, other);
+    });
+    assert.match(found, /^same-state: /);
+  });
+
+  it('find a claim by fencing without the fencing command, and the command against a live host', () => {
+    const unfenced = finding(({ site, other }) => {
+      const ownership = site.agents.node(other)?.ownership ?? assert.fail();
+      const epoch = ownership.get('db')?.epoch ?? 0;
+      const claim = {
+        type: 'claim',
+        vm: 'db',
+        epoch,
+        host: other.name,
+        operator: 'fencing',
+      } as const;
+      ownership.propose(claim, null, () => {});
+    });
+    assert.match(unfenced, /^fenced-first: .* without having fenced/);
+    const hasty = finding(({ site, owner, other }) => {
+      site.journal.note('fencing', other, { target: owner, stage: 'begun' });
+    });
+    assert.match(hasty, /^fenced-first: .* which it has just heard/);
+  });
+
+  it('find a stop that reports success while the VM runs', () => {
+    const found = finding(({ site, owner }) => {
+      const command = { type: 'stop', vm: 'db', force: true } as const;
+      const call = { host: owner, command, beganUs: site.world.nowUs };
+      site.journal.note('answered', owner, { call, outcome: succeeded(null) });
+    });
+    assert.match(found, /^answers: stop .* db still runs/);
+  });
+
+  it('find a command without an answer', () => {
+    const found = finding((scene) => {
+      scene.owner.pause();
+      scene.op.begin(scene.owner, { type: 'start', vm: 'db' }, () => {});
+      report(scene, scene.checks.unanswered.find());
+    });
+    assert.match(found, /does not answer/);
+  });
+
+  it('find an evacuation that leaves a VM behind in silence', () => {
+    const found = finding(function* ({ site, op, owner }) {
+      const goal = { type: 'evacuate', subject: owner.name } as const;
+      const proposed = yield* op.run(owner, { type: 'proposePlan', goal });
+      assert.ok(proposed.ok);
+      site.journal.note('planEnded', owner, { plan: { ...proposed.value, moves: [] } });
+    });
+    assert.match(found, /^plans: .* which it leaves behind/);
+  });
+
+  it('find an agent that gives up without a cause', () => {
+    const error = new DwcpError('ERR_DWCP_CONFIG', 'no');
+    const found = finding(({ site, owner }) => {
+      site.journal.note('agentExited', owner, { error, hadStarted: true });
+    });
+    assert.match(found, /^exits: /);
+  });
+});
