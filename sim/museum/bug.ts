@@ -1,4 +1,4 @@
-/** One historical bug, planted by a patch of the shipped sources: `bugs/<id>.patch`. */
+/** One bug, planted by a patch of the shipped sources: `bugs/<id>.patch`, or `mistakes/<id>.patch`. */
 export interface Bug {
   readonly id: string;
   readonly story: string;
@@ -6,6 +6,6 @@ export interface Bug {
   readonly source: string;
   /** The campaign that has to find it, as it runs for clean code. */
   readonly scenario: string;
-  /** The checkers expected to catch the bug. A catch by another checker counts, and is reported as a surprise. */
+  /** The checkers expected to catch the bug; empty for any. A catch by another counts, and is reported as a surprise. */
   readonly checkers: readonly string[];
 }

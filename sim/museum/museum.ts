@@ -57,6 +57,8 @@ export interface BugReport extends Bug {
   /** Seeds that clean code fails too: they find something else, and the search went on behind them. */
   readonly cleanFails: readonly number[];
   readonly wallMs: number;
+  /** Processor time of all threads, with the runs of clean code and without planting the bug. */
+  readonly cpuMs: number;
 }
 
 export interface MuseumSummary {
@@ -117,6 +119,7 @@ async function exhibit(
   options: MuseumOptions,
 ): Promise<BugReport> {
   const startedMs = performance.now();
+  const startedCpu = process.cpuUsage();
   const { scenario } = bug;
   const { ranges, workers, commit, shrinkMs } = options;
   const records = shrinkMs !== null || options.onFind !== null;
@@ -161,7 +164,9 @@ async function exhibit(
     await buggy.close();
   }
   const wallMs = Math.round(performance.now() - startedMs);
-  return reportOf(bug, ranges, { finds, tried, cleanFails, wallMs });
+  const { user, system } = process.cpuUsage(startedCpu);
+  const cpuMs = Math.round((user + system) / 1000);
+  return reportOf(bug, ranges, { finds, tried, cleanFails, wallMs, cpuMs });
 }
 
 interface Search {
@@ -218,13 +223,14 @@ async function shrinkAll(
 function reportOf(
   bug: Bug,
   ranges: readonly number[],
-  { finds, ...rest }: Pick<BugReport, 'finds' | 'tried' | 'cleanFails' | 'wallMs'>,
+  { finds, ...rest }: Pick<BugReport, 'finds' | 'tried' | 'cleanFails' | 'wallMs' | 'cpuMs'>,
 ): BugReport {
   const seeds = ranges.map((range) => finds.find((find) => find.range === range)?.seeds ?? null);
   const seedsToFind = median(seeds);
   const caughtBy: Record<string, number> = {};
   for (const { checker } of finds) caughtBy[checker] = (caughtBy[checker] ?? 0) + 1;
-  const asExpected = Object.keys(caughtBy).every((checker) => bug.checkers.includes(checker));
+  const asExpected =
+    bug.checkers.length === 0 || finds.every(({ checker }) => bug.checkers.includes(checker));
   const ok = seedsToFind !== null;
   return { ...bug, ok, seedsToFind, seeds, caughtBy, asExpected, finds, ...rest };
 }

@@ -43,7 +43,8 @@ function keepTidy(): void {
 }
 
 export function patchOf(id: string): string {
-  return join(checkout, 'sim/museum/bugs', `${id}.patch`);
+  const mistake = join(checkout, 'sim/museum/mistakes', `${id}.patch`);
+  return existsSync(mistake) ? mistake : join(checkout, 'sim/museum/bugs', `${id}.patch`);
 }
 
 /** Whether the patch fits these sources, to the line. */

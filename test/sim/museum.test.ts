@@ -1,24 +1,39 @@
 /** The museum's patches fit the sources as they are; `museum.long.test.ts` runs what they plant. */
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { loadScenarios } from '../../sim/campaign/registry.ts';
 import { bugs } from '../../sim/museum/bugs.ts';
-import { applies } from '../../sim/museum/workshop.ts';
+import { mistakes } from '../../sim/museum/mistakes.ts';
+import { applies, patchOf } from '../../sim/museum/workshop.ts';
 
-const patches = fileURLToPath(new URL('../../../sim/museum/bugs', import.meta.url));
+function patchesIn(folder: string): readonly string[] {
+  const path = fileURLToPath(new URL(`../../../sim/museum/${folder}`, import.meta.url));
+  return readdirSync(path)
+    .map((name) => name.replace(/\.patch$/, ''))
+    .sort();
+}
 
 test('every exhibit has a patch that fits, a story and a source, and every patch is exhibited', () => {
-  const ids = bugs.map(({ id }) => id);
-  assert.equal(new Set(ids).size, ids.length);
-  const files = readdirSync(patches).map((name) => name.replace(/\.patch$/, ''));
-  assert.deepEqual([...ids].sort(), files.sort());
+  assert.deepEqual(bugs.map(({ id }) => id).sort(), patchesIn('bugs'));
   for (const { id, story, source, checkers } of bugs) {
     assert.equal(applies(id), true, `${id}: the patch fits`);
     assert.match(story, /^[A-Z].*\.$/, id);
     assert.match(source, /^https:\/\//, id);
     assert.ok(checkers.length > 0, id);
+  }
+});
+
+test('every mistake has a patch that fits and changes one line of shipped code', () => {
+  assert.deepEqual(mistakes.map(({ id }) => id).sort(), patchesIn('mistakes'));
+  for (const { id } of mistakes) {
+    assert.ok(!bugs.some((bug) => bug.id === id), `${id} names an exhibit too`);
+    assert.equal(applies(id), true, `${id}: the patch fits`);
+    const patch = readFileSync(patchOf(id), 'utf8');
+    assert.match(patch, /^--- a\/src\//, id);
+    assert.equal(patch.match(/^- /gm)?.length, 1, id);
+    assert.ok((patch.match(/^\+ /gm)?.length ?? 0) <= 1, id);
   }
 });
 

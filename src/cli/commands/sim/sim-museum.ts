@@ -15,6 +15,7 @@ import { loadTools } from '../../sim/tools.ts';
 
 interface MuseumOptions extends JsonOption {
   readonly only?: string;
+  readonly mistakes?: true;
   readonly ranges?: string;
   readonly range?: string;
   readonly maxSeeds?: string;
@@ -30,6 +31,7 @@ export function addMuseumCommand(sim: Command): void {
   const what = 'plant historical bugs into copies and count the seeds until they are found';
   addCommand(sim, 'museum', `${what}; exits 1 when one is missed`, example)
     .option('--only <id,...>', 'these bugs only')
+    .option('--mistakes', 'plant the one-line mistakes instead of the historical bugs')
     .option('--ranges <n>', 'disjoint ranges of seeds, of which the median counts (default: 5)')
     .option('--range <n>', 'only the n-th of them, such as to run them one by one')
     .option('--max-seeds <n>', 'seeds of a range (default: 2000)')
@@ -39,8 +41,8 @@ export function addMuseumCommand(sim: Command): void {
     .option('--shrink-ms <n>', 'time to shrink one find (default: 60000)')
     .option('--out <dir>', 'write the replay file of every find there')
     .action(async (options: MuseumOptions) => {
-      const { bugs, runMuseum } = await loadTools();
-      const chosen = choose(bugs, options.only);
+      const { bugs, mistakes, runMuseum } = await loadTools();
+      const chosen = choose(options.mistakes ? mistakes : bugs, options.only);
       const seedsMax = parseCount(options.maxSeeds, 2_000, '--max-seeds');
       const bar = showBar(chosen.length, options);
       const { out } = options;
