@@ -9,6 +9,7 @@ import {
 import { checkers } from '../checkers/checkers.ts';
 import { frozenTooEarly } from '../checkers/devices-left.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
+import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
 import { QEMU_FAULTS } from '../hypervisor/qemu/faults.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
@@ -24,6 +25,7 @@ export type { MigrationInput, MigrationOptions };
 const HOSTS = [3, 3, 3, 4, 5];
 /** The count divides evenly among 3, 4 and 5 hosts. */
 const TARGETS = 60;
+
 const MODELS: readonly (readonly FaultKind[])[] = [
   ['partition', 'clog', 'loss', 'slow'],
   ['reset', 'damage'],
@@ -56,6 +58,12 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     runs.set(world, run);
     return run;
   };
+  const records = new WeakMap<MigrationRun, TrueImageRecords>();
+  const recordsOf = (run: MigrationRun): TrueImageRecords => {
+    const known = records.get(run) ?? new TrueImageRecords(run.agents.world, run.agents.log);
+    records.set(run, known);
+    return known;
+  };
   const rule = (
     name: string,
     look: (run: MigrationRun) => string | null,
@@ -84,6 +92,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     checkers: [
       rule('one-runner', (run) => run.oneRunner.look()?.message ?? null),
       rule('guest-writes', (run) => run.guestWrites.look()?.message ?? null),
+      rule('image-records', (run) => recordsOf(run).look()),
       rule('devices-left', (run) => frozenTooEarly(run.agents.log)),
       rule('ledger', (run) => run.agents.ledger.finding),
       rule('landings', (run) => run.agents.landings.look()?.message ?? null),
@@ -91,7 +100,13 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       rule('mode-changes', (run) => run.agents.modeChanges.look()?.message ?? null),
       checkers.ownership(({ world }) => runOf(world).agents.log.intervals),
     ],
-    progressed: ({ world }) => runOf(world).progressed(),
+    progressed: ({ world }) => {
+      const run = runOf(world);
+      if (!run.progressed()) return false;
+      const untrue = recordsOf(run).lookWhenHealed();
+      if (untrue !== null) world.violate('image-records', untrue);
+      return true;
+    },
     unrecoverable: ({ world }) => {
       const view = runOf(world).view();
       const stuck = unsettled(view);

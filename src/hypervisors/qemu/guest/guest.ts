@@ -217,7 +217,7 @@ export class QemuGuest implements Guest {
       ...this.#parts,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#reclaim(() => this.#noteOwn()),
+          this.#reclaim(() => this.#noteOwn(() => this.#parts.disks.settle())),
           done,
         ),
       kill: (done: Completion<void>) => this.kill(done),

@@ -1,0 +1,49 @@
+/**
+ * A host's image records tell the truth. An image that a VM has left is marked before the VM runs elsewhere, and once
+ * the world has healed, no running VM's image is marked stale.
+ */
+
+import type { World } from '../../world/world.ts';
+import type { GuestInstance, GuestLog } from '../guest-log.ts';
+import { SimImageRecords } from './records.ts';
+
+export class TrueImageRecords {
+  readonly #world: World;
+  readonly #log: GuestLog;
+  /** The copy of each VM that ran last, as of the previous look. */
+  readonly #last = new Map<string, GuestInstance | null>();
+
+  constructor(world: World, log: GuestLog) {
+    this.#world = world;
+    this.#log = log;
+  }
+
+  look(): string | null {
+    for (const { vm, last } of this.#log.vms.values()) {
+      const before = this.#last.get(vm) ?? null;
+      if (before === last) continue;
+      this.#last.set(vm, last);
+      if (before === null || last === null) continue;
+      const left = before.block.images.filter((image) => !last.block.images.includes(image));
+      const unmarked = left.find(({ path }) => this.#stateOf(before, path) !== 'left');
+      if (unmarked === undefined) continue;
+      return `${vm} runs at ${last.host}, and ${before.host} has not marked ${unmarked.path} stale`;
+    }
+    return null;
+  }
+
+  lookWhenHealed(): string | null {
+    for (const { vm, runner } of this.#log.vms.values()) {
+      if (runner === null) continue;
+      for (const { path } of runner.block.images) {
+        const state = this.#stateOf(runner, path) ?? 'here';
+        if (state !== 'here') return `${vm} runs on ${path}, whose record says "${state}"`;
+      }
+    }
+    return null;
+  }
+
+  #stateOf({ host }: GuestInstance, file: string): string | undefined {
+    return new SimImageRecords(this.#world.hostNamed(host)).about([file])[0]?.state;
+  }
+}

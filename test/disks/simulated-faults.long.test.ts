@@ -1,0 +1,70 @@
+/** Faults that are planted in the disks of the scenario `migration`, and what the checkers make of them. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimImage } from '../../sim/hypervisor/disk/image.ts';
+import { SimImageRecords } from '../../sim/hypervisor/disk/records.ts';
+import { SimDiskWriter } from '../../sim/hypervisor/disk/writer.ts';
+import { simulate } from '../../sim/index.ts';
+import { migrationScenario } from '../../sim/scenarios/migration.ts';
+import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
+import { assertFound, planted } from '../sim/planted.ts';
+
+const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };
+const run = (seed: number) => simulate(migrationScenario({ hasDisk: true }), { seed, ...small });
+const finds = (words: RegExp) => () =>
+  assertFound({ checker: 'guest-writes', words, seeds: 20, run });
+
+test('a torn round that is taken for the last pass is caught', () => {
+  const { run: real } = DiskSender.prototype;
+  const skipping: DiskSender['run'] = function (this: DiskSender, task, done) {
+    real.call(this, task === 'lastPass' || task === 'checkAllSent' ? 'measure' : task, done);
+  };
+  planted(DiskSender.prototype, 'run', () => skipping, finds(/lost a write/));
+});
+
+test('a target that is not flushed before the commit is caught', () => {
+  planted(SimImage.prototype, 'flush', () => () => {}, finds(/not flushed/));
+});
+
+test('a writer that outlives the commit is caught', () => {
+  const { flush } = SimDiskWriter.prototype;
+  planted(SimDiskWriter.prototype, 'close', () => flush, finds(/still has a writer/));
+});
+
+test('an image that is left without a stale mark is caught', () => {
+  const { write } = SimImageRecords.prototype;
+  const forgetful: typeof write = function (this: SimImageRecords, record) {
+    if (record.state !== 'left') write.call(this, record);
+  };
+  const found = () =>
+    assertFound({ checker: 'image-records', words: /not marked/, seeds: 20, run });
+  planted(SimImageRecords.prototype, 'write', () => forgetful, found);
+});
+
+test('a stale mark that a full disk kept after an abort is cleared later', () => {
+  const { write } = SimImageRecords.prototype;
+  let isFull = false;
+  let refusedRevocations = 0;
+  // Every departure fails once its mark is written, and the disk is still full for the next write.
+  const filling: typeof write = function (this: SimImageRecords, record) {
+    if (isFull && record.state === 'here') {
+      isFull = false;
+      refusedRevocations += 1;
+      throw new Error('ENOSPC');
+    }
+    write.call(this, record);
+    if (record.state !== 'left') return;
+    isFull = true;
+    throw new Error('ENOSPC');
+  };
+  planted(
+    SimImageRecords.prototype,
+    'write',
+    () => filling,
+    () => {
+      for (let seed = 1; seed <= 20 && refusedRevocations < 3; seed += 1)
+        assert.equal(run(seed).violation, null);
+    },
+  );
+  assert.ok(refusedRevocations >= 3);
+});
