@@ -1,4 +1,4 @@
-/** A QEMU is frozen only after its devices left. A frozen QEMU writes nothing, so its twin would wait in vain. */
+/** A QEMU is frozen only after its devices left. A frozen QEMU writes nothing, so its destination would wait in vain. */
 import type { GuestLog } from '../hypervisor/guest-log.ts';
 
 /** Asked after every event, and an event freezes at most one process. */

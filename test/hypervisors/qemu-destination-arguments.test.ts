@@ -15,7 +15,7 @@ import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { kill } from './waiting.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-twin-'));
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-arguments-'));
 const started: RunningQemu[] = [];
 after(async () => {
   await Promise.all(started.map((one) => kill(one.process)));
@@ -45,7 +45,7 @@ async function start(name: string, words: readonly string[]): Promise<[RunningQe
 }
 
 /** Starts what the VM is now, and returns how that differs from the VM; then the words of its command line. */
-async function twinOf(
+async function destinationOf(
   name: string,
   [running, qmp]: readonly [RunningQemu, Qmp],
   words: readonly string[],
@@ -55,13 +55,13 @@ async function twinOf(
   const { pid } = running.process;
   const networks = await readNetworks(qmp);
   const args = await destinationArguments({ qmp, vm, words, folder: place, networks, pid });
-  const [twin, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
-  const found = await readDefinition(itsQmp, folderOf(twin.process.pid));
+  const [destination, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
+  const found = await readDefinition(itsQmp, folderOf(destination.process.pid));
   itsQmp.close();
   return { difference: differenceBetween(vm, found), text: args.join(' ') };
 }
 
-test('a twin has what was plugged, ejected and snapshotted while its VM ran', async () => {
+test('a destination QEMU has what was plugged, ejected and snapshotted while its VM ran', async () => {
   const [first, second, third] = [image('first.raw'), image('second.raw'), image('third.raw')];
   const words = [
     ...[...MACHINE, '-drive', `file=${first},format=raw,if=none,id=d0`],
@@ -112,14 +112,14 @@ test('a twin has what was plugged, ejected and snapshotted while its VM ran', as
   const card = { driver: 'virtio-net-pci', id: 'card', netdev: 'n1', bus: 'p2', romfile: '' };
   await qmp.ask('device_add', card);
   await qmp.ask('blockdev-add', { driver: 'null-co', 'node-name': 'nothing', 'read-zeroes': true });
-  const { difference, text } = await twinOf('twin', vm, words);
+  const { difference, text } = await destinationOf('destination', vm, words);
   assert.equal(difference, null);
   assert.match(text, /-machine type=pc-q35-\d/);
   assert.match(text, new RegExp(`file=${join(folder, 'relative.raw')}`));
   qmp.close();
 });
 
-test('a twin has devices of every common kind that were plugged in', async () => {
+test('a destination QEMU has devices of every common kind that were plugged in', async () => {
   const words = [
     ...['-machine', 'pc', '-accel', 'tcg,tb-size=32', '-m', '64M', '-nodefaults'],
     ...['-display', 'none', '-S', '-device', 'qemu-xhci,id=usb,p2=8,p3=8'],
@@ -133,12 +133,12 @@ test('a twin has devices of every common kind that were plugged in', async () =>
   for (const driver of [...cards, ...others]) {
     await qmp.ask('device_add', { driver, id: `${driver}-1` });
   }
-  const { difference } = await twinOf('same-kinds', vm, words);
+  const { difference } = await destinationOf('same-kinds', vm, words);
   assert.equal(difference, null);
   qmp.close();
 });
 
-test('a twin has the memory that was plugged in, in the same slots and at the same addresses', async () => {
+test('a destination QEMU has the memory that was plugged in, in the same slots and at the same addresses', async () => {
   const vm = await start('modules', MACHINE);
   const [, qmp] = vm;
   const size = 2 ** 27;
@@ -146,7 +146,7 @@ test('a twin has the memory that was plugged in, in the same slots and at the sa
   await qmp.ask('object-add', { 'qom-type': 'memory-backend-memfd', id: 'm2', size, share: true });
   await qmp.ask('device_add', { driver: 'pc-dimm', id: 'dimm1', memdev: 'm1', slot: 1 });
   await qmp.ask('device_add', { driver: 'pc-dimm', id: 'dimm2', memdev: 'm2' });
-  const { difference, text } = await twinOf('grown', vm, MACHINE);
+  const { difference, text } = await destinationOf('grown', vm, MACHINE);
   assert.equal(difference, null);
   for (const module of await qmp.ask<readonly { readonly data: object }[]>(
     'query-memory-devices',
@@ -163,7 +163,7 @@ test('what was plugged in and no word can stand for is refused by name', async (
   const [, qmp] = vm;
   await qmp.ask('object-add', { 'qom-type': 'memory-backend-ram', id: 'm1', size: 2 ** 27 });
   await qmp.ask('device_add', { driver: 'nvdimm', id: 'stick1', memdev: 'm1' });
-  await assert.rejects(twinOf('none', vm, [...MACHINE, ...words]), {
+  await assert.rejects(destinationOf('none', vm, [...MACHINE, ...words]), {
     code: 'ERR_DWCP_UNSUPPORTED',
     message: /stick1/,
   });
@@ -180,17 +180,19 @@ test('devices keep their places when a neighbour was unplugged', async () => {
   // QEMU frees a device's drive a little later.
   const hasDrive = async () => JSON.stringify(await qmp.ask('query-block')).includes('"c0"');
   while (await hasDrive()) await delay(10);
-  const { difference, text } = await twinOf('same-gaps', vm, words).finally(() => qmp.close());
+  const { difference, text } = await destinationOf('same-gaps', vm, words).finally(() =>
+    qmp.close(),
+  );
   assert.equal(difference, null);
   assert.match(text, /id=t1\S*,port=2/);
   assert.match(text, /id=c1\S*,scsi-id=1/);
   assert.match(text, /id=scsi\S*,addr=0x/);
 });
 
-test('a twin drops the page cache of a disk, also where its VM was spared that', async () => {
+test('a destination QEMU drops the page cache of a disk, also where its VM was spared that', async () => {
   const drive = `file=${image('copied.raw')},format=raw,if=virtio`;
   const words = [...MACHINE, '-drive', `${drive},file.drop-cache=off`];
-  const { difference, text } = await twinOf('dropping', await start('spared', words), words);
+  const { difference, text } = await destinationOf('dropping', await start('spared', words), words);
   assert.equal(difference, null);
   assert.ok(text.includes(drive), text);
   assert.doesNotMatch(text, /drop-cache/);
@@ -202,7 +204,7 @@ test('the generation id stays, however the vmgenid device was written', async ()
     const words = [...MACHINE, '-device', device];
     const vm = await start(`generation-${index}`, words);
     const { guid } = await vm[1].ask<{ readonly guid: string }>('query-vm-generation-id');
-    await twinOf(`same-generation-${index}`, vm, words);
+    await destinationOf(`same-generation-${index}`, vm, words);
     vm[1].close();
     const path = started.at(-1)?.qmpPath ?? '';
     const destination = await openQmp({ path, onEvent: () => {}, onClose: () => {} });

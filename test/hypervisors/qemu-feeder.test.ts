@@ -10,7 +10,7 @@ import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
 import { ReturnFrames } from '../../src/protocols/qemu/return-frames.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
-test('a link that is gone when the twin is ready leaves no thread and no socket behind', async (t) => {
+test('a link that is gone when the destination QEMU is ready leaves no thread and no socket behind', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-feeder-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const qemuPath = join(folder, 'in');

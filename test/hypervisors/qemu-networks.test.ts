@@ -46,7 +46,7 @@ test('networks are known by their ids, or by their turn where QEMU made the id u
   });
 });
 
-test('no script, helper or open file of the source is asked for by a twin', () => {
+test('no script, helper or open file of the source is asked for by a destination QEMU', () => {
   const plain = (...words: readonly string[]): string =>
     writeCommandLine(plainTaps(readCommandLine(words))).join(' ');
   const none = 'type=tap,script=no,downscript=no';

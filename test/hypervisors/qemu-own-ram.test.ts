@@ -48,7 +48,7 @@ test('memory that somebody chose otherwise stays as chosen', () => {
   for (const args of chosen) assert.equal(backendOf(...args), null, args.join(' '));
 });
 
-test('a twin gets memory of its own where its first host had a file by name, but never for a device', () => {
+test('a destination QEMU gets memory of its own where its first host had a file by name, but never for a device', () => {
   const file = 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x';
   const isKept = (...args: readonly string[]): boolean => {
     const ram = new OwnRam(args, { isDestination: true });

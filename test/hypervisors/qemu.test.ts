@@ -101,7 +101,7 @@ test('a QEMU that refuses its arguments is an error with its own words', async (
   await assert.rejects(launchQemu(qemu, ['-no-such'], join(folder, 'bad')), /no-such/);
 });
 
-test('a frozen source whose SHUT(0) is withheld dies, and its twin counts on without a gap', async (t) => {
+test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU counts on without a gap', async (t) => {
   const source = await start('source', []);
   const target = await start('target', ['-S', '-incoming', 'defer']);
   await until(() => ticks('source').length > 20, 'the guest did not count');

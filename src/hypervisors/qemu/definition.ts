@@ -1,6 +1,6 @@
 /**
  * A VM's current configuration, as QEMU reports it. The command line is not enough: disks are plugged, discs ejected
- * and snapshots taken at run time. The twin is built from this definition and then checked against it.
+ * and snapshots taken at run time. The destination QEMU is built from this definition and then checked against it.
  */
 import { z } from 'zod';
 
@@ -46,7 +46,7 @@ export interface MediumDefinition {
   readonly isDirect: boolean;
 }
 
-/** The first difference between the source's VM and the twin, as a phrase for an error. Null when they match. */
+/** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
 export function differenceBetween(wanted: VmDefinition, found: VmDefinition): string | null {
   const [theirs, ours] = [factsOf(wanted), factsOf(found)];
   for (const [name, value] of theirs) {

@@ -5,13 +5,13 @@
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 
-/** Stands for the guest's own folder, so that two twins on one host do not share a path. */
+/** Stands for the guest's own folder, so that two destination QEMUs on one host do not share a path. */
 export const RUN_DIRECTORY = '@RUN@';
 
 const ARGUMENTS_MAX = 512;
 const ARGUMENT_BYTES_MAX = 4096;
 
-/** Options tied to one process. The destination's agent adds those that the twin needs. */
+/** Options tied to one process. The destination's agent adds those that the destination QEMU needs. */
 const OWN_OPTIONS: ReadonlySet<string> = new Set([
   ...['S', 'daemonize', 's', 'no-shutdown'],
   ...['qmp', 'qmp-pretty', 'mon', 'monitor', 'incoming', 'pidfile', 'loadvm', 'gdb', 'L'],
@@ -28,7 +28,7 @@ const KEPT: ReadonlyMap<string, CommandOption> = new Map([
 const RUNS_PROGRAMS =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
-/** The arguments of a running QEMU that its twin on another host needs. */
+/** The arguments of a running QEMU that a QEMU on another host needs. */
 export function portableArguments(words: readonly string[], runDirectory: string | null): string[] {
   const options = readCommandLine(words);
   const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));

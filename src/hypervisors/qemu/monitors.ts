@@ -63,13 +63,13 @@ export function asMonitors(value: unknown): readonly Monitor[] {
   return checked.success ? checked.data : [];
 }
 
-/** The twin's monitors listen in its run directory, because a source on this host may still use the original paths. */
+/** A destination's monitors listen in its run directory, because a source on this host may still use their paths. */
 export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
   return monitors.flatMap((monitor, index) => {
     const socket = {
       backend: 'socket',
       id: `dwcp-monitor-${index}`,
-      path: twinPath(monitor, index),
+      path: destinationPath(monitor, index),
     };
     const chardev = Settings.of({ ...socket, server: 'on', wait: 'off' }, false);
     // Every QEMU takes this spelling. `-mon` is deprecated since 11.1, and older QEMUs lack its successor.
@@ -82,7 +82,7 @@ export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
 export function placeMonitors(monitors: readonly Monitor[], runDirectory: string): void {
   for (const [index, monitor] of monitors.entries()) {
     const { path } = monitor;
-    const target = twinPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
+    const target = destinationPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
     if (path.startsWith(RUN_DIRECTORY) || !existsSync(target) || !isFree(path)) continue;
     try {
       mkdirSync(dirname(path), { recursive: true });
@@ -95,7 +95,7 @@ export function placeMonitors(monitors: readonly Monitor[], runDirectory: string
   }
 }
 
-function twinPath({ path }: Monitor, index: number): string {
+function destinationPath({ path }: Monitor, index: number): string {
   return path.startsWith(RUN_DIRECTORY) ? path : join(RUN_DIRECTORY, `monitor-${index}`);
 }
 

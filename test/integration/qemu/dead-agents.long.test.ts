@@ -48,7 +48,7 @@ async function moveUnderWay(
   // It is awaited later; failing before that must not end the process before it cleaned up.
   rejected.catch(() => {});
   await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
-  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'its twin waits');
+  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'the destination QEMU waits');
   return { rejected, saidWhileStopped };
 }
 
@@ -76,7 +76,7 @@ async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
   await hosts.cluster.restart('b');
   await comesTo(
     () => qemuFolders(hosts.cluster, 1).length === 0,
-    'the twin and its folder are gone',
+    'the destination QEMU and its folder are gone',
   );
   await moveSucceeds(hosts);
 }
@@ -85,15 +85,15 @@ async function sourceDies(hosts: Hosts, road: Road): Promise<void> {
   const { rejected } = await moveUnderWay(hosts, road);
   await hosts.cluster.crash('a');
   await rejected;
-  const [twin] = processesOf(hosts.cluster, 1);
+  const [destination] = processesOf(hosts.cluster, 1);
   // A guest that QEMU had stopped by then stands until its agent is back and the group says that it is ours.
   await hosts.cluster.restart('a');
   await comesTo(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
   await countsOn(hosts.watch, 10);
   const [guest] = await hosts.b.guests();
-  assert.notEqual(guest?.pid, twin, 'the first twin ended with its stream');
+  assert.notEqual(guest?.pid, destination, 'the first destination QEMU ended with its stream');
   await comesTo(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
-  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first twin');
+  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first destination QEMU');
 }
 
 function ramOf(pid = 0): readonly number[] {
@@ -134,11 +134,11 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
 
 for (const { road, mode } of WAYS) {
   const way = `${road}, ${mode}`;
-  test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, its twin is removed, the next move succeeds`, () =>
+  test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, the destination QEMU is removed, the next move succeeds`, () =>
     withHosts((hosts) => destinationDies(hosts, road), mode));
-  test(`kill -9 of a destination that comes back (${way}): the same move sends the guest to a fresh twin`, () =>
+  test(`kill -9 of a destination that comes back (${way}): the same move sends the guest to a fresh destination QEMU`, () =>
     withHosts((hosts) => destinationComesBack(hosts, road), mode, AGENT_BACK_WITHIN_MS));
-  test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh twin`, () =>
+  test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh destination QEMU`, () =>
     withHosts((hosts) => sourceDies(hosts, road), mode, AGENT_BACK_WITHIN_MS));
 }
 

@@ -21,26 +21,26 @@ import {
   withHosts,
 } from './hosts.ts';
 
-async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
+async function destinationIsKilled(hosts: Hosts, road: Road): Promise<void> {
   const { cluster, a, b, watch } = hosts;
   await start(hosts, LOUD, road);
   const killed: number[] = [];
-  const killTwin = (): void => {
+  const killDestination = (): void => {
     const [pid] = processesOf(cluster, 1);
     if (pid === undefined || killed.includes(pid) || killed.length === 2) return;
     killed.push(pid);
     process.kill(pid, 'SIGKILL');
   };
   const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
-    if (phase === 'precopy' && wireBytes > 300_000 * (killed.length + 1)) killTwin();
+    if (phase === 'precopy' && wireBytes > 300_000 * (killed.length + 1)) killDestination();
   };
-  // The limit holds the move for a minute, so that a slow twin is still killed in its midst.
+  // The limit holds the move for a minute, so that a slow destination QEMU is still killed in its midst.
   await a.setMaxBandwidth('b', 300_000);
   const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
-  // The direct road sends the devices only once, so their twin must be connected by then.
+  // The direct road sends the devices only once, so their destination QEMU must be connected by then.
   const isNext = (pid: number) => !killed.includes(pid) && (road === 'stream' || isConnected(pid));
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
-  await Promise.race([moving, comesTo(thirdWaits, 'the third twin waits')]);
+  await Promise.race([moving, comesTo(thirdWaits, 'the third destination QEMU waits')]);
   await a.setMaxBandwidth('b', 0);
   const receipt = await moving;
   assert.equal(killed.length, 2, 'both were killed in its midst');
@@ -53,40 +53,40 @@ async function twinIsKilled(hosts: Hosts, road: Road): Promise<void> {
 }
 
 for (const road of ['direct', 'stream'] as const) {
-  test(`a twin that is killed while pages come (${road}) is started anew, and its source never notices`, () =>
-    withHosts((hosts) => twinIsKilled(hosts, road), 'internet'));
+  test(`a destination QEMU that is killed while pages come (${road}) is started anew, and its source never notices`, () =>
+    withHosts((hosts) => destinationIsKilled(hosts, road), 'internet'));
 }
 
-async function killTwins(cluster: DemoCluster, count: number): Promise<readonly number[]> {
+async function killDestinations(cluster: DemoCluster, count: number): Promise<readonly number[]> {
   const killed: number[] = [];
   await comesTo(() => {
     const pid = processesOf(cluster, 1).find((each) => !killed.includes(each));
     if (pid !== undefined && process.kill(pid, 'SIGKILL')) killed.push(pid);
     return killed.length === count;
-  }, `${count} twins are started`);
+  }, `${count} destination QEMUs are started`);
   return killed;
 }
 
-/** The agent has connected to the socket on which the twin awaits its devices. */
+/** The agent has connected to the socket on which the destination QEMU awaits its devices. */
 function isConnected(pid: number): boolean {
   const connections = [...textOf('/proc/net/unix').matchAll(/ 03 +(\d+) \S+\/in$/gm)];
   return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }
 
-test('a twin may die ten times; a twin that dies every time fails the move, and the guest goes on', () =>
+test('a destination QEMU may die ten times; a destination QEMU that dies every time fails the move, and the guest goes on', () =>
   withHosts(async (hosts) => {
     const { cluster, a, b, watch } = hosts;
     await start(hosts, LOUD);
     const failing = await endlessMove(a);
-    await killTwins(cluster, 17);
+    await killDestinations(cluster, 17);
     await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
     await countsOn(watch, 10);
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
     await comesTo(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
     const { moving } = await endlessMove(a);
-    const killed = await killTwins(cluster, 10);
+    const killed = await killDestinations(cluster, 10);
     const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
-    await comesTo(() => processesOf(cluster, 1).some(isNext), 'the next twin waits');
+    await comesTo(() => processesOf(cluster, 1).some(isNext), 'the next destination QEMU waits');
     await a.setMaxBandwidth('b', 0);
     assert.equal((await moving).verified, true);
     await countsOn(watch, 10);

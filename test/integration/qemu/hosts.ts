@@ -76,7 +76,7 @@ export async function start(
 ): Promise<void> {
   if (road === 'direct') await a.startGuest('qemu', 'vm', { args });
   else {
-    // Its twins have the same file, by the name that it has here.
+    // Its destination QEMUs have the same file, by the name that it has here.
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
     const words = args.map((word) => word.replace('file:@RUN@/serial', 'chardev:serial'));
     const { qmpPath } = await launchQemu(qemu, [...serial, ...words], operatorsGuest(cluster));

@@ -75,7 +75,7 @@ async function meanwhile(vm: string, happens: () => Promise<unknown>): Promise<u
   return outcome;
 }
 
-function twins(): readonly number[] {
+function destinations(): readonly number[] {
   const guests = `${dirOf(1)}/qemu-guests`;
   return allPids().filter((pid) => commandLine(pid).join().includes(guests));
 }
@@ -126,7 +126,7 @@ test('a dry run tells what a move would take or why it would be refused, and lea
   rmSync(rom);
   await assert.rejects(a.checkMove('dry', { to: 'b' }), /QEMU did not start.*rom\.bin/s);
   assert.deepEqual((await a.status()).owners, owners);
-  assert.deepEqual(twins(), []);
+  assert.deepEqual(destinations(), []);
   assert.equal(await statusOf(dirOf(0)), 'running');
   await end(a, 0);
 });
@@ -172,8 +172,8 @@ test('a snapshot in the midst of a move ends it, and the VM runs on with its ove
   const error = await meanwhile('snap', () => tell(dirOf(0), 'blockdev-snapshot-sync', snapshot));
   assert.match(String(error), /drive d0 is .*disk\.raw\.q over .*disk\.raw/);
   assert.equal(await statusOf(dirOf(0)), 'running');
-  // The destination removes the failed move's twin after the source has answered.
-  await comesTo(() => twins().length === 0, 'the first twin has ended');
+  // The destination removes the failed move's destination QEMU after the source has answered.
+  await comesTo(() => destinations().length === 0, 'the first destination QEMU has ended');
   await a.migrate('snap', { to: 'b' }, () => {});
   const [block] = await tell<readonly { readonly inserted: { readonly file: string } }[]>(
     dirOf(1),

@@ -35,7 +35,7 @@ async function movesThereAndBack(hosts: Hosts, road: Road, mode: Mode): Promise<
   await start(hosts, GUEST, road);
   for (const [from, to, name, by] of [
     [a, b, 'b', road],
-    // Its twin was started by dwcp.
+    // Its destination QEMU was started by dwcp.
     [b, a, 'a', 'direct'],
   ] as const) {
     let encodedPages = 0;

@@ -123,11 +123,11 @@ test('a guest leaves a tmpfs that is full', { skip: needsRoot }, (t) =>
   }),
 );
 
-test("a twin's tmpfs that fills up fails the move by name", { skip: needsRoot }, (t) =>
+test("a destination QEMU's tmpfs that fills up fails the move by name", { skip: needsRoot }, (t) =>
   withHosts(async (hosts) => {
     const { a, b, watch } = hosts;
     const backend = `memory-backend-file,mem-path=${smallTmpfs(t, 24 * MIB)}`;
-    // A backend that is no RAM of the guest makes the twin keep the paths of its source.
+    // A backend that is no RAM of the guest makes the destination QEMU keep the paths of its source.
     const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
     await start(hosts, [...backedBy(backend), ...spare]);
     await countsOn(watch, 2);

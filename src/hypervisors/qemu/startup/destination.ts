@@ -4,7 +4,7 @@ import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
-import { refuseStaleTwin } from '../disks/images/stale.ts';
+import { refuseStaleDestination } from '../disks/images/stale.ts';
 import { folderOf } from '../find-process.ts';
 import { readDefinition } from '../inventory.ts';
 import {
@@ -54,7 +54,7 @@ export class DestinationQemu {
     const guest = await this.#launch();
     const { pid } = guest.reference;
     const qmp = await guest.qmp();
-    refuseStaleTwin(dataDir, pid);
+    refuseStaleDestination(dataDir, pid);
     if (terms.vm === null) checkMachine(description, guest.description);
     else checkDefinition(name, terms.vm, await readDefinition(qmp, folderOf(pid)));
     const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);

@@ -46,7 +46,7 @@ export class SourceState {
   stoppedAtUs: number | null = null;
   /** The guest was already paused when the migration stopped it. */
   isHeld = false;
-  /** The guest's process has written its whole state and may be frozen while its twin loads. */
+  /** The guest's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
   isLoaded = false;
   /** The mode in effect: `terms.verify`, adjusted to the hypervisor's abilities. */

@@ -90,7 +90,7 @@ export type SourceInput =
   /** The outcome of a `help`; an error says why the step was impossible. */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
-  /** The stopped guest's process has written all the state that its twin needs. */
+  /** The stopped guest's process has written all the state that the destination QEMU needs. */
   | { readonly type: 'written' }
   | {
       readonly type: 'done';

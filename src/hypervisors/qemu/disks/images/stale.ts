@@ -24,6 +24,6 @@ export function refuseStaleProcess(dataDir: string, pid: number): void {
 }
 
 /** The targets of a destination QEMU's own migration are `arriving`, so only an image that a VM left is refused. */
-export function refuseStaleTwin(dataDir: string, pid: number): void {
+export function refuseStaleDestination(dataDir: string, pid: number): void {
   refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? [], ['left']);
 }
