@@ -23,6 +23,14 @@ export type AllowsFault = (fault: QemuFault) => boolean;
 
 /** One or two time-outs of 10 s. */
 const SILENCE_US = [10_100_000, 24_000_000] as const;
+/** The first time-out aborts the migration, and the second meets the attempt to resume the VM. */
+const LONG_SILENCE_US = [20_500_000, 24_000_000] as const;
+/** A source's commands after which only dwcp can make the VM run again. */
+const WHILE_PAUSED: ReadonlySet<string> = new Set([
+  'stop',
+  'migrate-continue',
+  'migrate-start-postcopy',
+]);
 const LATE_ANSWER_US = [5_000, 1_500_000] as const;
 const SOON_US = [0, 4_000] as const;
 const OPERATOR_PAUSE_US = [500, 2_000_000] as const;
@@ -50,7 +58,8 @@ export class QemuFaults {
 
   beforeCommand(qemu: SimQemu, command: string): void {
     const isQuery = command.startsWith('query-');
-    this.#maybeSilence(qemu, isQuery ? 100 : 10);
+    if (WHILE_PAUSED.has(command)) this.#maybeSilence(qemu, 1, LONG_SILENCE_US);
+    else this.#maybeSilence(qemu, isQuery ? 100 : 10);
     if (!isQuery) this.#disturb(qemu);
   }
 
@@ -64,8 +73,12 @@ export class QemuFaults {
     if (this.#strikes('fullDisk', 3)) throw new Error('ENOSPC: no space left on device');
   }
 
-  #maybeSilence(qemu: SimQemu, oneIn: number): void {
-    if (this.#strikes('silence', oneIn)) qemu.monitor.silence(this.#draw(SILENCE_US));
+  #maybeSilence(
+    qemu: SimQemu,
+    oneIn: number,
+    rangeUs: readonly [number, number] = SILENCE_US,
+  ): void {
+    if (this.#strikes('silence', oneIn)) qemu.monitor.silence(this.#draw(rangeUs));
   }
 
   #disturb(qemu: SimQemu): void {
