@@ -49,6 +49,8 @@ export class QmpConnection implements MonitorClient {
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
     if (this.#pending.size >= PENDING_MAX) {
       const what = `${PENDING_MAX} QMP commands are already waiting`;
+      // An agent that fills the queue of a silent QEMU has no room left for the command that resumes the VM.
+      if (this.#guests.faults !== null) this.#guests.host.world.violate('qmp-queue', what);
       return this.#guests.answer(done, () => failed(new DwcpError('ERR_DWCP_LIMIT', what)));
     }
     const request: Request = { command, args, done, timer: null };

@@ -1,0 +1,70 @@
+/** A source QEMU that falls silent in scenario `migration`: the shipped code outlasts it, and code that does not is found. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimQemuProcess } from '../../../sim/hypervisor/qemu/connection.ts';
+import { simulate } from '../../../sim/index.ts';
+import { migrationScenario } from '../../../sim/scenarios/migration.ts';
+import { execute } from '../../../src/protocols/qemu/machine.ts';
+import { RunState } from '../../../src/protocols/qemu/source/run-state.ts';
+import { StreamSource } from '../../../src/protocols/qemu/source/stream.ts';
+import { DwcpError, failed } from '../../../src/util/errors.ts';
+import { assertFound, planted } from '../planted.ts';
+
+/** More than two time-outs. */
+const SILENCE_US = 22_000_000;
+const SEEDS = 30;
+
+type Execute = SimQemuProcess['execute'];
+
+const small = { hosts: 3, timing: { chaosUs: 10_000_000 }, workload: { operations: 200 } };
+const run = (seed: number) =>
+  simulate(migrationScenario({ hasPostcopy: true }), { seed, ...small });
+
+/** The first QEMU of each world that is sent `command` falls silent. `work` can ask whether one has. */
+function silentAt(command: string, work: (hasStruck: () => boolean) => void): void {
+  const struck = new Set<unknown>();
+  const silencing = (original: Execute): Execute =>
+    function (this: SimQemuProcess, name, args, done) {
+      const { world } = this.qemu.simHost;
+      if (name === command && !struck.has(world)) {
+        struck.add(world);
+        this.qemu.monitor.silence(SILENCE_US);
+      }
+      original.call(this, name, args, done);
+    };
+  planted(SimQemuProcess.prototype, 'execute', silencing, () => work(() => struck.size > 0));
+}
+
+test('a VM runs again after its QEMU was silent in the rounds or in the switchover', () => {
+  for (const command of ['migrate', 'stop']) {
+    silentAt(command, (hasStruck) => {
+      for (let seed = 1; !hasStruck(); seed += 1) {
+        assert.ok(seed <= SEEDS, `no QEMU was sent ${command}`);
+        assert.equal(run(seed).violation, null);
+      }
+    });
+  }
+});
+
+test('an agent that takes a time-out for a refusal leaves a VM paused, and is caught', () => {
+  const refusal = failed(new DwcpError('ERR_DWCP_QMP', 'no answer'));
+  const impatient = (step: RunState['step']): RunState['step'] =>
+    function (this: RunState, input) {
+      const hasFailed = input.type === 'answer' && !input.outcome.ok;
+      return step.call(this, hasFailed ? { ...input, outcome: refusal } : input);
+    };
+  const hunt = { checker: 'progress', words: /runs nowhere/, seeds: SEEDS, run };
+  planted(RunState.prototype, 'step', impatient, () => silentAt('stop', () => assertFound(hunt)));
+});
+
+test("samples that fill a silent QEMU's queue are caught", () => {
+  const eager = (step: StreamSource['step']): StreamSource['step'] =>
+    function (this: StreamSource, input) {
+      const isDue = input.type === 'timer' && input.tag === 'sample';
+      return [...step.call(this, input), ...(isDue ? [execute(input.tag, 'query-migrate')] : [])];
+    };
+  const hunt = { checker: 'qmp-queue', seeds: SEEDS, run };
+  planted(StreamSource.prototype, 'step', eager, () =>
+    silentAt('migrate', () => assertFound(hunt)),
+  );
+});
