@@ -24,7 +24,7 @@ export interface GuestStart {
   readonly instance: number;
   readonly host: string;
   readonly atUs: number;
-  /** Operations in its memory, and those that the VM had done when it last stood still. */
+  /** Operations in its memory, and those that the VM had done when it was last paused. */
   readonly counter: number;
   readonly doneBefore: number;
   /** The first page that differs from the copy that ran last; null when none does. */
@@ -80,7 +80,7 @@ export class GuestLog {
     return history;
   }
 
-  /** The VM boots anew, because its memory was lost with its last copy. */
+  /** The VM boots again, because its memory was lost with its last copy. */
   beginsAnew(name: string): void {
     const history = this.vm(name);
     history.last = null;

@@ -96,7 +96,7 @@ export class GuestProcess implements GuestInstance {
     return this.#isFrozen;
   }
 
-  /** The guest inside is let run, whether or not its process is frozen. */
+  /** The VM is not paused, whether or not its process is frozen. */
   get runs(): boolean {
     return this.#runs;
   }
@@ -167,7 +167,7 @@ export class GuestProcess implements GuestInstance {
     for (const tell of [...this.#exitListeners]) tell();
   }
 
-  /** The answer takes the listener away again. */
+  /** Returns the function that unsubscribes. */
   whenExited(tell: () => void): () => void {
     this.#exitListeners.add(tell);
     return () => this.#exitListeners.delete(tell);

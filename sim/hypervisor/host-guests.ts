@@ -26,9 +26,9 @@ export interface GuestWorld {
   readonly operationUs: (vm: string) => number;
   /** The hashes of the pages that an incoming guest claims to hold. A test may claim more. */
   readonly hashes: (process: GuestProcess, firstPage: number, pageCount: number) => Uint8Array;
-  /** The agent of a guest that moves takes this page for held at its destination, as it is now. */
+  /** The source's agent believes that the destination has this page, as it is now. */
   readonly held: (process: GuestProcess, page: number) => void;
-  /** The agent takes this page for missing at the destination. */
+  /** The source's agent believes that the destination lacks this page. */
   readonly missing: (process: GuestProcess, page: number) => void;
   /** Default: no faults of QEMU. */
   readonly allowsQemuFault?: AllowsFault;

@@ -25,6 +25,15 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.deepEqual(destination.events, [...LOADED, 'RESUME']);
   });
 
+  test('after its arrival a VM can leave, and the status is then the outgoing one', async (t) => {
+    const { destination } = await (await migrate(open(t))).loaded();
+    await destination.ask('cont');
+    await destination.ask('migrate', { uri: `unix:${destination.fixture.newPath()}` });
+    await destination.hears('failed');
+    assert.equal((await destination.migration()).status, 'failed');
+    assert.equal(await destination.runState(), 'running');
+  });
+
   test('an early cont runs the VM as soon as it has loaded', async (t) => {
     const migration = await Migration.prepare(open(t));
     const { destination } = migration;

@@ -41,6 +41,17 @@ export function diskBehaviour(open: OpenFixture): void {
     await qemu.refuses('block-dirty-bitmap-remove', bitmap, /not found/);
   });
 
+  test('a live snapshot puts a new node on top, and the bitmaps stay with the old one', async (t) => {
+    const qemu = await boot(open(t), vm);
+    const bitmap = { node: await topNode(qemu), name: 'a' };
+    await qemu.ask('block-dirty-bitmap-add', bitmap);
+    const snapshot = { device: 'vda', 'snapshot-file': qemu.fixture.newPath() };
+    await qemu.ask('blockdev-snapshot-sync', snapshot);
+    const node = await topNode(qemu);
+    await qemu.refuses('block-dirty-bitmap-remove', { ...bitmap, node }, /not found/);
+    await qemu.ask('block-dirty-bitmap-remove', bitmap);
+  });
+
   test('there is one NBD server, and an exported bitmap is disabled and busy', async (t) => {
     const qemu = await boot(open(t), vm);
     const node = await topNode(qemu);

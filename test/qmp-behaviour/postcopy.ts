@@ -50,6 +50,9 @@ export function postcopyBehaviour(open: OpenFixture): void {
     await source.fixture.until(hasRequested, 'no page was requested');
     await source.refuses('cont', {}, /not finalized/);
     await source.refuses('migrate_cancel', {}, /cannot cancel/);
+    // At the destination these commands concern only a later outgoing migration.
+    await destination.ask('migrate_cancel');
+    await destination.enable('auto-converge');
     await source.ask('migrate-set-parameters', { 'max-postcopy-bandwidth': 0 });
     await source.reaches('postmigrate');
     await destination.hears('completed');

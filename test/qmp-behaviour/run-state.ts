@@ -69,6 +69,14 @@ export function runStateBehaviour(open: OpenFixture): void {
     assert.deepEqual(await qemu.ask('query-migrate-parameters'), { ...found, 'downtime-limit': 5 });
   });
 
+  test('a dirty rate is measured in the background', async (t) => {
+    const qemu = await launch(open(t));
+    const query = () => qemu.ask<Record<string, unknown>>('query-dirty-rate');
+    await qemu.ask('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 });
+    await poll(async () => (await query())['status'] === 'measured', 'it is never measured');
+    assert.equal(typeof (await query())['dirty-rate'], 'number');
+  });
+
   test('without a migration there is no status, and nothing to cancel or continue', async (t) => {
     const qemu = await boot(open(t));
     await qemu.enable('events');

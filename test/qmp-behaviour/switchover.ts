@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { poll } from './client.ts';
 import type { OpenFixture } from './fixture.ts';
-import { migrate, UNLIMITED_DOWNTIME_MS } from './migration.ts';
+import { migrate, SLOW, UNLIMITED_DOWNTIME_MS } from './migration.ts';
 
 const WAITING = ['setup', 'active', 'STOP', 'pre-switchover'];
 const CONTINUE = { state: 'pre-switchover' };
@@ -49,6 +49,19 @@ export function switchoverBehaviour(open: OpenFixture): void {
     await source.ask('stop');
     await migration.loaded();
     assert.equal(await source.runState(), 'finish-migrate');
+  });
+
+  test('a cont before the switchover undoes a stop, and QEMU then resumes by itself', async (t) => {
+    const migration = await migrate(open(t), SLOW);
+    const { source } = migration;
+    await source.ask('stop');
+    await source.ask('cont');
+    const unlimited = { 'max-bandwidth': 0, 'downtime-limit': UNLIMITED_DOWNTIME_MS };
+    await source.ask('migrate-set-parameters', unlimited);
+    await migration.loaded();
+    migration.cut();
+    await source.reaches('running');
+    assert.deepEqual(source.events.slice(2), ['STOP', 'RESUME', 'STOP', 'device', 'failed', 'RESUME']);
   });
 
   test('a destination with switchover-ack gives it at once', async (t) => {
