@@ -132,12 +132,12 @@ export class HostGuests {
     );
   }
 
-  /** Kills the guests that earlier attempts left behind, except those in `keep`. */
   protect(reference: GuestReference): void {
     const process = this.find(reference);
     if (process) process.isProtected = true;
   }
 
+  /** Kills the guests that earlier attempts left behind, except those in `keep`. */
   removeOrphans(
     kind: GuestKind,
     keep: ReadonlySet<string>,

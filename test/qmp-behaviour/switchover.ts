@@ -61,7 +61,14 @@ export function switchoverBehaviour(open: OpenFixture): void {
     await migration.loaded();
     migration.cut();
     await source.reaches('running');
-    assert.deepEqual(source.events.slice(2), ['STOP', 'RESUME', 'STOP', 'device', 'failed', 'RESUME']);
+    assert.deepEqual(source.events.slice(2), [
+      'STOP',
+      'RESUME',
+      'STOP',
+      'device',
+      'failed',
+      'RESUME',
+    ]);
   });
 
   test('a destination with switchover-ack gives it at once', async (t) => {

@@ -22,7 +22,7 @@ export class Sending {
   readonly #qemu: SimQemu;
   /** Null until the socket is connected. */
   #link: { readonly channel: Channel; readonly ram: RamSender } | null = null;
-  /** `switching`: the VM is paused and the last pass is due. `ending`: the last record is in the channel. */
+  /** `switching`: QEMU has paused the VM. `ending`: the last record waits for room in the socket. */
   #stage: 'copying' | 'switching' | 'lastPass' | 'ending' | 'written' = 'copying';
   /** The run state at the switchover. */
   #formerState: RunState | null = null;
@@ -64,13 +64,10 @@ export class Sending {
     if (isOver(this.status) || this.status === 'cancelling') return;
     this.#become('cancelling');
     this.close();
-    this.#qemu.after(STEP_US, () => this.finishCancel());
-  }
-
-  finishCancel(): void {
-    if (this.status !== 'cancelling') return;
-    this.#restoreRunState();
-    this.#become('cancelled');
+    this.#qemu.after(STEP_US, () => {
+      this.#restoreRunState();
+      this.#become('cancelled');
+    });
   }
 
   /** The result of `query-migrate`. */

@@ -12,7 +12,7 @@ import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import { SimQemuProcess } from '../qemu/connection.ts';
+import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { simSourceMemory } from './memory.ts';
 

@@ -8,7 +8,7 @@ import { succeeded } from '../../../src/util/errors.ts';
 import { type HostGuests, living } from '../host-guests.ts';
 import { SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
-import type { SimQemuProcess } from '../qemu/connection.ts';
+import type { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { trackWrites } from '../write-tracker.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
-import { SimQemuProcess } from '../../../sim/hypervisor/qemu/connection.ts';
+import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
 import { assertFound, planted } from '../planted.ts';

@@ -1,7 +1,7 @@
 /** A source QEMU that falls silent in scenario `migration`: the shipped code outlasts it, and code that does not is found. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimQemuProcess } from '../../../sim/hypervisor/qemu/connection.ts';
+import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
 import { execute } from '../../../src/protocols/qemu/machine.ts';
