@@ -1,7 +1,7 @@
 /** The source of a pre-copy migration. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { boot, capabilities, poll } from './client.ts';
+import { boot, type Client, capabilities, poll } from './client.ts';
 import type { OpenFixture } from './fixture.ts';
 import { Migration, migrate, SLOW } from './migration.ts';
 
@@ -78,11 +78,12 @@ export function sourceBehaviour(open: OpenFixture): void {
     assert.deepEqual(source.events, ['STOP', 'setup', 'active', 'device', 'failed']);
   });
 
-  test('a cancel after the switchover resumes the VM before it is over', async (t) => {
+  test('a cancel after the switchover resumes the VM, and may end as a failure', async (t) => {
     const { source } = await (await migrate(open(t))).loaded();
     await source.ask('migrate_cancel');
-    await source.hears('cancelled');
-    assert.deepEqual(source.events, [...SWITCHED, 'cancelling', 'RESUME', 'cancelled']);
+    await source.hears('RESUME');
+    assert.deepEqual(source.events.slice(0, SWITCHED.length), SWITCHED);
+    assert.match(await endOfCancel(source), /cancelling RESUME cancelled$|failed RESUME$/);
   });
 
   test('during a migration only parameters change, and a cancel leaves the VM alone', async (t) => {
@@ -93,9 +94,10 @@ export function sourceBehaviour(open: OpenFixture): void {
     await source.ask('migrate-set-parameters', { 'max-cpu-throttle': 50 });
     assert.ok(((await source.migration()).ram?.['remaining'] ?? 0) > 0);
     await source.ask('migrate_cancel');
-    await source.hears('cancelled');
-    assert.deepEqual(source.events, ['setup', 'active', 'cancelling', 'cancelled']);
-    assert.equal((await source.migration()).status, 'cancelled');
+    assert.match(
+      await endOfCancel(source),
+      /^setup active (cancelling cancelled|(cancelling )?failed)$/,
+    );
     await source.enable('xbzrle');
   });
 
@@ -125,4 +127,11 @@ export function sourceBehaviour(open: OpenFixture): void {
     await poll(async () => (await source.migration()).status === 'failed', 'it never fails');
     assert.deepEqual(source.events, []);
   });
+}
+
+/** All events, once the migration is over. QEMU closes the return path first, which may fail the migration instead. */
+async function endOfCancel({ fixture, events }: Client): Promise<string> {
+  const isOver = (): boolean => events.includes('cancelled') || events.includes('failed');
+  await fixture.until(isOver, 'the migration goes on');
+  return events.join(' ');
 }

@@ -3,6 +3,7 @@
  * and then waits for SHUT on the return path. After a failure it resumes a VM that it paused itself, except in post-copy.
  */
 
+import type { LabelledStream } from '../../world/decisions.ts';
 import { refusal } from '../disk/block-node.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
@@ -16,6 +17,7 @@ const STEP_US = 1_000;
 const IDLE_STEP_US = 10_000;
 /** However low the bandwidth, QEMU looks at its parameters this often. */
 const RATE_WINDOW_US = 100_000;
+const FINISH_US = [10, 20_000] as const;
 
 export class Sending {
   status: MigrationStatus = 'setup';
@@ -62,6 +64,9 @@ export class Sending {
   cancel(): void {
     if (isPostcopy(this.status)) throw refusal('Postcopy migration in progress, cannot cancel.');
     if (isOver(this.status) || this.status === 'cancelling') return;
+    // QEMU shuts the return path down first, and the migration may fail of that before it is marked as cancelling.
+    const isRace = this.#usesSocket && this.#hasReturnPath && this.#random.below(5) === 0;
+    if (isRace) return this.#fail('Channel error: Input/output error');
     this.#become('cancelling');
     this.close();
     this.#qemu.after(STEP_US, () => {
@@ -217,7 +222,7 @@ export class Sending {
   #complete(): void {
     this.close();
     this.#become('completed');
-    this.#qemu.enter('postmigrate');
+    this.#finishLater(() => this.#qemu.enter('postmigrate'));
   }
 
   #fail(why: string): void {
@@ -225,7 +230,16 @@ export class Sending {
     if (isPostcopy(this.status)) return this.#become('postcopy-paused');
     this.#error = why;
     this.#become('failed');
-    this.#restoreRunState();
+    this.#finishLater(() => this.#restoreRunState());
+  }
+
+  /** The run state is still `finish-migrate` for a while after the status says that the migration is over. */
+  #finishLater(finish: () => void): void {
+    this.#qemu.after(this.#random.between(...FINISH_US), finish);
+  }
+
+  get #random(): LabelledStream {
+    return this.#qemu.simHost.random('guests');
   }
 
   #restoreRunState(): void {
