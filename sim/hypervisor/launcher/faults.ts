@@ -7,7 +7,7 @@ const SILENCE_PERMYRIAD = 800;
 const EARLY_DEATH_US = [5_000, 100_000] as const;
 const LOOK_US = [2_000, 6_000] as const;
 /** Longer than QMP's time-out. */
-const SILENCE_US = [10_100_000, 12_000_000] as const;
+const SILENCE_US = [11_000_000, 14_000_000] as const;
 
 export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcopy: boolean): void {
   const { host, world } = guests;

@@ -17,15 +17,17 @@ import { gone, type HostGuests } from '../host-guests.ts';
 import { SimQemu } from '../qemu/qemu.ts';
 import { simQemuGuest } from '../source/guest.ts';
 import { SimSlot } from './slot.ts';
+import { checkResumes } from './true-resumes.ts';
 
 const TURN_US = [1, 50] as const;
 
 export function simQemuHypervisor(guests: HostGuests): Hypervisor {
-  return new QemuHypervisor({
+  const hypervisor = new QemuHypervisor({
     launcher: new SimLauncher(guests),
     clock: guests.host.clock,
     disks: simDiskHost(guests),
   });
+  return checkResumes(guests, hypervisor);
 }
 
 class SimLauncher implements QemuLauncher {
