@@ -27,7 +27,7 @@ export class ModelFixture implements Fixture {
   #paths = 0;
 
   /** An allowed fault strikes as often as buggify lets it. */
-  constructor(allowsQemuFault: AllowsFault = () => false) {
+  constructor(allowsQemuFault?: AllowsFault) {
     const buggify = { sitePermyriad: 10_000, firePermyriad: 10_000, disabled: [] };
     this.world = new World({
       seed: 1,
@@ -43,7 +43,7 @@ export class ModelFixture implements Fixture {
       hashes: () => new Uint8Array(0),
       held: () => {},
       missing: () => {},
-      allowsQemuFault,
+      ...(allowsQemuFault === undefined ? {} : { allowsQemuFault }),
     };
     this.guests = new HostGuests(host, guestWorld, new LocalSockets(host));
     storageOf(host).install(DISK, 4);
