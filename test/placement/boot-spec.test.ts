@@ -156,6 +156,84 @@ test('a chain of block nodes is replaced under the name that its device uses', (
   assert.deepEqual([option, ...rest], ['-blockdev', '-device', 'virtio-blk,drive=disk']);
 });
 
+test('declaring the overlay beside the file in the arguments does not boot that file', () => {
+  const both = { sharedDisks: [BASE.file, OVERLAY.file] };
+  for (const engine of ['raft', 'pbft'] as const) {
+    const log = new LoggedVm(engine);
+    const definition = define(log, spec(BASE.file, 'shared', both));
+    log.start('a', BASE).report(OVERLAY).stop();
+    assert.match(drive(log, definition, 'c') ?? '', /file=\/san\/top,format=qcow2$/);
+  }
+});
+
+test('an overlay that was committed into its declared backing file is not booted again', () => {
+  const chain = [
+    ...['-blockdev', `driver=raw,node-name=base,file.driver=file,file.filename=${BASE.file}`],
+    ...['-blockdev', `driver=qcow2,node-name=top,backing=base,file.filename=${OVERLAY.file}`],
+  ];
+  for (const args of [chain, ['-hda', OVERLAY.file]]) {
+    const log = new LoggedVm();
+    const sharedDisks = [BASE.file, OVERLAY.file];
+    const definition = define(log, spec(OVERLAY.file, 'shared', { args, sharedDisks }));
+    log.start('a', OVERLAY);
+    assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+    log.report(BASE).stop();
+    const booted = boot(log, definition, 'c').args.join(' ');
+    assert.deepEqual([booted.includes(BASE.file), booted.includes(OVERLAY.file)], [true, false]);
+  }
+});
+
+test('a snapshot of one disk leaves alone another disk on the same backing file', () => {
+  const over = (name: string) => ({ ...OVERLAY, drive: name, file: `/san/${name}` });
+  const node = (name: string) =>
+    `driver=qcow2,node-name=${name},backing=base,file.filename=/san/${name}`;
+  const base = `driver=file,node-name=base,filename=${BASE.file}`;
+  const args = [base, node('x'), node('y')].flatMap((value) => ['-blockdev', value]);
+  const log = new LoggedVm();
+  const sharedDisks = [BASE.file, '/san/x', '/san/y'];
+  const definition = define(log, spec(BASE.file, 'shared', { args, sharedDisks }));
+  log.start('a', over('x'), over('y')).report({ ...over('x'), file: '/san/x2' }, over('y'));
+  const [, first, , second = '', , third] = boot(log, definition, 'c').args;
+  assert.deepEqual([first, third], [base, node('y')]);
+  assert.match(second, /"node-name":"x".*\/san\/x2/);
+});
+
+test('a file that cannot be replaced in the arguments is refused, not booted', () => {
+  const json = `json:{"file":{"filename":"${BASE.file}"}}`;
+  for (const [file, args, sharedDisks] of [
+    [BASE.file, ['-hda', json], [json, BASE.file]],
+    ['rbd:pool/db', ['-blockdev', 'driver=rbd,node-name=d,pool=pool,image=db'], ['rbd:pool/db']],
+  ] as const) {
+    const log = new LoggedVm();
+    const definition = define(log, spec(file, 'shared', { args, sharedDisks }));
+    log.start('a', { ...BASE, file });
+    assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+    log.report({ ...OVERLAY, backingFiles: [file] });
+    assert.throws(() => boot(log, definition, 'c'), /cannot be put in its place/);
+  }
+});
+
+test('a drive with snapshot=on stays so on the current image', () => {
+  const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
+  const args = ['-drive', `file=${BASE.file},snapshot=on`];
+  const definition = define(log, spec(BASE.file, 'shared', { args }));
+  assert.equal(drive(log, definition, 'c'), 'snapshot=on,file=/san/top,format=qcow2');
+});
+
+test('a plugged disk is not taken for the successor of a declared CD image', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec(BASE.file, 'shared', { sharedDisks: [BASE.file, '/iso'] }));
+  log.start('a', BASE, image('/san/plugged', { drive: 'd1' }));
+  assert.deepEqual(boot(log, definition, 'c'), definition.spec);
+});
+
+test('a disk that migrated to the same path is remembered while it is unplugged', () => {
+  const log = new LoggedVm();
+  const definition = define(log, spec('/db', 'local'));
+  log.start('a', image('/db')).migrate('b', true).report(image('/db')).report().stop();
+  assert.throws(() => boot(log, definition, 'a'), /on "b"/);
+});
+
 test("QEMU's filters, temporary overlays and read-only media are no snapshots", () => {
   const json = (options: object) => `json:${JSON.stringify(options)}`;
   const file = (filename: string) => ({ driver: 'file', filename });

@@ -9,7 +9,7 @@ import {
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
-import { acceptSpec, checkImages, type Definition } from './definition.ts';
+import { acceptSpec, checkImages, type Definition, topFilesOf } from './definition.ts';
 
 /** What a host knows about where the current disks of VMs are. */
 export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
@@ -69,20 +69,23 @@ export function bootSpec(
     followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
   if (!spec.localDisks.every(isPlaced))
     checkImages(vm, definition, host, lastEpoch(vm, host, facts));
-  for (const disk of followed) checkFollowed(vm, disk, host, facts.machine);
-  return acceptSpec(followed.reduce(withCurrentImage, spec));
+  for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
+  const current = followed.reduce(withCurrentImage, spec);
+  for (const disk of followed) checkReplaced(vm, disk, current, definition);
+  return acceptSpec(current);
 }
 
 function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {
-  const { sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
+  const { args = [], sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
   const { revision = 0, areCurrent = false } = disks ?? {};
-  const declared = { sharedFiles: sharedDisks, localFiles: localDisks, revision, areCurrent };
-  return currentDisks(declared, machine.histories.get(vm));
+  const files = { sharedFiles: sharedDisks, localFiles: localDisks, topFiles: topFilesOf(args) };
+  return currentDisks({ ...files, revision, areCurrent }, machine.histories.get(vm));
 }
 
 function checkFollowed(
   vm: string,
   { declaredFile, image }: FollowedDisk,
+  { sharedDisks }: QemuSpec,
   host: string,
   machine: OwnershipMachine,
 ): void {
@@ -95,10 +98,27 @@ function checkFollowed(
   if (image.format === '' || !image.file.startsWith('/')) {
     throw notCurrent(vm, `${what}, which does not open by its name alone`);
   }
-  // A lying owner could name any file, so it chooses only what its own host opens.
-  if (machine.charter.era.engine === 'pbft' && image.host === null) {
+  // A lying owner could name any file, so it chooses only what its own host opens or what the voters declared.
+  const isDeclared = sharedDisks.includes(image.file);
+  if (machine.charter.era.engine === 'pbft' && image.host === null && !isDeclared) {
     throw notCurrent(vm, `${what}, by the word of one host, which is not enough under pbft`);
   }
+}
+
+/** The arguments may name a disk in a form that is not understood here, such as by a `json:` name or by its server. */
+function checkReplaced(
+  vm: string,
+  { declaredFile, image }: FollowedDisk,
+  { args }: QemuSpec,
+  { disks }: Definition,
+): void {
+  if (image.file === declaredFile) return;
+  const topFiles = topFilesOf(args);
+  const hasMovedSince = image.drive !== null && image.movedAt > (disks?.revision ?? 0);
+  const isMissed = hasMovedSince && !topFiles.includes(image.file);
+  if (!isMissed && !topFiles.includes(declaredFile)) return;
+  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
+  throw notCurrent(vm, `${what}, which cannot be put in its place in these arguments`);
 }
 
 function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk): QemuSpec {
@@ -106,9 +126,10 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk)
     ...files.filter((file) => file !== image.file),
     ...(isHere ? [image.file] : []),
   ];
+  const isReplaced = image.file !== declaredFile && topFilesOf(spec.args).includes(declaredFile);
   return {
     ...spec,
-    args: image.file === declaredFile ? spec.args : withImage(spec.args, declaredFile, image),
+    args: isReplaced ? withImage(spec.args, declaredFile, image) : spec.args,
     sharedDisks: declared(spec.sharedDisks, image.host === null),
     localDisks: declared(spec.localDisks, image.host !== null),
   };

@@ -6,6 +6,7 @@ import {
   Settings,
 } from '../../../hypervisors/qemu/command-line.ts';
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
+import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
 import type { VmSpec } from '../../../ports/vms.ts';
@@ -75,6 +76,13 @@ export function acceptSpec(said: unknown): VmSpec {
     });
   }
   return spec;
+}
+
+/** The images that a VM with these arguments writes to. */
+export function topFilesOf(args: readonly string[]): readonly string[] {
+  const options = readCommandLine(args);
+  const backingFiles = backingFilesIn(options);
+  return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
 }
 
 export function factsOf(vm: string, spec: VmSpec): VmFacts {

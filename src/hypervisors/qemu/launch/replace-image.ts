@@ -1,5 +1,10 @@
 /** A command line with one disk's file replaced by the image that holds the disk now. */
-import { type CommandOption, readCommandLine, writeCommandLine } from '../command-line.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../command-line.ts';
 import { nodeSettings, reachable, typedNodes } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
 import { OF_MEDIUM } from './drives.ts';
@@ -7,6 +12,28 @@ import { OF_MEDIUM } from './drives.ts';
 interface Image {
   readonly file: string;
   readonly format: string;
+}
+
+const NAMES_BACKING = /(?:^|\.)backing(?:\.|$)/;
+
+/** The files that the options name as backing files, directly or through a node. */
+export function backingFilesIn(options: readonly CommandOption[]): readonly string[] {
+  const nodes = typedNodes(options);
+  return options
+    .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
+    .flatMap((settings) => [settings, ...settings.texts().flatMap(jsonName)])
+    .flatMap((settings) =>
+      settings
+        .flat()
+        .without((key) => !NAMES_BACKING.test(key))
+        .texts(),
+    )
+    .flatMap((text) => [...reachable(text, nodes)])
+    .flatMap((text) => nodes.get(text)?.texts() ?? text);
+}
+
+function jsonName(text: string): readonly Settings[] {
+  return text.startsWith('json:') ? [Settings.read(text.slice(5), 'driver')] : [];
 }
 
 export function withImage(args: readonly string[], oldFile: string, image: Image): string[] {
@@ -17,8 +44,9 @@ export function withImage(args: readonly string[], oldFile: string, image: Image
 function inDrive(option: CommandOption, oldFile: string, { file, format }: Image): CommandOption {
   const drive = driveSettings(option);
   if (drive === null || !drive.texts().includes(oldFile)) return option;
-  const value = drive.without((key) => OF_MEDIUM.test(key)).with({ file, format });
-  return { name: 'drive', value: String(value) };
+  // `snapshot=on` is the operator's wish that no image is written, whichever is current.
+  const kept = drive.without((key) => key !== 'snapshot' && OF_MEDIUM.test(key));
+  return { name: 'drive', value: String(kept.with({ file, format })) };
 }
 
 /** The top node keeps its name, because a device refers to it. QEMU opens the backing files that the image names. */
@@ -37,9 +65,12 @@ function inNodes(
   const cache = { direct: longest.some((name) => nodes.get(name)?.flat().isOn('cache.direct')) };
   const driver = /^\/dev\/(?!shm\/)/.test(file) ? 'host_device' : 'file';
   const node = { driver: format, 'node-name': top, cache, file: { driver, filename: file, cache } };
+  // Another disk may have the same backing node.
+  const others = [...nodes.keys()].filter((name) => !longest.includes(name));
+  const needed = new Set(others.flatMap((name) => [...reachable(name, nodes)]));
   return options.flatMap((option) => {
     const name = nodeSettings(option)?.get('node-name') ?? '';
     if (name === top) return { name: 'blockdev', value: JSON.stringify(node) };
-    return longest.includes(name) ? [] : option;
+    return longest.includes(name) && !needed.has(name) ? [] : option;
   });
 }

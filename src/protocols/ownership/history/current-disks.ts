@@ -7,6 +7,8 @@ import type { CurrentImage, VmHistory } from './types.ts';
 export interface DeclaredDisks {
   readonly sharedFiles: readonly string[];
   readonly localFiles: readonly string[];
+  /** The files that the arguments have the VM write to. Any other declared file is a backing file, read-only or unused. */
+  readonly topFiles: readonly string[];
   /** The revision of the VM's history when the definition was written; 0 without one. */
   readonly revision: number;
   /** The operator said that these files were current at that revision, whatever the log knew. */
@@ -37,7 +39,7 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
     images.find((image) => image.file === file) ??
     images.find((image) => image.formerFiles.includes(file));
   const strangers = images.filter(
-    (image) => image.drive !== null && !files.some((file) => imageOf(file) === image),
+    (image) => image.drive !== null && !declared.topFiles.some((file) => imageOf(file) === image),
   );
   const followed: FollowedDisk[] = [];
   for (const declaredFile of files) {
@@ -55,11 +57,13 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
 function isAsDeclared(
   image: CurrentImage,
   file: string,
-  { sharedFiles, localFiles, revision }: DeclaredDisks,
+  { sharedFiles, localFiles, topFiles, revision }: DeclaredDisks,
   history: VmHistory,
 ): boolean {
-  // The definition names the top image too, so it has this file as a backing file.
-  if (image.file !== file) return [...sharedFiles, ...localFiles].includes(image.file);
+  // A backing file is rightly older than the top image. Declaring the current image does not make the VM write to it.
+  if (image.file !== file) {
+    return !topFiles.includes(file) && [...sharedFiles, ...localFiles].includes(image.file);
+  }
   // A VM that was adopted without `--shared-disk` reports a shared volume as local.
   if (sharedFiles.includes(file)) return image.host === null || image.movedAt <= revision;
   // Defining a VM says that its local disks are on the defining host, as after copying them by hand.
@@ -70,9 +74,10 @@ function isAsDeclared(
 function maySucceed(
   image: CurrentImage,
   file: string,
-  { sharedFiles, revision }: DeclaredDisks,
+  { sharedFiles, topFiles, revision }: DeclaredDisks,
   history: VmHistory,
 ): boolean {
   if (revision >= history.revision) return false;
-  return image.movedAt > revision || (image.host !== null && sharedFiles.includes(file));
+  const isSharedTop = sharedFiles.includes(file) && topFiles.includes(file);
+  return image.movedAt > revision || (image.host !== null && isSharedTop);
 }

@@ -26,7 +26,8 @@ export function imagesAfter(
     return hasMoved ? { ...current, movedAt: revision } : current;
   });
   const isWorthKeeping = (known: CurrentImage): boolean =>
-    known.formerFiles.length > 0 && !images.some((open) => isSameDisk(known, open));
+    (known.formerFiles.length > 0 || known.movedAt > 0) &&
+    !images.some((open) => isSameDisk(known, open));
   const detached = [...unmatched].filter(isWorthKeeping).slice(0, DETACHED_MAX);
   return [...attached, ...detached.map((known) => ({ ...known, drive: null }))];
 }
