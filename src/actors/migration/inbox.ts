@@ -108,7 +108,8 @@ export class NodeInbox {
       return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
     }
     const what = `"${vm.vm}" is ${id}'s in the log and does not run there`;
-    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what);
+    // The VM may have run here before the host restarted, so this is not the code of a failed resume.
+    const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what);
     this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
   }
 

@@ -13,7 +13,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopy } from '../ownership/claim.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
-import { needsChoice } from './source/claimed-copy.ts';
+import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
 import {
@@ -131,9 +131,9 @@ export class SourceMachine {
   get copy(): FrozenCopy {
     const { peerResumed, hasPeerFailed, isAwaitingChoice } = this.#state;
     if (peerResumed) return 'outdated';
-    if (hasPeerFailed) return 'last';
-    if (!needsChoice(this.#state)) return 'harmless';
-    return isAwaitingChoice ? 'undecided' : 'unknown';
+    if (isAwaitingChoice) return 'undecided';
+    if (needsChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
+    return hasPeerFailed ? 'last' : 'harmless';
   }
   /** Nobody is told that the guest runs at the destination before a restarted agent would know it too. */
   get isRecordingOutdated(): boolean {
@@ -241,6 +241,7 @@ function outgoingFailed(state: SourceState, error: DwcpError): void {
 }
 
 function peerFailed(state: SourceState, error: DwcpError): void {
+  state.hasNeverRunThere ||= provesNeverRan(state, error);
   switch (state.phase) {
     case 'fenced':
       return doubt(state, error);

@@ -10,12 +10,14 @@ import type { VmOwnership } from './types.ts';
 export type FrozenCopy =
   /** The VM has run at the destination since. The copy is older than the VM's disks, and must never run again. */
   | 'outdated'
-  /** The destination reported that the VM does not run there. */
+  /** The destination reported that the VM does not run there, and no write of it can be newer than the copy. */
   | 'last'
   /** The VM may have run there, but a claim resumes the copy: the VM has no writable disk that the log knows of. */
   | 'harmless'
   /** The VM may have run there and written to its disks. A claim does not resume the copy. */
   | 'unknown'
+  /** As `unknown`, and the destination reported that the VM does not run there now. */
+  | 'abandoned'
   /** As `unknown`, and the VM is claimed. The copy waits for the operator's choice. */
   | 'undecided';
 
@@ -42,7 +44,7 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
   const { owner, by } = entry;
   if (owner === self) return { type: 'ownVm' };
   if (from !== null && from !== owner) return { type: 'otherOwner' };
-  if (answers(owner) && copy !== 'last') return { type: 'ownerAnswers' };
+  if (answers(owner) && copy !== 'last' && copy !== 'abandoned') return { type: 'ownerAnswers' };
   // Before the upgrade entry the log remembers a claim only while the claimant owns the VM.
   const absent =
     history === null && by.type === 'claimed' ? by.from : (history?.claimedFrom ?? null);

@@ -167,7 +167,7 @@ export class Claim {
   #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
     const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;
     if (this.#known.guest() === undefined || copy === 'outdated' || hasRunElsewhere) return 'none';
-    const isUnknown = copy === 'unknown' || copy === 'undecided';
+    const isUnknown = copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
     return isUnknown && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
   }
 

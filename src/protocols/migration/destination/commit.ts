@@ -138,7 +138,7 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
     // The source still has its frozen copy, and an operator may claim the guest for it.
     state.failure = outcome.error;
     state.resumeFailed = true;
-    state.send({ type: 'migrationFailed', error: outcome.error });
+    sayResumeFailed(state, outcome.error);
     return afterGuestRecord(state, outcome);
   }
   const { guestName, epoch } = state;
@@ -155,7 +155,16 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
 export function answerQuery(state: DestinationState): void {
   if (state.phase !== 'committed') return;
   if (!state.resumeFailed) return sayRuns(state);
-  const error = state.failure ?? new DwcpError('ERR_DWCP_GUEST_FAILED', 'it did not resume');
+  sayResumeFailed(
+    state,
+    state.failure ?? new DwcpError('ERR_DWCP_GUEST_FAILED', 'it did not resume'),
+  );
+}
+
+/** An earlier agent may have resumed the guest and died before it could record that. The source must not rule it out. */
+function sayResumeFailed(state: DestinationState, cause: DwcpError): void {
+  const mayHaveRun = state.options.begin.type === 'arrived';
+  const error = mayHaveRun ? new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', cause.message) : cause;
   state.send({ type: 'migrationFailed', error });
 }
 

@@ -7,12 +7,23 @@ import { shellWord } from '../../../util/input/name.ts';
 import type { SourceState } from './state.ts';
 
 /** True when only the operator can say whether the copy may run. Without writable disks, resuming loses nothing more. */
-export function needsChoice({ history, options, mayResume, hasPeerFailed }: SourceState): boolean {
-  if (history === null || mayResume || hasPeerFailed) return false;
+export function needsChoice({
+  history,
+  options,
+  mayResume,
+  hasNeverRunThere,
+}: SourceState): boolean {
+  if (history === null || mayResume || hasNeverRunThere) return false;
   const hasResumedHere = history.ranEpoch > options.terms.epoch;
   const hasDisks =
     history.unreportedOn !== null || history.images.some(({ drive }) => drive !== null);
   return hasDisks && !hasResumedHere;
+}
+
+/** Only a process that refused to resume, or died before it could, proves that. A post-copy guest runs before it is whole. */
+export function provesNeverRan(state: SourceState, { code }: DwcpError): boolean {
+  const isOfProcess = code === 'ERR_DWCP_QMP' || code === 'ERR_DWCP_GUEST_FAILED';
+  return isOfProcess && state.isPastNoReturn && !state.isPostcopy;
 }
 
 export function awaitChoice(state: SourceState): void {

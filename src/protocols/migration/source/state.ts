@@ -103,6 +103,8 @@ export class SourceState {
   peerResumed: boolean;
   /** The destination reported after the commit that the guest does not run there. */
   hasPeerFailed = false;
+  /** The destination saw its resume fail, so the guest has written nothing there. */
+  hasNeverRunThere = false;
   /** Whether the fence record says that the guest has run at the destination. */
   outdatedRecord: 'none' | 'writing' | 'written';
   /** The deadline for `resumed`, after which the phase becomes `unconfirmed`. */

@@ -1,0 +1,72 @@
+/** What a claim does with the frozen copy of a VM with a disk, after each thing that the destination may have said. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { DestinationMachine } from '../../src/protocols/migration/destination.ts';
+import { type SourceInput, SourceMachine } from '../../src/protocols/migration/source.ts';
+import type { MigrationMessage, MigrationTerms } from '../../src/protocols/migration/types.ts';
+import { claimRefusal } from '../../src/protocols/ownership/claim.ts';
+import { DwcpError, type ErrorCode, succeeded } from '../../src/util/errors.ts';
+import { REFERENCE } from './migration-world/migration-script.ts';
+import { image, LoggedVm, VM } from './ownership/logged-vm.ts';
+
+const NAME = { migrationId: 'm1', guestName: VM, epoch: 2 };
+const log = new LoggedVm().start('a', image('/san/db', { isShared: true })).migrate('b');
+const entry = log.machine.get(VM) ?? assert.fail();
+const history = log.machine.histories.get(VM);
+const outcome = succeeded({ ok: true, vm: entry } as const);
+
+const COMMITTED: SourceInput = { type: 'proposed', token: 'abort', outcome };
+const CLAIMED: SourceInput = { type: 'claimed', operator: 'ada' };
+
+function failure(code: ErrorCode): SourceInput {
+  return {
+    type: 'message',
+    message: { type: 'migrationFailed', error: new DwcpError(code, 'no') },
+  };
+}
+
+function sourceAfter(...inputs: SourceInput[]): SourceMachine {
+  const terms = { ...NAME, memoryBytes: 4096, pageBytes: 4096, maxDowntimeMs: 1 } as MigrationTerms;
+  const hosts = { self: 'a', to: 'b', linkIsUp: true };
+  const source = new SourceMachine({
+    ...hosts,
+    terms,
+    reference: REFERENCE,
+    isRestored: true,
+    history,
+  });
+  for (const input of [{ type: 'start' } as const, ...inputs]) source.step({ ...input, nowUs: 0 });
+  return source;
+}
+
+/** The power failed after the commit, and before the VM had a record of its own. */
+function wordOfRestartedDestination(): MigrationMessage {
+  const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
+  const begin = { type: 'arrived', record, isAlive: false } as const;
+  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  destination.step({ type: 'start', nowUs: 0 });
+  const effects = destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
+  return effects.find((effect) => effect.type === 'send')?.message ?? assert.fail('no word');
+}
+
+test('a destination that no longer runs the VM allows a claim, but does not prove that the VM never ran', () => {
+  const restarted = { type: 'message', message: wordOfRestartedDestination() } as const;
+  for (const word of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
+    const { copy } = sourceAfter(COMMITTED, word);
+    assert.equal(
+      claimRefusal({ self: 'a', entry, history, from: 'b', answers: () => true, copy }),
+      null,
+    );
+    assert.equal(sourceAfter(COMMITTED, word, CLAIMED).copy, 'undecided');
+  }
+});
+
+test('a claim resumes the copy after a failed resume, even if that news came before the commit', () => {
+  const [refused, absent] = [failure('ERR_DWCP_QMP'), failure('ERR_DWCP_OUTCOME_UNKNOWN')];
+  assert.equal(sourceAfter(COMMITTED, refused, absent, CLAIMED).phase, 'unfencing');
+  assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfencing');
+});
+
+test('a copy that awaits the operator goes on doing so, whatever failure is reported later', () => {
+  assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
+});
