@@ -74,6 +74,21 @@ test('a QEMU that dies while nobody is connected is noticed by who looks', async
   assert.equal(exits.join(), 'ERR_DWCP_GUEST_FAILED');
 });
 
+test('a paused VM has not arrived when its QEMU died before the commit', async () => {
+  const qmpPath = join(folder, 'dead');
+  const guest = new RealQemuGuest({
+    // No process has this start time.
+    reference: { kind: 'qemu', name: 'g', pid: process.pid, startTicks: -1, socketPath: qmpPath },
+    record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
+    runDirectory: mkdtempSync(join(folder, 'run-')),
+    qmp: null,
+  });
+  await assert.rejects(
+    promised((done) => guest.arriveHeld(done)),
+    { code: 'ERR_DWCP_GUEST_FAILED', message: /is gone/ },
+  );
+});
+
 test('a guest runs again however long its QEMU answers nobody, and one that was let go is left alone', async () => {
   const said: string[] = [];
   let refused = 0;

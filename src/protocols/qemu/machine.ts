@@ -41,3 +41,8 @@ export function execute<Tag>(
 export function isRefusal(error: unknown): boolean {
   return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
 }
+
+/** True when QEMU neither said no nor was merely slow: the connection is gone, and usually the process too. */
+export function isDisconnection(error: DwcpError): boolean {
+  return !isRefusal(error) && error.code !== 'ERR_DWCP_TIMEOUT' && error.code !== 'ERR_DWCP_LIMIT';
+}

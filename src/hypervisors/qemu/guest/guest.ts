@@ -16,6 +16,7 @@ import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
+import { isDisconnection } from '../../../protocols/qemu/machine.ts';
 import { openImages } from '../../../protocols/qemu/open-images.ts';
 import {
   RunState,
@@ -200,7 +201,13 @@ export class QemuGuest implements Guest {
 
   *#arrivePaused(): Steps<Guest> {
     // Discs can be changed only on active disks. QEMU before 10 lacks the command, and activates them when it resumes.
-    yield* outcomeOf((done) => this.process.execute('blockdev-set-active', { active: true }, done));
+    const activated = yield* outcomeOf((done) =>
+      this.process.execute('blockdev-set-active', { active: true }, done),
+    );
+    // The source destroys its copy once the VM has arrived, so a QEMU that is gone must not count as an arrival.
+    if (!activated.ok && isDisconnection(activated.error)) {
+      throw this.process.exitError() ?? activated.error;
+    }
     this.settle();
     yield* this.settings.restore();
     return this;
