@@ -50,7 +50,8 @@ function arrival(path: 'direct' | 'stream', ...first: ArrivalInput[]) {
 }
 
 const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
-const RUNS = ['keepDigests', 'closeTransfers', 'closeRam', 'settle'];
+const CLOSES = ['closeTransfers', 'closeRam'];
+const RUNS = ['keepDigests', ...CLOSES, 'settle'];
 
 test('a load needs both of QEMU\'s signals and the revocation, and "loaded" is withheld', () => {
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
@@ -92,8 +93,21 @@ test('a silent QEMU is asked again, and only a refusal or its exit fails the res
   const give = resuming();
   assert.deepEqual(give(cont('ERR_DWCP_TIMEOUT')), ['setTimer', 'checkAlive']);
   assert.deepEqual(give({ type: 'timer', tag: 'cont' }), ['cont']);
+  const fails = ['answerResume failed', 'reportFailure', ...CLOSES];
+  assert.deepEqual(give(cont('ERR_DWCP_QMP')), fails);
+  assert.deepEqual(resuming()(DIED), fails);
+});
+
+test('a QEMU that died during the commit fails the resume and a later load, and frees its RAM', () => {
+  const give = arrival('stream', SHUT, COMPLETED, DIED);
+  assert.deepEqual(give({ type: 'resume' }), ['answerResume failed', ...CLOSES]);
+  const load = give({ type: 'load' }, { type: 'revoked', outcome: OK });
+  assert.deepEqual(load, ['revoke', 'answerLoad failed']);
+});
+
+test('a QEMU that refuses an early resume keeps its stream', () => {
+  const give = arrival('stream', { type: 'resume' });
   assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed', 'reportFailure']);
-  assert.deepEqual(resuming()(DIED), ['answerResume failed', 'reportFailure']);
 });
 
 test('a dead QEMU is replaced 16 times on kept RAM, and fed again 3 times', () => {
@@ -162,7 +176,7 @@ test('a QEMU that could still start the VM is killed before its resume fails', (
   const give = resumingEarly();
   assert.deepEqual(give(LINK_LOST, { type: 'timer', tag: 'lastChance' }), ['setTimer', 'kill']);
   const killed = give({ type: 'answer', tag: 'kill', outcome: OK });
-  assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed']);
+  assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed', ...CLOSES]);
 });
 
 test('"loaded" passes to a post-copy source that finished before the commit, and to no other', () => {

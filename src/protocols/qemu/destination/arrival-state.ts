@@ -22,6 +22,8 @@ export class ArrivalState {
   /** `revoking` until the source can no longer write to the RAM. */
   load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeAsked = false;
+  /** The phase has been `failed`. */
+  hasGivenUp = false;
   /** In `resumingEarly`: how far the `cont` has come, and a failure that is held back. */
   earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
   earlyFailure: Failure | null = null;
@@ -64,7 +66,11 @@ export class ArrivalState {
   answerResume(failure: Failure | null): void {
     if (!this.isResumeAsked) return;
     this.isResumeAsked = false;
-    this.emit({ type: 'cancelTimer', tag: 'cont' }, { type: 'answerResume', failure });
+    this.emit(
+      { type: 'cancelTimer', tag: 'cont' },
+      { type: 'cancelTimer', tag: 'lastChance' },
+      { type: 'answerResume', failure },
+    );
   }
 
   /** Tells the session, through its open `load` if there is one. */
@@ -73,11 +79,17 @@ export class ArrivalState {
     else this.emit({ type: 'reportFailure', failure });
   }
 
-  /** Precondition: no QEMU here runs the VM, or can begin to. */
-  giveUp(failure: Failure): void {
+  /**
+   * Precondition: no QEMU here runs the VM, or can begin to. The session discards nothing after the commit, so a failed
+   * resume releases the RAM itself, unless QEMU `stillLoads` from the stream.
+   */
+  giveUp(failure: Failure, stillLoads = false): void {
+    const isLastWord = this.isResumeAsked && !stillLoads;
     this.phase.enter('failed');
+    this.hasGivenUp = true;
     this.answerResume(failure);
     this.report(failure);
+    if (isLastWord) this.close();
   }
 
   /** Releases what the migration holds. The QEMU process is not touched. */

@@ -12,7 +12,10 @@ const ASK_AGAIN_MS = 1_000;
 
 export function resume(state: ArrivalState): void {
   state.isResumeAsked = true;
-  if (state.phase.is('failed')) return state.answerResume(GONE);
+  if (state.hasGivenUp) {
+    state.answerResume(GONE);
+    return state.close();
+  }
   // In post-copy the commit does not wait for QEMU. The replacement is resumed once it has started.
   if (state.phase.is('replacing')) return;
   // QEMU remembers an early `cont`, and runs once the device state has arrived.
@@ -25,7 +28,7 @@ export function resume(state: ArrivalState): void {
 export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!state.phase.is('resuming', 'resumingEarly')) return;
   if (!outcome.ok) {
-    if (isRefusal(outcome.error)) return state.giveUp(outcome.error);
+    if (isRefusal(outcome.error)) return state.giveUp(outcome.error, !state.isWhole);
     // A time-out is no refusal: a QEMU with slow disks may be silent for minutes.
     const again = { type: 'setTimer', tag: 'cont', afterMs: ASK_AGAIN_MS } as const;
     return state.emit(again, { type: 'checkAlive' });
