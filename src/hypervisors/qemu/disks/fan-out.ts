@@ -1,19 +1,19 @@
 /** The same work for several disks at once. */
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 
-export type DiskWork<T> = (disk: T, done: Completion<void>, index: number) => void;
+export type DiskWork<T> = (disk: T, done: Completion<void>) => void;
 
 /** Completes with the first failure at once, or with success when the work has ended for all. */
 export function forAll<T>(disks: readonly T[], work: DiskWork<T>, done: Completion<void>): void {
   let left = disks.length;
   if (left === 0) return done(succeeded(undefined));
-  for (const [index, disk] of disks.entries()) {
+  for (const disk of disks) {
     const ended: Completion<void> = (outcome) => {
       if (left === 0) return;
       left = outcome.ok ? left - 1 : 0;
       if (left === 0) done(outcome);
     };
-    work(disk, ended, index);
+    work(disk, ended);
   }
 }
 
@@ -24,12 +24,12 @@ export function forAllSettled<T>(
   done: Completion<void>,
 ): void {
   let first: Outcome<void> = succeeded(undefined);
-  const settle: DiskWork<T> = (disk, settled, index) => {
+  const settle: DiskWork<T> = (disk, settled) => {
     const ended: Completion<void> = (outcome) => {
       if (first.ok) first = outcome;
       settled(succeeded(undefined));
     };
-    work(disk, ended, index);
+    work(disk, ended);
   };
   forAll(disks, settle, () => done(first));
 }

@@ -130,10 +130,6 @@ export class QemuGuest implements Guest {
     });
   }
 
-  checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
-    this.#parts.inspector.checkUnchanged(launch, done);
-  }
-
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
     this.#run(this.#openOutgoing(options), done);
   }

@@ -138,10 +138,8 @@ export class QemuIncoming implements IncomingQemu {
     this.#runner.send({ type: 'end', how });
   }
 
-  /** A closed link has no counters, and nothing can be repeated over it. */
   get #isRepeatable(): boolean {
-    const asked = attempt(() => this.#transfers.feeder.isRepeatable);
-    return asked.ok && asked.value;
+    return this.#transfers.feeder.isRepeatable;
   }
 
   #carried(event: ByteReceiveEvent): void {
