@@ -183,6 +183,19 @@ test('an overlay that was committed into its declared backing file is not booted
   }
 });
 
+test('a base without a format node is opened without one after a commit', () => {
+  const args = ['-blockdev', `driver=qcow2,node-name=top,file.filename=${OVERLAY.file}`];
+  const log = new LoggedVm().start('a', OVERLAY).report({ ...BASE, format: 'file' });
+  const [, node = ''] = boot(log, define(log, spec(OVERLAY.file, 'shared', { args })), 'c').args;
+  const cache = { direct: false };
+  assert.deepEqual(JSON.parse(node), {
+    driver: 'file',
+    filename: BASE.file,
+    cache,
+    'node-name': 'top',
+  });
+});
+
 test('a snapshot of one disk leaves alone another disk on the same backing file', () => {
   const over = (name: string) => ({ ...OVERLAY, drive: name, file: `/san/${name}` });
   const node = (name: string) =>

@@ -64,7 +64,12 @@ function inNodes(
   if (top === undefined) return options;
   const cache = { direct: longest.some((name) => nodes.get(name)?.flat().isOn('cache.direct')) };
   const driver = /^\/dev\/(?!shm\/)/.test(file) ? 'host_device' : 'file';
-  const node = { driver: format, 'node-name': top, cache, file: { driver, filename: file, cache } };
+  const protocol = { driver, filename: file, cache };
+  // A raw image may be attached without a format node, and then QEMU reports its protocol as its format.
+  const node =
+    format === driver
+      ? { ...protocol, 'node-name': top }
+      : { driver: format, 'node-name': top, cache, file: protocol };
   // Another disk may have the same backing node.
   const others = [...nodes.keys()].filter((name) => !longest.includes(name));
   const needed = new Set(others.flatMap((name) => [...reachable(name, nodes)]));
