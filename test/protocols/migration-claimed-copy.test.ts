@@ -5,8 +5,8 @@ import { DestinationMachine } from '../../src/protocols/migration/destination.ts
 import { type SourceInput, SourceMachine } from '../../src/protocols/migration/source.ts';
 import type { MigrationMessage, MigrationTerms } from '../../src/protocols/migration/types.ts';
 import { claimRefusal } from '../../src/protocols/ownership/claim.ts';
-import { DwcpError, type ErrorCode, succeeded } from '../../src/util/errors.ts';
-import { REFERENCE } from './migration-world/migration-script.ts';
+import { DwcpError, type ErrorCode, failed, succeeded } from '../../src/util/errors.ts';
+import { GONE, REFERENCE } from './migration-world/migration-script.ts';
 import { image, LoggedVm, VM } from './ownership/logged-vm.ts';
 
 const NAME = { migrationId: 'm1', guestName: VM, epoch: 2 };
@@ -25,17 +25,17 @@ function failure(code: ErrorCode): SourceInput {
   };
 }
 
-function sourceAfter(...inputs: SourceInput[]): SourceMachine {
+function restoredSource(isGone: boolean): SourceMachine {
   const terms = { ...NAME, memoryBytes: 4096, pageBytes: 4096, maxDowntimeMs: 1 } as MigrationTerms;
-  const hosts = { self: 'a', to: 'b', linkIsUp: true };
-  const source = new SourceMachine({
-    ...hosts,
-    terms,
-    reference: REFERENCE,
-    isRestored: true,
-    history,
-  });
-  for (const input of [{ type: 'start' } as const, ...inputs]) source.step({ ...input, nowUs: 0 });
+  const facts = { self: 'a', to: 'b', linkIsUp: true, isRestored: true, history, isGone };
+  const source = new SourceMachine({ ...facts, terms, reference: REFERENCE });
+  source.step({ type: 'start', nowUs: 0 });
+  return source;
+}
+
+function sourceAfter(...inputs: SourceInput[]): SourceMachine {
+  const source = restoredSource(false);
+  for (const input of inputs) source.step({ ...input, nowUs: 0 });
   return source;
 }
 
@@ -69,4 +69,11 @@ test('a claim resumes the copy after a failed resume, even if that news came bef
 
 test('a copy that awaits the operator goes on doing so, whatever failure is reported later', () => {
   assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
+});
+
+test('nobody is asked about a copy that died with its host, so its migration ends with the claim', () => {
+  const source = restoredSource(true);
+  const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;
+  for (const input of [COMMITTED, CLAIMED, gone]) source.step({ ...input, nowUs: 0 });
+  assert.equal(source.phase, 'finished');
 });

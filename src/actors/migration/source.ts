@@ -61,7 +61,8 @@ export class SourceSession {
     this.#shell = new MigrationShell(terms.migrationId, link, options);
     const history = options.ownership.history(terms.guestName);
     this.#history = history;
-    this.#machine = new SourceMachine({ ...options, self: from, linkIsUp: link !== null, history });
+    const facts = { linkIsUp: link !== null, history, isGone: options.guest === null };
+    this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(options.guest, context);

@@ -13,7 +13,7 @@ export function needsChoice({
   mayResume,
   hasNeverRunThere,
 }: SourceState): boolean {
-  if (history === null || mayResume || hasNeverRunThere) return false;
+  if (history === null || mayResume || hasNeverRunThere || options.isGone) return false;
   const hasResumedHere = history.ranEpoch > options.terms.epoch;
   const hasDisks =
     history.unreportedOn !== null || history.images.some(({ drive }) => drive !== null);

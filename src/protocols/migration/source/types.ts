@@ -173,4 +173,6 @@ export interface SourceOptions extends SourceMove {
   readonly linkIsUp: boolean;
   /** As applied when the session begins. */
   readonly history?: VmHistory | null;
+  /** The frozen process did not outlive the agent that froze it. */
+  readonly isGone?: boolean;
 }
