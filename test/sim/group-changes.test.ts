@@ -110,3 +110,31 @@ describe('a group that changes while it runs', () => {
     assert.deepEqual(told, ['d suspect', 'd dead', 'd alive']);
   });
 });
+
+describe('a host that was removed and comes back with an empty data directory', () => {
+  it('does not take the old removal in the log for its own, also after a restart', () => {
+    const voters = ['a', 'b', 'c'];
+    let config = voters;
+    const group = new Group(voters, [], [], {
+      group: ({ name }) => ({ voters: name === 'c' ? config : voters, electionMs: 3_000 }),
+    });
+    group.until(() => group.runs('a') && group.node('a').ownership.group().leader !== null, 'lead');
+    group.adopts('c', 'vm1');
+    group.agents.restart(group.host('c'));
+    group.until(() => group.runs('c'), 'c runs again');
+    group.adopts('c', 'vm1');
+    group.host('c').crash();
+    group.until(() => group.node('a').members()[2]?.connected === false, 'c is missed');
+    group.adopts('a', 'vm2');
+    const removal = { type: 'remove', host: 'c', hostIsFenced: true } as const;
+    assert.equal(refusal(group.change('a', removal)), 'done');
+    config = ['a', 'b'];
+    group.host('c').disk.replace({});
+    for (const vm of ['vm3', 'vm4']) {
+      group.agents.restart(group.host('c'));
+      group.until(() => group.runs('c'), 'c runs');
+      group.adopts('c', vm);
+    }
+    assert.equal(group.votes('c'), 'a yes, b yes, c no');
+  });
+});

@@ -27,9 +27,16 @@ export interface OwnerPlace {
   readonly isFounder: boolean;
   /** A founder, or the log has it as a host of the group. */
   readonly isJoined: boolean;
+  /** Where the log stood when this directory joined. Null for a founder, and where an earlier release joined. */
+  readonly joinedAt: LogPosition | null;
   /** The seat of a host that got its vote later. The replica's log is kept under its number. */
   readonly seat: OwnerSeat | null;
   readonly cluster: ClusterMemory;
+}
+
+export interface LogPosition {
+  readonly era: number;
+  readonly index: number;
 }
 
 export interface OwnerSeat {
@@ -118,8 +125,8 @@ export function barOlderReleases(storage: Storage, done: Completion<void>): void
   });
 }
 
-export function keepJoined(storage: Storage, done: Completion<void>): void {
-  storage.put(JOINED_KEY, encode({}), done);
+export function keepJoined(storage: Storage, at: LogPosition, done: Completion<void>): void {
+  storage.put(JOINED_KEY, encode(at), done);
 }
 
 export function keepSeat(storage: Storage, seat: OwnerSeat, done: Completion<void>): void {
@@ -148,7 +155,9 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
     if (founders !== null && !isNames(founders)) throw damaged(FOUNDERS_KEY);
     if (!Number.isSafeInteger(life) || Number(life) < 0) throw damaged(LIFE_KEY);
     if (seat !== null && !isSeat(seat)) throw damaged(SEAT_KEY);
-    const hasJoined = records.fields(JOINED_KEY) !== null;
+    const joined = records.fields(JOINED_KEY);
+    const hasJoined = joined !== null;
+    const { era, index } = joined ?? {};
     const isFounder = founders?.includes(host) === true && !hasJoined && isHeard !== true;
     return succeeded({
       founders,
@@ -156,6 +165,7 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
       seat,
       isFounder,
       isJoined: isFounder || hasJoined,
+      joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
       cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
     });

@@ -12,13 +12,15 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
-import { dismissed, keepJoined, type OwnerLife, takeBackLife } from './owner-records.ts';
+import { dismissed, type OwnerLife, takeBackLife } from './owner-records.ts';
 
 export interface OwnerOptions {
   readonly host: string;
   readonly dataDir: string;
   readonly life: OwnerLife;
   readonly isJoined: boolean;
+  /** The log has taken this host in. Stores that. */
+  readonly keepJoined: (done: Completion<void>) => void;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
   /** The log has accepted this life. Called before any other proposal of this life is sent. */
@@ -218,7 +220,7 @@ class Owner {
     if (!answer.ok) return this.#fail(answer.error, context);
     if (!answer.value.ok) return this.#refused(answer.value.code, context);
     const kept = context.completion<void>((outcome) => ({ type: 'keptJoined', outcome }));
-    context.effect(() => keepJoined(this.#options.storage, kept));
+    context.effect(() => this.#options.keepJoined(kept));
   }
 
   #begun(answer: Outcome<OwnershipAnswer>, context: Context): void {

@@ -70,6 +70,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     voters: era.regime.founders,
     beginning: era.beginning,
     isJoined: life.isJoined,
+    joinedAt: life.joinedAt,
     isOfNamesake: (machine) => engines.isOfNamesake(machine),
     spawnReplica: (_, log) => engines.start(log),
   });
