@@ -46,7 +46,7 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
     await runOnThreads(options, workers, onRun);
   else for (const seed of options.seeds) onRun(runSeed(scenario, seed, options));
   const missed =
-    options.seeds.length < CAMPAIGN_SEEDS_MIN
+    options.seeds.length < (scenario.probeSeedsMin ?? CAMPAIGN_SEEDS_MIN)
       ? []
       : (scenario.probes ?? []).filter((label) => (totals.sometimes[label] ?? 0) === 0);
   const { failed, events, simulatedMs, faults, sometimes } = totals;

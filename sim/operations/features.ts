@@ -20,7 +20,7 @@ const SHARES = {
   hangs: 30,
   shutdowns: 15,
   lostDirectories: 25,
-  secondBootstrap: 6,
+  secondBootstrap: 8,
   voterChanges: 35,
   engineChanges: 25,
   failingRecords: 20,

@@ -73,5 +73,7 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
     stateOf: (host) => nodeState(runs.get(host.world)?.site.agents.node(host) ?? null),
     finalState: ({ world }) => runOf(world).site.agents.log.intervals,
     probes: PROBES,
+    // Each seed has only some of the features, and the rarest probe needs several of them.
+    probeSeedsMin: 200,
   };
 }

@@ -46,6 +46,8 @@ export interface Scenario<I = unknown, O = unknown> {
   readonly stateOf?: (host: SimHost) => object | null | undefined;
   /** Labels of `sometimes` that a campaign must have hit. */
   readonly probes?: readonly string[];
+  /** Fewer seeds than this may miss a probe. Default 50. */
+  readonly probeSeedsMin?: number;
   readonly timing?: Partial<Timing>;
 }
 

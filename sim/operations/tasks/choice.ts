@@ -8,7 +8,7 @@ import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
 import { pauseAWhile, takeSnapshot } from './monitor.ts';
-import { claimTwice, failHost, hangAndReturn, shutDownSite } from './outages.ts';
+import { claimTwice, failHost, hangAndReturn, loseBothEnds, shutDownSite } from './outages.ts';
 import { anyPlan } from './plans.ts';
 import { repairAnyHost } from './repair.ts';
 import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
@@ -34,6 +34,8 @@ const TASKS: Readonly<Record<string, Task>> = {
   mistake: { needs: 'mistakes', weight: 4, run: (op, { name }) => makeMistake(op, name) },
   failHost: { needs: 'outages', weight: 3, run: (op, { name }) => failHost(op, name) },
   claimTwice: { needs: 'outages', weight: 1, run: (op, { name }) => claimTwice(op, name) },
+  loseBothEnds: { needs: 'outages', weight: 2, run: loseBothEnds },
+  failover: { needs: 'fencing', weight: 5, run: (op, { name }) => failHost(op, name) },
   hang: { needs: 'hangs', weight: 3, run: (op, { name }) => hangAndReturn(op, name) },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
   backUp: { needs: 'lostDirectories', weight: 1, run: takeBackups },
@@ -43,7 +45,7 @@ const TASKS: Readonly<Record<string, Task>> = {
     run: (op, { name }) => loseDirectory(op, name),
   },
   reinstallVoters: { needs: 'secondBootstrap', weight: 2, run: reinstallVoters },
-  changeVoters: { needs: 'voterChanges', weight: 3, run: changeVoters },
+  changeVoters: { needs: 'voterChanges', weight: 5, run: changeVoters },
   leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
 };

@@ -28,11 +28,12 @@ export function* changeVoters(op: Operator): Script {
   if (at === undefined) return;
   const members = op.members(at);
   const idle = members.filter(({ vms }) => vms.length === 0);
-  const leaving = op.pick(op.chance(75) ? idle : members)?.host;
+  const voters = idle.filter(({ vote }) => vote === 'yes');
+  const leaving = op.pick(op.pick([voters, voters, idle, members]) ?? [])?.host;
   const newcomer = op.pick(members.filter(({ vote }) => vote === 'no'))?.host;
-  if (newcomer !== undefined && op.chance(45)) {
+  if (newcomer !== undefined && op.chance(35)) {
     yield* changeGroup(op, at, { type: 'add', host: newcomer });
-  } else if (newcomer !== undefined && leaving !== undefined && op.chance(70)) {
+  } else if (newcomer !== undefined && leaving !== undefined && op.chance(85)) {
     yield* changeGroup(op, at, { type: 'replace', host: leaving, by: newcomer });
   } else if (leaving !== undefined) {
     const asked = op.chance(40) ? op.site.world.hostNamed(leaving) : at;

@@ -4,7 +4,9 @@ import { whileFenced } from '../operator/fencing.ts';
 import { commits } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
 import { removeHost } from './cluster.ts';
+import { migrate } from './migrations.ts';
 import { bringUp, claim } from './recovery.ts';
 import { stop } from './vms.ts';
 
@@ -13,7 +15,7 @@ export function* failHost(op: Operator, vm: string): Script {
   const host = op.hostOf(vm);
   if (host === undefined || !isWhole(op)) return;
   const machine = op.site.machine(host);
-  const forUs = op.drawUs(6, 25);
+  const forUs = op.drawUs(op.site.features.has('fencing') ? 12 : 6, 25);
   const how = op.random.below(4);
   if (how === 0) machine.hang(forUs);
   else if (how === 1) machine.stopAgent(forUs);
@@ -35,6 +37,29 @@ export function* claimTwice(op: Operator, vm: string): Script {
     if ((yield* claim(op, vm, dead, second)).ok) yield* bringUp(op, vm, second);
   }
   yield* whileFenced(op, dead, both(dead));
+}
+
+/** The source's agent dies at some phase of a migration, and returns to find the destination dead. */
+export function* loseBothEnds(op: Operator, vm: CatalogVm): Script {
+  const source = op.hostOf(vm.name);
+  if (source === undefined || !isWhole(op)) return;
+  const { site } = op;
+  const fatal = op.pick(['committing', 'committing', 'verifying', 'verifying', 'stopAndCopy']);
+  let destination = null as SimHost | null;
+  const watch = site.agents.node(source)?.view.events$.subscribe((event) => {
+    if (event.type !== 'migration' || event.status.guest !== vm.name) return;
+    if (event.status.phase !== fatal || destination !== null || site.isCalm) return;
+    destination = site.world.hostNamed(event.status.to);
+    const afterUs = op.chance(50) ? 0 : op.drawUs(0, 0.06);
+    source.after(afterUs, 'fault', () => site.machine(source).stopAgent(op.drawUs(0.5, 2)));
+  });
+  yield* migrate(op, vm);
+  watch?.unsubscribe();
+  if (destination === null) return;
+  yield* op.sleep(0, op.chance(50) ? 0.05 : 1.5);
+  site.machine(destination).powerOff(op.drawUs(8, 12), false);
+  yield* op.sleep(4);
+  yield* bringUp(op, vm.name);
 }
 
 /** A host hangs, loses its VM and perhaps its place in the cluster, and returns. */

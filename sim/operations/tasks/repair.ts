@@ -37,7 +37,7 @@ export function* repair(op: Operator, at: SimHost, host: SimHost): Script<string
     machine.powerOff(0, false);
     replaceDirectory(op.site, host, null);
   }
-  yield* op.sleep(3);
+  yield* op.sleep(4);
   if (engine === 'pbft') {
     const added = yield* changeGroup(op, at, { type: 'add', host: host.name });
     if (!added.ok) return printed(added);

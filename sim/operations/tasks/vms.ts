@@ -26,7 +26,11 @@ export function* patrol(op: Operator): Script {
   const isUp = (vm: string): boolean =>
     op.agents.some((host) => ['running', 'paused'].includes(op.listed(host, vm)?.state ?? ''));
   const down = op.pick(op.site.vms.filter(({ name }) => !isUp(name)));
-  if (down !== undefined) yield* bringUp(op, down.name);
+  if (down === undefined) return;
+  // Operators mostly leave the VM of a dead host to the site's fencing.
+  const isOwned = op.agents.some((host) => op.ownerOf(host, down.name) !== null);
+  if (isOwned && op.site.features.has('fencing') && op.chance(90)) return;
+  yield* bringUp(op, down.name);
 }
 
 export function* stop(op: Operator, vm: string): Script<boolean> {
