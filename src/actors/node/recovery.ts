@@ -162,12 +162,11 @@ class RecoveryRun {
         return done(succeeded(undefined));
       }
       this.#faults.push(processGone(reference));
-      // The session of a frozen guest settles its entry in the log, and removes its record.
-      const note = { epoch, isEnded: !this.#fenced.has(name) };
+      const note = { epoch, isEnded: true };
       if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
-      if (!note.isEnded) return done(succeeded(undefined));
       keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
-        if (kept.ok) this.#storage.remove(`guest/${name}`, done);
+        // The session of a frozen guest removes its record.
+        if (kept.ok && !this.#fenced.has(name)) this.#storage.remove(`guest/${name}`, done);
         else done(kept);
       });
     });

@@ -38,6 +38,19 @@ describe('a start', () => {
     assert.equal(site.start('a'), 'done');
   });
 
+  it('works after the source of a migration lost its power with the VM frozen', () => {
+    const site = new Site();
+    site.start('a');
+    site.waits(1);
+    site.migrate('a', 'b');
+    const isFrozen = (): boolean =>
+      Object.keys(site.host('a').disk.durableState()).some((name) => /^fence\/[^.]*$/.test(name));
+    site.exactlyUntil(isFrozen);
+    for (const name of ['a', 'b']) site.powerOff(name);
+    site.boots('a', 'b');
+    assert.equal(site.start('c'), 'done');
+  });
+
   it('right behind the end of the VM gets an entry of its own in the log', () => {
     const site = new Site();
     site.start('a');
