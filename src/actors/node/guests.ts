@@ -33,6 +33,8 @@ export interface ManagedGuest {
 }
 
 const POLL_INTERVAL_US = 200_000;
+/** More looks at a silent QEMU would fill its queue, and leave no room for the command that resumes the VM. */
+const OPEN_LOOKS_MAX = 4;
 /** A release waits this long for the log, and succeeds without it. */
 const RELEASE_PATIENCE_MS = 2_000;
 
@@ -43,6 +45,7 @@ export class GuestTable {
   readonly #insist: Insist;
   readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
+  readonly #openLooks = new WeakMap<Guest, number>();
 
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
@@ -292,12 +295,17 @@ export class GuestTable {
   }
 
   #look(guest: Guest, context: NodeContext): void {
+    const count = (by: number): void =>
+      void this.#openLooks.set(guest, (this.#openLooks.get(guest) ?? 0) + by);
+    if (this.#openLooks.get(guest) === OPEN_LOOKS_MAX) return;
+    count(1);
     const observed = context.listener<{
       readonly state: GuestState;
       readonly workload: WorkloadReport | null;
     }>((seen) => ({ type: 'observed', guest, ...seen }));
     context.effect(() =>
       guest.state((state) => {
+        count(-1);
         if (!state.ok) return;
         guest.workload((workload) => {
           observed({ state: state.value, workload: workload.ok ? workload.value : null });

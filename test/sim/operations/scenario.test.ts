@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { checkDeterminism, simulate } from '../../../sim/index.ts';
+import { SimQemu } from '../../../sim/hypervisor/qemu/qemu.ts';
+import { calmPlan, checkDeterminism, simulate } from '../../../sim/index.ts';
+import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 
 const short = { timing: { chaosUs: 12_000_000 } };
@@ -19,5 +21,20 @@ describe('the scenario operations', () => {
     const options = { seed: 3, hosts: 3, ...short };
     const { equal, result } = checkDeterminism(operationsScenario({ features }), options);
     assert.deepEqual([equal, result.violation], [true, null]);
+  });
+});
+
+describe('an agent whose QEMU is silent', () => {
+  it('does not fill its queue with looks at the VM', () => {
+    const onRun = ({ site: { world, copies } }: OperationsRun): void => {
+      world.schedule(4_500_000, 'fault', 'test', null, () => {
+        const qemu = copies.of('cache')[0]?.process;
+        assert.ok(qemu instanceof SimQemu);
+        qemu.monitor.silence(22_000_000);
+      });
+    };
+    const scenario = operationsScenario({ features: [], onRun });
+    const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 23_000_000 } };
+    assert.equal(simulate(scenario, { seed: 1, hosts: 3, ...idle }).violation, null);
   });
 });
