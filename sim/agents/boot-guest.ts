@@ -6,6 +6,7 @@ import { SimImageRecords } from '../hypervisor/disk/records.ts';
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestSpec, HostGuests } from '../hypervisor/host-guests.ts';
 import { memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
+import { PAUSE_CAUSE_NOTE } from '../hypervisor/qemu/process.ts';
 import { SimQemu } from '../hypervisor/qemu/qemu.ts';
 import { simQemuGuest } from '../hypervisor/source/guest.ts';
 
@@ -22,9 +23,10 @@ export function bootGuest(guests: HostGuests, spec: GuestSpec, done: Completion<
     const process = guests.start(spec);
     process.fill();
     process.setRunning(true);
-    return process instanceof SimQemu
-      ? simQemuGuest(guests, process)
-      : memoryGuestIn(guests, process);
+    if (!(process instanceof SimQemu)) return memoryGuestIn(guests, process);
+    // As the real launcher does: no pause of a new VM is a migration's.
+    process.notes.set(PAUSE_CAUSE_NOTE, 'own');
+    return simQemuGuest(guests, process);
   });
   done(booted);
 }

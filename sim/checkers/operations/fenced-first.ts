@@ -16,6 +16,9 @@ export function watchFencing({ journal, world, agents }: Site): void {
   const downSinceUs = new Map<string, number>();
   const fencedUs = new Map<string, number>();
   const judged = new Set<string>();
+  journal.on('agentStarted', (host) => {
+    for (const { name } of world.hosts) upSinceUs.delete(`${host.name} ${name}`);
+  });
   journal.on('event', (host, { event }) => {
     if (event.type !== 'peerUp' && event.type !== 'peerDown') return;
     const pair = `${host.name} ${event.peer}`;

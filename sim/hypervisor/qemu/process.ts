@@ -13,7 +13,7 @@ import { QmpConnection } from './qmp-connection.ts';
 
 /** The socket closes before the process has ended. */
 const EXIT_SEEN_US = [50, 30_000] as const;
-const PAUSE_CAUSE_NOTE = 'standing';
+export const PAUSE_CAUSE_NOTE = 'standing';
 
 export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;

@@ -1,4 +1,5 @@
 /** Under faults any command may be refused. On a healthy cluster it has to work, so each run ends with one such drill. */
+import type { GroupChange } from '../../../src/api.ts';
 import { faultyMax, MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import type { SimHost } from '../../world/host.ts';
 import { commits, printed } from '../operator/hints.ts';
@@ -90,10 +91,12 @@ function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
   const newcomer = op.members(at).find(({ vote }) => vote === 'no')?.host;
   const engine = isPbft(op, at) ? 'raft' : 'pbft';
   if (newcomer === undefined && (op.status(at)?.voters.length ?? 0) < MEMBERS_MIN) return;
-  const change =
-    newcomer === undefined
-      ? ({ type: 'consensus', engine } as const)
-      : ({ type: 'add', host: newcomer } as const);
+  const idle = op.members(at).find(({ vote, vms }) => vote === 'yes' && vms.length === 0)?.host;
+  let change: GroupChange = { type: 'consensus', engine };
+  if (newcomer !== undefined) change = { type: 'add', host: newcomer };
+  if (newcomer !== undefined && idle !== undefined && op.chance(60)) {
+    change = { type: 'replace', host: idle, by: newcomer };
+  }
   yield* demand(op, 'drill', 40, function* () {
     const changed = yield* changeGroup(op, at, change);
     return changed.ok ? null : `group ${change.type} fails: ${printed(changed)}`;

@@ -8,7 +8,14 @@ import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
 import { pauseAWhile, takeSnapshot } from './monitor.ts';
-import { claimTwice, failHost, hangAndReturn, loseBothEnds, shutDownSite } from './outages.ts';
+import {
+  claimTwice,
+  failHost,
+  hangAndReturn,
+  loseBothEnds,
+  loseDestination,
+  shutDownSite,
+} from './outages.ts';
 import { anyPlan } from './plans.ts';
 import { repairAnyHost } from './repair.ts';
 import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
@@ -35,6 +42,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   failHost: { needs: 'outages', weight: 3, run: (op, { name }) => failHost(op, name) },
   claimTwice: { needs: 'outages', weight: 1, run: (op, { name }) => claimTwice(op, name) },
   loseBothEnds: { needs: 'outages', weight: 2, run: loseBothEnds },
+  loseDestination: { needs: 'outages', weight: 3, run: loseDestination },
   failover: { needs: 'fencing', weight: 5, run: (op, { name }) => failHost(op, name) },
   hang: { needs: 'hangs', weight: 3, run: (op, { name }) => hangAndReturn(op, name) },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },

@@ -3,7 +3,7 @@ import type { SimHost } from '../../world/host.ts';
 import { whileFenced } from '../operator/fencing.ts';
 import { commits } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
-import type { Script } from '../operator/script.ts';
+import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { removeHost } from './cluster.ts';
 import { migrate } from './migrations.ts';
@@ -59,6 +59,25 @@ export function* loseBothEnds(op: Operator, vm: CatalogVm): Script {
   yield* op.sleep(0, op.chance(50) ? 0.05 : 1.5);
   site.machine(destination).powerOff(op.drawUs(8, 12), false);
   yield* op.sleep(4);
+  yield* bringUp(op, vm.name);
+}
+
+/** The destination loses its power as it takes the VM over, so that the source's frozen copy may be the last. */
+export function* loseDestination(op: Operator, vm: CatalogVm): Script {
+  const { site } = op;
+  if (!isWhole(op)) return;
+  let isArmed = true;
+  site.journal.on('entry', (host, { vm: name, now }) => {
+    const hasArrived = name === vm.name && now?.owner === host.name && now.by.type === 'migrated';
+    if (!isArmed || !hasArrived || site.isCalm) return;
+    isArmed = false;
+    const afterUs = op.drawUs(0, op.pick([0, 0.003, 0.02]) ?? 0);
+    host.after(afterUs, 'fault', () => site.machine(host).powerOff(op.drawUs(8, 12), false));
+  });
+  // The migration's command does not answer while its destination is away.
+  perform(site.world, migrate(op, vm), () => {});
+  yield* op.sleep(4);
+  isArmed = false;
   yield* bringUp(op, vm.name);
 }
 
