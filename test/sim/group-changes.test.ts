@@ -132,7 +132,10 @@ describe('a host that was removed and comes back with an empty data directory', 
     group.host('c').disk.replace({});
     for (const vm of ['vm3', 'vm4']) {
       group.agents.restart(group.host('c'));
-      group.until(() => group.runs('c'), 'c runs');
+      // The log reaches c seconds before the voters can commit anything that c proposes.
+      for (const name of config) group.host(name).disk.stall(1);
+      group.world.run(group.world.nowUs + 8_000_000);
+      for (const name of config) group.host(name).disk.stall(-1);
       group.adopts('c', vm);
     }
     assert.equal(group.votes('c'), 'a yes, b yes, c no');
