@@ -1,5 +1,6 @@
 /** Defines a VM again with its current disks, where the log cannot name them. */
 import type { Outcome } from '../../../src/util/errors.ts';
+import { SimImageRecords } from '../../hypervisor/disk/records.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
 import { printed, withConsent } from '../operator/hints.ts';
@@ -30,6 +31,10 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     found.at(-1) ??
     {};
   if (host === undefined || image === undefined) return undefined;
+  // The VM may have left this image for a destination where it never ran. The refusal to boot it names this remedy.
+  for (const { state, path } of new SimImageRecords(host).about([image.path])) {
+    if (state !== 'here') storageOf(host).records.delete(path);
+  }
   const named = withDisk(spec, image, image.path.startsWith(SHARED_VOLUME));
   const command = { type: 'define', vm, spec: { ...named, disksAreCurrent: true } } as const;
   return (yield* withConsent(op, host, command)).ok ? host : undefined;
