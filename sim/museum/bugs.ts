@@ -1,6 +1,7 @@
 /** The exhibits. A source is where somebody wrote down that it happened, or could. */
 import type { Bug } from './bug.ts';
 import { fleetBugs } from './fleet-bugs.ts';
+import { ownBugs } from './own-bugs.ts';
 import { pbftBugs } from './pbft-bugs.ts';
 
 export const bugs: readonly Bug[] = [
@@ -246,4 +247,5 @@ export const bugs: readonly Bug[] = [
   },
   ...pbftBugs,
   ...fleetBugs,
+  ...ownBugs,
 ];

@@ -56,9 +56,9 @@ export const mistakes: readonly Bug[] = [
   ...area('eras', 'eras', {
     'ended-era-takes-commands':
       'Commands change the state after the last entry of an era, so hosts hand over different states.',
-    'missed-era-not-told': 'A host that missed one change of era is never told of it.',
   }),
   ...area('eras', 'operations', {
+    'missed-era-not-told': 'A host that missed one change of era is never told of it.',
     'added-voter-keeps-old-start':
       'A PBFT voter that is added again on an emptied data directory is refused as a clone.',
   }),
@@ -73,12 +73,14 @@ export const mistakes: readonly Bug[] = [
       'The source switches over before the last blocks of a disk have reached the destination.',
   }),
   ...area('the QEMU driver', 'migration', {
-    'paused-vm-arrives-running': 'A VM that its operator paused runs after a direct migration.',
     'own-pause-taken-for-operators':
       "The pause for the switchover is noted as an operator's, so an abort leaves the VM paused.",
-    'source-not-frozen':
-      'The source QEMU is paused instead of frozen, and resumes by itself when its stream breaks.',
     'early-cont-not-repeated':
       'A VM stays paused at its destination when QEMU finishes a post-copy by pre-copy.',
+  }),
+  ...area('the QEMU driver', 'operations', {
+    'paused-vm-arrives-running': 'A VM that its operator paused runs after a direct migration.',
+    'source-not-frozen':
+      'The source QEMU is paused instead of frozen, and resumes by itself when its stream breaks.',
   }),
 ];

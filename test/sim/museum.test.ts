@@ -20,7 +20,7 @@ test('every exhibit has a patch that fits, a story and a source, and every patch
   for (const { id, story, source, checkers } of bugs) {
     assert.equal(applies(id), true, `${id}: the patch fits`);
     assert.match(story, /^[A-Z].*\.$/, id);
-    assert.match(source, /^https:\/\//, id);
+    assert.match(source, /^(https:\/\/|dwcp .*\b[0-9a-f]{8}$)/, id);
     assert.ok(checkers.length > 0, id);
   }
 });
