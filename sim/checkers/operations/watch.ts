@@ -5,6 +5,8 @@ import { watchAnswers } from './answers.ts';
 import { Custody } from './custody.ts';
 import { watchExits } from './exits.ts';
 import { watchFencing } from './fenced-first.ts';
+import { watchFencingEnds } from './fencing-ends.ts';
+import { watchFreezes } from './frozen-first.ts';
 import { HealthyVms } from './healthy-vms.ts';
 import { LastWrite } from './last-write.ts';
 import { watchPlans } from './plans.ts';
@@ -21,7 +23,15 @@ export interface SiteChecks {
 export function watchSite(site: Site): SiteChecks {
   const custody = new Custody(site);
   new HealthyVms(site);
-  for (const watch of [watchAnswers, watchExits, watchFencing, watchPlans, watchStates])
+  for (const watch of [
+    watchAnswers,
+    watchExits,
+    watchFencing,
+    watchFencingEnds,
+    watchFreezes,
+    watchPlans,
+    watchStates,
+  ])
     watch(site);
   return {
     oneRunner: new OneRunner(site.agents.log),

@@ -4,7 +4,12 @@ import { attempt } from '../../../src/hypervisors/steps.ts';
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import type { Closable, DiskWriter, Lane } from '../../../src/ports/qemu/disk-host.ts';
-import { type Completion, type DwcpError, succeeded } from '../../../src/util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  type Outcome,
+  succeeded,
+} from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimRegion } from '../memory.ts';
 import type { SimImage } from './image.ts';
@@ -12,6 +17,8 @@ import { sendSurvey } from './surveys.ts';
 
 /** Long enough for the source's fence to come first. */
 const FLUSH_US = [200, 40_000] as const;
+/** Long enough for a commit and a resume. */
+const SLOW_FLUSH_US = [40_000, 600_000] as const;
 
 export class SimDiskWriter implements DiskWriter {
   readonly backingFiles: readonly string[];
@@ -50,7 +57,9 @@ export class SimDiskWriter implements DiskWriter {
   }
 
   flush(done: Completion<void>): void {
-    this.#guests.answer(done, () => succeeded(this.#image.flush()), FLUSH_US);
+    const isSlow = this.#guests.host.world.buggify('an image is flushed slowly');
+    const flush = (): Outcome<void> => succeeded(this.#image.flush());
+    this.#guests.answer(done, flush, isSlow ? SLOW_FLUSH_US : FLUSH_US);
   }
 
   close(done: Completion<void>): void {

@@ -103,7 +103,7 @@ function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
   });
 }
 
-function tolerated(op: Operator, host: SimHost): number {
+export function tolerated(op: Operator, host: SimHost): number {
   const voters = op.status(host)?.voters.length ?? 1;
   return isPbft(op, host) ? faultyMax(voters) : Math.floor((voters - 1) / 2);
 }

@@ -12,6 +12,7 @@ import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
 import { demand, holds } from './demand.ts';
 import { drill } from './drills.ts';
+import { mishap } from './mishaps.ts';
 
 export interface FinalChecks {
   readonly custody: Custody;
@@ -43,6 +44,9 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     90,
     holds(op, () => unanswered.find()),
   );
+  yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  yield* mishap(op);
+  for (const machine of site.machines) machine.hurry();
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   yield* drill(op);
   yield* demand(

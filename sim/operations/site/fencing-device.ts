@@ -29,6 +29,8 @@ export function runFencingCommand(
     done(isOff ? succeeded(undefined) : failed(error));
   };
   site.journal.note('fencing', host, { target, stage: 'begun' });
+  // A host seldom returns within these seconds by chance.
+  if (!site.isCalm && random.below(3) === 0) site.machine(target).hurry();
   const takesUs = manner === 'slow' ? random.between(500_000, 3_500_000) : 20_000;
   if (manner !== 'hanging') host.after(takesUs, 'fencing', () => end(manner !== 'failing'));
   return () => void host.after(100, 'fencing', () => end(false));

@@ -35,6 +35,8 @@ export class Site {
   readonly backups: Map<SimHost, Backup> = new Map();
   /** Hosts whose next record fails. */
   readonly failingRecords: Set<SimHost> = new Set();
+  /** Hosts whose next VM fails to boot. */
+  readonly failingBoots: Set<SimHost> = new Set();
   /** No fault happens: before the chaos, and after the healing. */
   isCalm = true;
   /** A quorum of the voters was reinstalled, so there may be two clusters. */
@@ -109,6 +111,7 @@ export class Site {
   #boot(host: SimHost, vm: string, spec: VmSpec, done: Completion<Guest>): void {
     this.agents.guests(host).afterStart(() => {
       if (
+        this.failingBoots.delete(host) ||
         this.machine(host).isIsolated ||
         (this.world.buggify('a VM fails to boot') && !this.isCalm)
       ) {

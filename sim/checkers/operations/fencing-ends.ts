@@ -1,0 +1,27 @@
+/** A fencing command is killed soon after its host is linked again, or it would power off a healthy host. */
+import type { Site } from '../../operations/site/site.ts';
+import type { SimHost } from '../../world/host.ts';
+
+/** Counted in steps of the agent's own time, which stands still while the agent is paused. */
+const LOOKS = 5;
+const LOOK_US = 60_000;
+
+export function watchFencingEnds({ journal, world, agents }: Site): void {
+  /** The commands that run, by the names of the host and its target, and by the agent that began them. */
+  const running = new Set<string>();
+  const keyOf = (host: SimHost, target: string): string =>
+    `${host.name} ${host.incarnation} ${target}`;
+  const look = (host: SimHost, target: string, left: number): void => {
+    if (!running.has(keyOf(host, target)) || !agents.node(host)?.view.links.has(target)) return;
+    if (left > 0) return void host.after(LOOK_US, 'look', () => look(host, target, left - 1));
+    world.violate('fencing-ends', `${host.name} goes on fencing ${target}, which is back`);
+  };
+  journal.on('fencing', (host, { target, stage }) => {
+    if (stage === 'begun') running.add(keyOf(host, target.name));
+    else running.delete(keyOf(host, target.name));
+  });
+  journal.on('event', (host, { event }) => {
+    if (event.type !== 'peerUp' || !running.has(keyOf(host, event.peer))) return;
+    host.after(LOOK_US, 'look', () => look(host, event.peer, LOOKS));
+  });
+}

@@ -1,0 +1,26 @@
+/**
+ * A source QEMU is frozen before the log gives its VM away. One that is merely paused may resume by itself, which few
+ * seeds would see. Post-copy cannot freeze its source.
+ */
+import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
+import type { Site } from '../../operations/site/site.ts';
+
+export function watchFreezes({ journal, world, copies }: Site): void {
+  const mayPostcopy = new Set<string>();
+  const judged = new Set<string>();
+  journal.on('asked', (_, { call: { command } }) => {
+    if (command.type === 'migrate' && command.options.allowPostcopy) mayPostcopy.add(command.vm);
+  });
+  journal.on('entry', (_, { vm, now }) => {
+    if (now?.by.type !== 'migrated' || judged.has(now.by.migrationId)) return;
+    const { migrationId, from } = now.by;
+    judged.add(migrationId);
+    const isLoose = copies
+      .of(vm)
+      .some(
+        ({ process }) => process instanceof SimQemu && process.host === from && !process.isFrozen,
+      );
+    if (!isLoose || mayPostcopy.has(vm)) return;
+    world.violate('frozen-first', `${now.owner} owns ${vm}, whose QEMU on ${from} is not frozen`);
+  });
+}

@@ -1,0 +1,143 @@
+/**
+ * Things that go wrong on a healthy cluster. No fault excuses the agents then, and nothing else gets in the way of
+ * a long sequence. Each run has one mishap, which may leave VMs stopped and hosts off.
+ */
+import type { SimHost } from '../../world/host.ts';
+import { printed, withConsent } from '../operator/hints.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import { SECOND_US } from '../site/site.ts';
+import { changeGroup } from '../tasks/cluster.ts';
+import { bringUp } from '../tasks/recovery.ts';
+import { demand, holds } from './demand.ts';
+import { tolerated } from './drills.ts';
+
+interface Mishap {
+  readonly fits?: (op: Operator, vm: CatalogVm, host: SimHost) => boolean;
+  readonly run: (op: Operator, vm: CatalogVm, host: SimHost) => Script;
+}
+
+const MISHAPS: readonly Mishap[] = [
+  { run: failBoot },
+  { run: holdStopUp },
+  { run: pinAfterProposal },
+  { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
+  {
+    run: loseDestination,
+    fits: (op, { spec, rules }, host) =>
+      spec.kind === 'qemu' && !rules.isPinned && tolerated(op, host) > 0,
+  },
+  { run: flap, fits: (op, _, host) => op.site.features.has('fencing') && tolerated(op, host) > 0 },
+];
+
+export function* mishap(op: Operator): Script {
+  const choices = MISHAPS.flatMap(({ fits = () => true, run }) => {
+    const scripts = op.site.vms.flatMap((vm) => {
+      const host = op.hostOf(vm.name);
+      return host !== undefined && fits(op, vm, host) ? [run(op, vm, host)] : [];
+    });
+    return scripts.length === 0 ? [] : [scripts];
+  });
+  yield* op.pick(op.pick(choices) ?? []) ?? [];
+}
+
+/** A start that fails leaves no entry in the log. */
+function* failBoot(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  if (!(yield* op.run(host, { type: 'stop', vm, force: true })).ok) return;
+  op.site.failingBoots.add(host);
+  const started = yield* op.run(host, { type: 'start', vm, host: host.name });
+  if (op.site.failingBoots.delete(host)) return;
+  const leftover = (): string | null =>
+    op.ownerOf(host, vm) === null ? null : `${vm} keeps its entry after: ${printed(started)}`;
+  yield* demand(op, 'mishap', 10, holds(op, leftover));
+}
+
+/** A stop that the network holds up does not end the VM's next run. */
+function* holdStopUp(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const { world } = op.site;
+  const leader = op.status(host)?.leader;
+  const at = op.pick(op.agents.filter((other) => other !== host && other.name !== leader));
+  if (at === undefined) return;
+  const stop = { type: 'stop', vm, force: true } as const;
+  world.network.cut([at.index], true, 1);
+  let isAnswered = false;
+  op.begin(at, stop, () => {
+    isAnswered = true;
+  });
+  yield* op.sleep(0.05);
+  yield* op.run(host, stop);
+  const started = yield* op.run(host, { type: 'start', vm, host: host.name });
+  world.network.cut([at.index], true, -1);
+  while (!isAnswered) yield* op.sleep(0.2);
+  if (!started.ok || op.listed(host, vm) !== null) return;
+  world.violate('mishap', `a stop from before the start of ${vm} has ended it`);
+}
+
+/** A plan keeps to the rules of the moment, not to those of its proposal. */
+function* pinAfterProposal(op: Operator, { name: vm, rules }: CatalogVm, host: SimHost): Script {
+  const goal = { type: 'evacuate', subject: host.name } as const;
+  const proposed = yield* op.run(host, { type: 'proposePlan', goal });
+  if (!proposed.ok) return;
+  const pin = { type: 'setRules', vm, rules: { ...rules, isPinned: true } } as const;
+  if ((yield* withConsent(op, host, pin)).ok) {
+    yield* op.sleep(1);
+    yield* op.run(host, { type: 'runPlan', planId: proposed.value.id });
+    const running = (): string | null =>
+      op.plans(host).every(({ state }) => state === 'ended') ? null : 'a plan does not end';
+    yield* demand(op, 'mishap', 90, holds(op, running));
+    if (op.hostOf(vm) !== host) op.site.world.violate('mishap', `a plan moved the pinned ${vm}`);
+  }
+  yield* withConsent(op, host, { type: 'setRules', vm, rules });
+}
+
+/** The host of a VM's only disks stays in the cluster, also while no VM runs there. */
+function* removeLastDisks(op: Operator, { name }: CatalogVm, host: SimHost): Script {
+  for (const { name: vm } of op.site.vms) {
+    if (op.hostOf(vm) === host) yield* op.run(host, { type: 'stop', vm, force: true });
+  }
+  const removed = yield* changeGroup(op, host, { type: 'remove', host: host.name });
+  if (removed.ok) op.site.world.violate('mishap', `${host.name} left with the disks of ${name}`);
+}
+
+/** The destination falls silent as it gets the VM, perhaps runs it, and loses its power. */
+function* loseDestination(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const { world, agents } = op.site;
+  const to = op.pick(op.agents.filter((other) => other !== host));
+  if (to === undefined) return;
+  let isWatching = true;
+  let isCut = false;
+  agents.node(to)?.ownership.onChange((changed, now) => {
+    if (!isWatching || isCut || changed !== vm || now?.owner !== to.name) return;
+    isCut = true;
+    world.network.cut([to.index], true, 1);
+  });
+  const options = { to: to.name, ...(op.hasLocalDisk(vm) && { disks: 'copy' as const }) };
+  op.begin(host, { type: 'migrate', vm, options }, () => {
+    isWatching = false;
+  });
+  while (isWatching && !isCut) yield* op.sleep(0.01);
+  if (!isCut) return;
+  yield* op.sleep(0, 0.5);
+  world.network.cut([to.index], true, -1);
+  op.site.machine(to).powerOff(op.drawUs(2, 8), false);
+  if (op.chance(50)) op.site.machine(host).stopAgent(0);
+  yield* op.sleep(3);
+  yield* bringUp(op, vm);
+}
+
+/** A host hangs until it is called dead, returns before it is fenced, and soon restarts its agent. */
+function* flap(op: Operator, _: CatalogVm, host: SimHost): Script {
+  const machine = op.site.machine(host);
+  const isCalledDead = (at: SimHost): boolean =>
+    op
+      .members(at)
+      .some((member) => member.host === host.name && member.health === 'dead' && !member.connected);
+  machine.hang(30 * SECOND_US);
+  while (machine.isHung && !op.agents.every(isCalledDead)) yield* op.sleep(0.2);
+  yield* op.sleep(1);
+  machine.hurry();
+  yield* op.sleep(4, 6);
+  machine.stopAgent(op.drawUs(1, 2.5));
+  yield* op.sleep(3);
+}
