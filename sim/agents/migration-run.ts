@@ -5,16 +5,17 @@ import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
+import { NeedlessPause } from '../checkers/needless-pause.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
 import { SimRamFile } from '../hypervisor/direct/ram-file.ts';
 import { installDisk, maybeSnapshot } from '../hypervisor/disk/operator.ts';
-import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import type { Fault } from '../world/fault-plan.ts';
+import type { AllowsFault, QemuFault } from '../hypervisor/qemu/faults.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { type AgentOptions, SimAgents } from './agents.ts';
+import { handleProcessFaults } from './process-faults.ts';
 import { slowDown, tendQemus } from './qemu-chores.ts';
 import { judgeReceipt } from './receipts.ts';
 
@@ -26,6 +27,8 @@ export const SLOTS: readonly {
   { name: 'vm-m', kind: 'memory', pages: 64 },
   { name: 'vm-q', kind: 'qemu', pages: 64 },
 ];
+/** A world without a fault plan favours one of these. Agents that die would end most of what they cause. */
+const FAVOURED: readonly QemuFault[] = ['silence', 'silence', 'destinationDeath', 'fullDisk'];
 const BAD_RECORD_PERMYRIAD = 300;
 /** Mostly left alone, so that links follow their ways. */
 const POLICIES = ['auto', 'auto', 'internet', 'auto', 'hybrid', 'datacenter', 'auto'] as const;
@@ -73,6 +76,8 @@ export class MigrationRun {
   readonly agents: SimAgents;
   readonly oneRunner: OneRunner;
   readonly guestWrites: GuestWrites;
+  /** Null unless QEMU is all that fails in this world. */
+  readonly needlessPause: NeedlessPause | null;
   /** The names of the VMs of now, by slot. */
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly #world: World;
@@ -94,16 +99,21 @@ export class MigrationRun {
     this.#hasPostcopy = !this.#hasDisk && options.hasPostcopy === true;
     this.#world = world;
     const records = world.random('bad records');
-    const permyriad = options.hasBadRecords && records.below(3) === 0 ? BAD_RECORD_PERMYRIAD : 0;
+    const isQemuOnly = options.hasQemuFaults === true && world.plan.faults.length === 0;
+    const hasBadRecords = options.hasBadRecords && !isQemuOnly && records.below(3) === 0;
+    const permyriad = hasBadRecords ? BAD_RECORD_PERMYRIAD : 0;
     const failsRecord = (): boolean => this.#healedUs === null && records.chance(permyriad);
-    const allowsQemuFault = (): boolean =>
-      options.hasQemuFaults === true && this.#healedUs === null;
+    const favoured = isQemuOnly && FAVOURED[world.random('favoured').below(FAVOURED.length)];
+    const allowsQemuFault: AllowsFault = (fault) =>
+      options.hasQemuFaults === true &&
+      this.#healedUs === null &&
+      (fault === favoured ? 'often' : true);
     this.agents = new SimAgents(world, { failsRecord, allowsQemuFault, ...options });
+    const copies = (vm: string): readonly GuestProcess[] => this.agents.processesOf(vm);
+    this.needlessPause = isQemuOnly ? new NeedlessPause(this.agents.log, copies) : null;
     this.oneRunner = new OneRunner(this.agents.log);
     this.guestWrites = new GuestWrites(this.agents.log);
-    world.faultHandlers.set('reset', (fault) => this.#reset(fault));
-    world.faultHandlers.set('guest-kill', (fault) => this.#killGuest(fault));
-    world.faultHandlers.set('power-loss', (fault) => this.#losePower(fault));
+    handleProcessFaults(this.agents);
   }
 
   boot(host: SimHost): void {
@@ -201,7 +211,8 @@ export class MigrationRun {
         const isSlow = id % SLOW_EVERY === 0;
         if (isSlow) {
           this.#liftLater(vm, `m${id}`, SLOW_US + (id % 7) * 500_000);
-          this.#interruptLater(host, this.#world.hostAt(input.to), id);
+          if (this.needlessPause === null)
+            this.#interruptLater(host, this.#world.hostAt(input.to), id);
         }
         const mayPostcopy = this.#hasPostcopy && vm.startsWith('vm-q') && id % POSTCOPY_EVERY === 1;
         if (mayPostcopy) slowDown(this.agents.processesOf(vm));
@@ -355,45 +366,5 @@ export class MigrationRun {
       this.agents.log.vm(vm).lostBecause = why;
       process.kill();
     }
-  }
-
-  // ---- faults -------------------------------------------------------------------------------------
-
-  #reset(fault: Fault): boolean {
-    if (fault.kind !== 'reset') return false;
-    const from = this.#world.hostAt(fault.from);
-    const to = this.#world.hostAt(fault.to);
-    if (from === to) return false;
-    const told = { both: [from, to], from: [from], to: [to] }[fault.told];
-    this.agents.tcp.reset(from, to, told);
-    return true;
-  }
-
-  #killGuest(fault: Fault): boolean {
-    if (fault.kind !== 'guest-kill') return false;
-    const host = this.#world.hostAt(fault.host);
-    const alive = [...this.agents.guests(host).processes.values()].filter(({ isAlive }) => isAlive);
-    if (alive.length === 0) return false;
-    const process = alive[host.random('guest-kill').below(alive.length)];
-    if (process === undefined) return false;
-    this.#kill(process);
-    return true;
-  }
-
-  #losePower(fault: Fault): boolean {
-    if (fault.kind !== 'power-loss') return false;
-    storageOf(this.#world.hostAt(fault.host)).losePower();
-    for (const process of this.agents.guests(this.#world.hostAt(fault.host)).processes.values()) {
-      if (process.isAlive) this.#kill(process);
-    }
-    return true;
-  }
-
-  #kill(process: GuestProcess): void {
-    const history = this.agents.log.vm(process.vm);
-    if (process.instance >= (history.last?.instance ?? 0)) {
-      history.lostBecause = `a fault killed its process on ${process.host}`;
-    }
-    process.kill();
   }
 }

@@ -85,6 +85,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     vary: (random) => ({
       hosts: HOSTS[random.below(HOSTS.length)] as number,
       workload: { clients: random.between(3, 5), operations: random.between(1_000, 1_300) },
+      ...(change.hasQemuFaults && random.below(3) === 0 ? { faultsMax: 0 } : {}),
     }),
     faults: MODELS.flat(),
     models: MODELS,
@@ -94,6 +95,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       rule('guest-writes', (run) => run.guestWrites.look()?.message ?? null),
       rule('image-records', (run) => recordsOf(run).look()),
       rule('devices-left', (run) => frozenTooEarly(run.agents.log)),
+      rule('needless-pause', (run) => run.needlessPause?.look(run.agents.world.nowUs) ?? null),
       rule('ledger', (run) => run.agents.ledger.finding),
       rule('landings', (run) => run.agents.landings.look()?.message ?? null),
       rule('nonces', (run) => run.agents.nonces.look()?.message ?? null),

@@ -35,6 +35,7 @@ export class World {
   events = 0;
   violation: Violation | null = null;
   readonly decisions: Decisions;
+  readonly plan: FaultPlan;
   readonly probes: Probes;
   readonly hash: TraceHash = new TraceHash();
   readonly network: SimNetwork;
@@ -62,6 +63,7 @@ export class World {
       replay: replay ?? null,
       record: recordDecisions ?? false,
     });
+    this.plan = plan;
     this.probes = new Probes(this.decisions, plan.buggify);
     this.network = new SimNetwork(this);
     this.#onEvent = options.onEvent ?? null;

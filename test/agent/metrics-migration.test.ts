@@ -34,13 +34,13 @@ const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_link_replayed_frames',
   'dwcp_anomalies',
 ]);
-/** These need PBFT, a plan, a full link or a warm cache; `metrics.test.ts` raises them. */
+/** These need PBFT, a damaged state, a plan, a full link or a warm cache; `metrics.test.ts` raises them. */
 const ELSEWHERE =
-  /^dwcp_(?:group_(?:stuck|tolerated|convicted)|host_(?:convicted|suspicion|quarantined)|plan_|link_forecast_|content_cache_)/;
+  /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|link_forecast_|content_cache_)/;
 /** Details for the inspection of a single agent, as are the series of RDMA. */
 const NOT_SHOWN = [
   ...['dwcp_guest_operations', 'dwcp_link_encryption', 'dwcp_link_mode_pinned'],
-  ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total'],
+  ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total', 'dwcp_group_upgraded'],
   ...[
     'dwcp_link_mode_changes_total',
     'dwcp_content_cache_pages',

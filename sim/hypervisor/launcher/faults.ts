@@ -1,9 +1,12 @@
 /** Faults aimed at the short moments in which a destination decides: its replacement, and its resume. */
 import type { HostGuests } from '../host-guests.ts';
+import type { QemuFault } from '../qemu/faults.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 
 const DEATH_PERMYRIAD = 2_500;
 const SILENCE_PERMYRIAD = 800;
+/** In a world that favours the fault. */
+const OFTEN_PERMYRIAD = 5_000;
 const EARLY_DEATH_US = [5_000, 100_000] as const;
 const LOOK_US = [2_000, 6_000] as const;
 /** Longer than QMP's time-out. */
@@ -12,8 +15,12 @@ const SILENCE_US = [11_000_000, 14_000_000] as const;
 export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcopy: boolean): void {
   const { host, world } = guests;
   const random = host.random('destination faults');
+  const strikes = (fault: QemuFault, permyriad: number): boolean => {
+    const allowed = world.allowsQemuFault?.(fault) ?? false;
+    return allowed !== false && random.chance(allowed === 'often' ? OFTEN_PERMYRIAD : permyriad);
+  };
   const dies = world.allowsQemuFault?.('destinationDeath')
-    ? random.chance(DEATH_PERMYRIAD)
+    ? strikes('destinationDeath', DEATH_PERMYRIAD)
     : host.world.buggify('a waiting destination QEMU dies');
   // A death before the load loses no VM, except in post-copy, whose commit does not wait for QEMU.
   if (dies && !mayPostcopy) {
@@ -24,7 +31,7 @@ export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcop
   qemu.onStatus = (status) => {
     onStatus(status);
     if (status !== 'completed' || qemu.sending !== null) return;
-    if (!world.allowsQemuFault?.('silence') || !random.chance(SILENCE_PERMYRIAD)) return;
+    if (!strikes('silence', SILENCE_PERMYRIAD)) return;
     host.world.sometimes('a loaded QEMU was silent');
     qemu.monitor.silence(random.between(...SILENCE_US));
   };

@@ -18,8 +18,8 @@ export const QEMU_FAULTS = {
 } as const;
 export type QemuFault = keyof typeof QEMU_FAULTS;
 
-/** Asked each time, so that a scenario can end the faults when it heals. */
-export type AllowsFault = (fault: QemuFault) => boolean;
+/** Asked each time, so that a scenario can end the faults when it heals. `often` needs no buggify site. */
+export type AllowsFault = (fault: QemuFault) => boolean | 'often';
 
 /** One or two time-outs of 10 s. */
 const SILENCE_US = [10_100_000, 24_000_000] as const;
@@ -115,8 +115,10 @@ export class QemuFaults {
   /** Buggify fires on every fourth visit, which is too often for most sites here. */
   #strikes(fault: QemuFault, oneIn: number): boolean {
     const { world } = this.#host;
-    if (!this.#allows(fault) || this.#draw([1, oneIn]) > 1) return false;
-    const strikes = world.buggify(QEMU_FAULTS[fault]);
+    const allowed = this.#allows(fault);
+    if (!allowed || this.#draw([1, oneIn]) > 1) return false;
+    const strikes =
+      allowed === 'often' ? this.#draw([1, 2]) === 1 : world.buggify(QEMU_FAULTS[fault]);
     world.sometimes(QEMU_FAULTS[fault], strikes);
     return strikes;
   }

@@ -21,6 +21,10 @@ export class Monitor {
     this.#qemu = qemu;
   }
 
+  get isSilent(): boolean {
+    return this.#isSilent;
+  }
+
   connect(client: MonitorClient): void {
     this.#clients.push(client);
     this.submit(0, () => this.#greet());

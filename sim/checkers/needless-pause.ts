@@ -1,0 +1,39 @@
+/**
+ * While hosts and network are well, a migration leaves a VM paused only as long as a QEMU is silent. A longer pause means
+ * that the driver waits for something that cannot come.
+ */
+import type { GuestLog } from '../hypervisor/guest-log.ts';
+import type { GuestProcess } from '../hypervisor/guest-process.ts';
+import { SimQemu } from '../hypervisor/qemu/qemu.ts';
+
+/** Two time-outs of 10 s may follow each other: a QMP command's, and the source's wait for the commit. */
+const PAUSE_MAX_US = 25_000_000;
+
+export class NeedlessPause {
+  readonly #log: GuestLog;
+  readonly #copies: (vm: string) => readonly GuestProcess[];
+  /** When each VM last ran, or had a reason not to. */
+  readonly #excusedUs = new Map<string, number>();
+
+  constructor(log: GuestLog, copies: (vm: string) => readonly GuestProcess[]) {
+    this.#log = log;
+    this.#copies = copies;
+  }
+
+  look(nowUs: number): string | null {
+    for (const { vm, runner, lostBecause, isPausedByOperator } of this.#log.vms.values()) {
+      const isWell = runner !== null || lostBecause !== null || isPausedByOperator;
+      const sinceUs = this.#excusedUs.get(vm);
+      if (isWell || sinceUs === undefined || this.#copies(vm).some(isSilent)) {
+        this.#excusedUs.set(vm, nowUs);
+      } else if (nowUs - sinceUs > PAUSE_MAX_US) {
+        return `${vm} has been paused for ${PAUSE_MAX_US / 1e6} s, and every QEMU of it answers`;
+      }
+    }
+    return null;
+  }
+}
+
+function isSilent(copy: GuestProcess): boolean {
+  return copy instanceof SimQemu && copy.monitor.isSilent;
+}
