@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
+import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { execute } from '../../../src/protocols/qemu/machine.ts';
 import { RunState } from '../../../src/protocols/qemu/source/run-state.ts';
 import { StreamSource } from '../../../src/protocols/qemu/source/stream.ts';
@@ -46,6 +47,22 @@ test('a VM runs again after its QEMU was silent in the rounds or in the switchov
   }
 });
 
+test('a VM that a dead agent left paused does not stay paused through the next migration', () => {
+  let count = 0;
+  const leftPaused = (open: QemuGuest['openOutgoing']): QemuGuest['openOutgoing'] =>
+    function (this: QemuGuest, options, done) {
+      count += 1;
+      this.process.notePauseCause('stopped');
+      this.process.execute('stop', {}, () => open.call(this, options, done));
+    };
+  planted(QemuGuest.prototype, 'openOutgoing', leftPaused, () => {
+    for (let seed = 1; count < 5; seed += 1) {
+      assert.ok(seed <= SEEDS, 'too few migrations');
+      assert.equal(run(seed).violation, null);
+    }
+  });
+});
+
 test('an agent that takes a time-out for a refusal leaves a VM paused, and is caught', () => {
   const refusal = failed(new DwcpError('ERR_DWCP_QMP', 'no answer'));
   const impatient = (step: RunState['step']): RunState['step'] =>
@@ -53,7 +70,7 @@ test('an agent that takes a time-out for a refusal leaves a VM paused, and is ca
       const hasFailed = input.type === 'answer' && !input.outcome.ok;
       return step.call(this, hasFailed ? { ...input, outcome: refusal } : input);
     };
-  const hunt = { checker: 'progress', words: /runs nowhere/, seeds: SEEDS, run };
+  const hunt = { checker: 'given-up', words: /stays paused/, seeds: SEEDS, run };
   planted(RunState.prototype, 'step', impatient, () => silentAt('stop', () => assertFound(hunt)));
 });
 

@@ -215,6 +215,9 @@ export class QemuGuest implements Guest {
       const hint = 'Its QEMU is slow to answer. Try again once the VM runs.';
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
+    // An agent that died may have left the VM paused, which this migration would take for an operator's pause.
+    // The log has prepared the migration, so this host owns the VM.
+    if (this.process.pauseCause() !== 'own') yield* this.#reclaim(() => this.#noteOwn());
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
       ...this.#parts,
