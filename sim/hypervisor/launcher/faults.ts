@@ -5,6 +5,7 @@ import type { SimQemu } from '../qemu/qemu.ts';
 
 const DEATH_PERMYRIAD = 2_500;
 const SILENCE_PERMYRIAD = 800;
+const FULL_DISK_PERMYRIAD = 800;
 /** In a world that favours the fault. */
 const OFTEN_PERMYRIAD = 5_000;
 const EARLY_DEATH_US = [5_000, 100_000] as const;
@@ -31,6 +32,8 @@ export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcop
   qemu.onStatus = (status) => {
     onStatus(status);
     if (status !== 'completed' || qemu.sending !== null) return;
+    if (guests.faults !== null && strikes('fullDisk', FULL_DISK_PERMYRIAD))
+      guests.faults.isDiskFull = true;
     if (!strikes('silence', SILENCE_PERMYRIAD)) return;
     host.world.sometimes('a loaded QEMU was silent');
     qemu.monitor.silence(random.between(...SILENCE_US));

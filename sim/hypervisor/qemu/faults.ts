@@ -40,6 +40,8 @@ export class QemuFaults {
   readonly #host: SimHost;
   readonly #log: GuestLog;
   readonly #allows: AllowsFault;
+  /** The next note fails for certain. */
+  isDiskFull = false;
 
   constructor(host: SimHost, log: GuestLog, allows: AllowsFault) {
     this.#host = host;
@@ -70,7 +72,10 @@ export class QemuFaults {
 
   /** Throws as the file system does. */
   beforeNote(): void {
-    if (this.#strikes('fullDisk', 3)) throw new Error('ENOSPC: no space left on device');
+    const { isDiskFull } = this;
+    this.isDiskFull = false;
+    if (isDiskFull || this.#strikes('fullDisk', 3))
+      throw new Error('ENOSPC: no space left on device');
   }
 
   #maybeSilence(

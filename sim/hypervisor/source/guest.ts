@@ -15,6 +15,7 @@ import { PAGE_BYTES } from '../memory.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { simSourceMemory } from './memory.ts';
+import { checkReclaims } from './true-reclaims.ts';
 
 const SETTINGS_NOTE = 'settings.json';
 
@@ -29,7 +30,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     machine: { type: 'simulated' },
     launch: { args: [], sharedDisks: [], hasSharedRam: qemu.ram !== null },
   };
-  return new QemuGuest({
+  const guest = new QemuGuest({
     process,
     clock,
     description,
@@ -44,6 +45,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
       kernel: simProcessDisks(qemu),
     }),
   });
+  return checkReclaims(guest, qemu);
 }
 
 function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles {
