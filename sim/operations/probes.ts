@@ -1,5 +1,6 @@
 /** A probe for each feature. They count what the agents did, not what the operators tried. */
 import type { GroupChange, MigrationReceipt } from '../../src/api.ts';
+import type { Plan } from '../../src/ports/placement.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Command } from './operator/commands.ts';
 import type { Site } from './site/site.ts';
@@ -83,10 +84,6 @@ export function countFeatures(site: Site): void {
       'a plan moved a VM',
       moves.some(({ state }) => state === 'moved'),
     );
-    count(
-      'a plan was stopped',
-      moves.some(({ state }) => state === 'stopped'),
-    );
   });
   journal.on('directoryReplaced', (host, { by }) => {
     const how = by === 'backup' ? 'restored' : 'emptied';
@@ -114,6 +111,8 @@ function countSuccess(
       return count('a VM stopped');
     case 'alreadyOff':
       return count('a VM was declared off');
+    case 'stopPlan':
+      return count('a plan was stopped', (value as Plan).moves.length > 0);
     case 'claim':
       count('a claim resumed a frozen copy', (value as { resumed: boolean }).resumed);
       return count('an operator claimed a VM');

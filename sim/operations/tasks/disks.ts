@@ -1,6 +1,5 @@
 /** Defines a VM again with its current disks, where the log cannot name them. */
 import type { Outcome } from '../../../src/util/errors.ts';
-import { SimImageRecords } from '../../hypervisor/disk/records.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
 import { printed, withConsent } from '../operator/hints.ts';
@@ -11,6 +10,28 @@ import { withDisk } from '../site/catalog.ts';
 /** In all other cases the log has the files, and the VM has to start without a new definition. */
 export function isBeyondTheLog(refusal: Outcome<unknown>): boolean {
   return /not enough under pbft|does not know their names/.test(printed(refusal));
+}
+
+/**
+ * A source marks its image as left before the commit. The mark stays if the frozen VM dies, although the VM may never
+ * have left. The refusal names the record to remove, which the operator does once no newer copy exists. Returns its host.
+ */
+export function clearStaleMark(
+  op: Operator,
+  vm: string,
+  refusal: Outcome<unknown>,
+): SimHost | undefined {
+  const [, file, record] =
+    /^(\S+) is out of date.* remove (\S+) to use/.exec(printed(refusal)) ?? [];
+  if (file === undefined || record === undefined || op.site.copies.of(vm).length > 0)
+    return undefined;
+  const host = op.agents.find((each) => storageOf(each).records.has(record));
+  const storage = host && storageOf(host);
+  const image = storage?.find(file);
+  if (!storage || !image || !op.site.isCalm) return undefined;
+  if (storage.lastWrites.firstStaleBlock(vm, 'vda', image) !== null) return undefined;
+  storage.records.delete(record);
+  return host;
 }
 
 /** Searches the hosts for the newest image with the VM's last write, while no other operator is at work. Returns its host. */
@@ -31,10 +52,6 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     found.at(-1) ??
     {};
   if (host === undefined || image === undefined) return undefined;
-  // The VM may have left this image for a destination where it never ran. The refusal to boot it names this remedy.
-  for (const { state, path } of new SimImageRecords(host).about([image.path])) {
-    if (state !== 'here') storageOf(host).records.delete(path);
-  }
   const named = withDisk(spec, image, image.path.startsWith(SHARED_VOLUME));
   const command = { type: 'define', vm, spec: { ...named, disksAreCurrent: true } } as const;
   return (yield* withConsent(op, host, command)).ok ? host : undefined;

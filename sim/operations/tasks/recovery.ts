@@ -6,7 +6,7 @@ import { runFenced, whileFenced } from '../operator/fencing.ts';
 import { hostAfter, needsConsent, otherVoters, printed } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
-import { isBeyondTheLog, nameCurrentDisk } from './disks.ts';
+import { clearStaleMark, isBeyondTheLog, nameCurrentDisk } from './disks.ts';
 
 const ATTEMPTS = 4;
 
@@ -44,7 +44,7 @@ function* followAdvice(
   }
   if (isBeyondTheLog(refusal)) return yield* nameCurrentDisk(op, vm);
   if (printed(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
-  return hostAfter(op, '(?:agent of|are on|VM on)', refusal) ?? undefined;
+  return hostAfter(op, '(?:agent of|are on|VM on)', refusal) ?? clearStaleMark(op, vm, refusal);
 }
 
 /** Fences `dead` and claims the VM, perhaps long after another operator has done so. Returns the claimant. */

@@ -38,3 +38,19 @@ describe('an agent whose QEMU is silent', () => {
     assert.equal(simulate(scenario, { seed: 1, hosts: 3, ...idle }).violation, null);
   });
 });
+
+describe('a VM with a local disk', () => {
+  it('starts after its agent died between its first registration and its boot', () => {
+    const onRun = ({ site }: OperationsRun): void => {
+      let isFirst = true;
+      site.journal.on('entry', (host, { vm, now }) => {
+        if (!isFirst || vm !== 'files' || now?.owner !== host.name) return;
+        isFirst = false;
+        host.after(0, 'fault', () => site.machine(host).stopAgent(0));
+      });
+    };
+    const scenario = operationsScenario({ features: ['localDisk'], onRun });
+    const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
+    assert.equal(simulate(scenario, { seed: 1, hosts: 3, ...idle }).violation, null);
+  });
+});

@@ -137,7 +137,10 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk)
 
 /** For local disks that the log's history does not cover. 0 where neither the log nor the host's records know the VM. */
 function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
-  return Math.max(machine.get(vm)?.epoch ?? 0, host === self ? lastImageEpoch(vm) : 0);
+  const entry = machine.get(vm);
+  // A start on this very host is no change of hosts, also when its agent died before the VM ran.
+  const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
+  return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
 }
 
 function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
