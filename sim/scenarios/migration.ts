@@ -7,7 +7,7 @@ import {
   SLOTS,
 } from '../agents/migration-run.ts';
 import { checkers } from '../checkers/checkers.ts';
-import { frozenTooEarly } from '../checkers/devices-left.ts';
+import { frozenTooEarly } from '../checkers/qemu/devices-left.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
 import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
 import { QEMU_FAULTS } from '../hypervisor/qemu/faults.ts';

@@ -1,6 +1,6 @@
 /** Whole agents under operators who run every command, while hosts fail, hang, lose their records and change the cluster. */
 import { checkers } from '../checkers/checkers.ts';
-import { frozenTooEarly } from '../checkers/devices-left.ts';
+import { frozenTooEarly } from '../checkers/qemu/devices-left.ts';
 import { drawFeatures, type Feature } from '../operations/features.ts';
 import { PROBES } from '../operations/probes.ts';
 import { OperationsRun } from '../operations/run.ts';

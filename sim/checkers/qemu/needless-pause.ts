@@ -2,9 +2,9 @@
  * While hosts and network are well, a migration leaves a VM paused only as long as a QEMU is silent. A longer pause means
  * that the driver waits for something that cannot come.
  */
-import type { GuestLog } from '../hypervisor/guest-log.ts';
-import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import { SimQemu } from '../hypervisor/qemu/qemu.ts';
+import type { GuestLog } from '../../hypervisor/guest-log.ts';
+import type { GuestProcess } from '../../hypervisor/guest-process.ts';
+import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 
 /** Two time-outs of 10 s may follow each other: a QMP command's, and the source's wait for the commit. */
 const PAUSE_MAX_US = 25_000_000;

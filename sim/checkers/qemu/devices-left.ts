@@ -1,5 +1,5 @@
 /** A QEMU is frozen only after its devices left. A frozen QEMU writes nothing, so its destination would wait in vain. */
-import type { GuestLog } from '../hypervisor/guest-log.ts';
+import type { GuestLog } from '../../hypervisor/guest-log.ts';
 
 /** Asked after every event, and an event freezes at most one process. */
 export function frozenTooEarly({ freezes }: GuestLog): string | null {
