@@ -6,6 +6,7 @@ import type { SimHost } from '../../world/host.ts';
 
 /** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */
 const LATE_STOP_US = 30 * SECOND_US;
+const ANSWER_US = 5_000;
 const REFUSALS: readonly string[] = [
   'ERR_DWCP_GUEST_UNKNOWN',
   'ERR_DWCP_GUEST_STATE',
@@ -20,6 +21,8 @@ export class HealthyVms {
   readonly #doomed = new Set<Copy>();
   /** Booted copies without a stored record. The start has not succeeded, and may be taken back. */
   readonly #unrecorded = new Set<Copy>();
+  /** Copies whose record is stored while their start has not been answered. Only that record protects them. */
+  readonly #justRecorded = new Set<Copy>();
   readonly #booting = new Set<string>();
   readonly #openStops = new Map<Command, number>();
   /** Hosts that an operator has declared fenced. */
@@ -38,7 +41,9 @@ export class HealthyVms {
     journal.on('record', (host, { key, change, stage }) => {
       if (change !== 'put' || stage !== 'done') return;
       for (const copy of copies.on(host)) {
-        if (key === `guest/${copy.process.vm}`) this.#unrecorded.delete(copy);
+        if (key !== `guest/${copy.process.vm}` || !this.#unrecorded.delete(copy)) continue;
+        this.#justRecorded.add(copy);
+        host.after(ANSWER_US, 'recorded', () => void this.#justRecorded.delete(copy));
       }
     });
     journal.on('asked', (_, { call: { command } }) => this.#asked(command));
@@ -47,7 +52,14 @@ export class HealthyVms {
       if (outcome.ok || REFUSALS.includes(outcome.error.code)) this.#openStops.delete(command);
       else this.#openStops.set(command, world.nowUs + LATE_STOP_US);
     });
-    journal.on('directoryReplaced', (host) => this.#declaredFenced.delete(host.name));
+    journal.on('agentStarted', (host) => {
+      for (const copy of copies.on(host)) this.#justRecorded.delete(copy);
+    });
+    journal.on('directoryReplaced', (host) => {
+      this.#declaredFenced.delete(host.name);
+      for (const copy of copies.on(host))
+        if (this.#justRecorded.has(copy)) this.#unrecorded.add(copy);
+    });
     journal.on('copyEnded', (host, { copy }) => this.#ended(host, copy));
   }
 
