@@ -186,3 +186,26 @@ test('a host joins by an address in a later era, although a removed host had its
   group.reaches(4, FIVE);
   group.adopts('e', 'vm2');
 });
+
+test('a host that got its vote under PBFT and was removed under Raft joins again with an empty directory', () => {
+  const group = Eras.founded(FIVE);
+  group.adopts('e', 'vm1');
+  assert.equal(refusal(group.change('a', TO_PBFT)), 'done');
+  group.reaches(2, FIVE);
+  group.consents(['a', 'b', 'c'], { type: 'add', host: 'e' });
+  group.reaches(3, FIVE);
+  group.consents(FOUR, TO_RAFT);
+  group.reaches(4, FIVE);
+  group.host('e').crash();
+  group.until(() => group.node('a').members()[4]?.connected === false, 'e is missed');
+  group.reaches(4, FOUR);
+  group.adopts('a', 'vm2');
+  assert.equal(
+    refusal(group.change('a', { type: 'remove', host: 'e', hostIsFenced: true })),
+    'done',
+  );
+  group.startsEmpty('e');
+  group.until(() => group.runs('e'), 'e runs');
+  group.adopts('e', 'vm3');
+  assert.equal(group.votes('e'), 'a yes, b yes, c yes, d yes, e no');
+});

@@ -1,18 +1,18 @@
 /** The successor, the shell of `protocols/consensus/succession.ts`: takes this host from each era into the next. */
 import { dwcp } from '#wire';
-import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import {
   type Heritage,
   Succession,
   type SuccessionInput,
 } from '../../protocols/consensus/succession.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';
+import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { assert } from '../../util/assert.ts';
 import { type Outcome, succeeded } from '../../util/errors.ts';
 import { type AppliedLog, firstState } from '../consensus/applied-log.ts';
 import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { OpenedKeys } from '../pbft/options.ts';
+import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerNews } from '../router.ts';
 import { type EraParts, type OpenedEra, type OpenedGroup, openEra } from './open.ts';
 import { keepEra } from './record.ts';
@@ -53,7 +53,7 @@ export function successorActor(
 class Successor {
   readonly #options: SuccessorOptions;
   /** Null until keys are needed, which a group that stays in its first era never does. */
-  #running: { readonly core: Succession; readonly signer: Signer } | null = null;
+  #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
   /** Each peer's last message while the keys are opened. */
   readonly #early = new Map<string, SuccessionInput>();
@@ -110,7 +110,7 @@ class Successor {
     pbft.openKeys(groupOf(log.machine.hosts.founders, digest), done);
   }
 
-  #run(signer: Signer, context: Context): void {
+  #run(signer: Keyring, context: Context): void {
     const { host: self, engines, digest } = this.#options;
     const { regime, record: heritage } = engines.era;
     this.#running = { signer, core: new Succession({ self, regime, heritage, signer, digest }) };
@@ -167,8 +167,19 @@ class Successor {
     const hasBegun = [first, log.machine].some(
       (machine) => machine.lifeOf(host)?.nonce === life.nonce,
     );
-    const hasPast = first.lifeOf(host) !== null || first.hosts.wasDismissed(host);
+    const hasPast =
+      first.lifeOf(host) !== null ||
+      first.hosts.wasDismissed(host) ||
+      (first.charter.era.engine === 'raft' && this.#hadOtherKey(founders, lastState));
     return hasPast && !hasBegun && !life.isJoined ? first.hosts.numberOf(host) : null;
+  }
+
+  /** The log has no start of a host that got its vote under PBFT and has not restarted since. Only its key tells. */
+  #hadOtherKey(founders: readonly string[], lastState: Uint8Array): boolean {
+    const ended = new OwnershipMachine({ founders });
+    ended.restore(lastState);
+    const card = ended.charter.era.cards.find(({ nodeId }) => nodeId === this.#options.host);
+    return card !== undefined && card.publicKey !== this.#running?.signer.own.publicKey;
   }
 
   #entered(era: OpenedEra, context: Context): void {
