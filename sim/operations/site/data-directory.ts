@@ -4,6 +4,8 @@ import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
 export interface Backup {
+  /** Of the agent that ran when the backup was taken. */
+  readonly incarnation: number;
   readonly files: Readonly<Record<string, Uint8Array>>;
   readonly imageRecords: ReadonlyMap<string, string>;
 }
@@ -13,6 +15,7 @@ const RESTART_US = 500_000;
 export function backUp(host: SimHost): Backup {
   const files = Object.entries(host.disk.durableState());
   return {
+    incarnation: host.incarnation,
     files: Object.fromEntries(files.map(([name, bytes]) => [name, bytes.slice()])),
     imageRecords: new Map(storageOf(host).records),
   };

@@ -1,4 +1,5 @@
 /** Data directories that are backed up, restored and emptied while VMs live. */
+import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { backUp, replaceDirectory } from '../site/data-directory.ts';
@@ -13,9 +14,24 @@ export function* loseDirectory(op: Operator, vm: string): Script {
   if (site.machines.some(({ hasLostRecords }) => hasLostRecords)) return;
   if ((op.status(host)?.voters.length ?? 0) < 3) return;
   const backup = op.chance(60) ? (site.backups.get(host) ?? null) : null;
+  if (backup?.incarnation === host.incarnation && !areVotersInStep(op, host)) return;
   replaceDirectory(site, host, backup);
   yield* op.sleep(1, 5);
   yield* bringUp(op, vm, op.chance(50) ? host : undefined);
+}
+
+/**
+ * Nobody can detect a backup that was taken since the agent's last start, and Raft does not survive a voter that forgets
+ * what only it and the leader hold. Such a backup is restored only while all voters hold the same.
+ */
+function areVotersInStep(op: Operator, host: SimHost): boolean {
+  const positionOf = (name: string): string => {
+    const { term, leader, appliedIndex } = op.status(op.site.world.hostNamed(name)) ?? {};
+    return leader ? `${term} ${leader} ${appliedIndex}` : name;
+  };
+  return (
+    op.status(host)?.voters.every((name) => positionOf(name) === positionOf(host.name)) === true
+  );
 }
 
 export function* takeBackups(op: Operator): Script {
