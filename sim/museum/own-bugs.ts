@@ -79,7 +79,7 @@ export const ownBugs: readonly Bug[] = [
       'A source QEMU that is silent for seconds after a failed migration is not asked again, and its VM stays paused.',
     source: 'dwcp before fbdb7147',
     scenario: 'migration',
-    checkers: ['qmp-queue', 'progress'],
+    checkers: ['qmp-queue', 'given-up', 'progress'],
   },
   {
     id: 'silent-qemu-given-up',

@@ -8,7 +8,7 @@ const SILENCE_PERMYRIAD = 800;
 const FULL_DISK_PERMYRIAD = 800;
 /** In a world that favours the fault. */
 const OFTEN_PERMYRIAD = 5_000;
-const EARLY_DEATH_US = [5_000, 100_000] as const;
+const EARLY_DEATH_US = [5_000, 50_000] as const;
 const LOOK_US = [2_000, 6_000] as const;
 /** Longer than QMP's time-out. */
 const SILENCE_US = [11_000_000, 14_000_000] as const;

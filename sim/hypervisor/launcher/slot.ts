@@ -25,6 +25,9 @@ import { simQemuGuest } from '../source/guest.ts';
 import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
 
+/** As long as a real start, so that the source often reaches its switchover meanwhile. */
+const REPLACEMENT_US = [2_000, 600_000] as const;
+
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRam: boolean;
@@ -53,12 +56,14 @@ export class SimSlot implements DestinationSlot {
   }
 
   launch(done: Completion<LaunchedQemu>): void {
-    this.#guests.afterStart(() => {
+    const start = (): void => {
       const started = attempt(() => this.#start());
       if (!started.ok) return done(started);
       const { guest } = started.value;
       guest.settings.begin(this.#settings, (saved) => done(saved.ok ? started : saved));
-    });
+    };
+    if (this.#started.length === 0) this.#guests.afterStart(start);
+    else this.#guests.later(REPLACEMENT_US, start);
   }
 
   #start(): LaunchedQemu & { readonly guest: QemuGuest } {
