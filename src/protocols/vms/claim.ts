@@ -46,11 +46,13 @@ export type ClaimInput =
   | { readonly type: 'review'; readonly nowUs: number }
   /** The owner answered a ping that was sent after the claim arrived. */
   | { readonly type: 'ownerHeard' }
+  /** The same for the host from which the VM was last claimed. */
+  | { readonly type: 'formerOwnerHeard' }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
 export type ClaimEffect =
   /** Pings the owner once on each link, and reviews the claim again soon. */
-  | { readonly type: 'awaitOwner'; readonly owner: string }
+  | { readonly type: 'awaitOwner' | 'awaitFormerOwner'; readonly owner: string }
   /** Both go to the migration that has its source here. */
   | { readonly type: 'discardCopy' | 'tellSource' }
   /** Answered by `answered`. */
@@ -88,6 +90,7 @@ export class Claim {
   readonly #entry: VmOwnership | null;
   /** The migration from here that gave the VM to its owner, if it still ran when the claim was proposed. */
   #migrationId: string | null = null;
+  #isFormerOwnerHeard = false;
 
   constructor(request: ClaimRequest, known: ClaimKnowledge) {
     this.#request = request;
@@ -98,6 +101,10 @@ export class Claim {
   step(input: ClaimInput): readonly ClaimEffect[] {
     if (input.type === 'answered') return this.#answered(input.outcome);
     if (!this.#phases.is('new', 'awaitingOwner')) return [];
+    if (input.type === 'formerOwnerHeard') {
+      this.#isFormerOwnerHeard = true;
+      return [];
+    }
     const entry = this.#known.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
     // The operator's word is not about an owner that came while the claim waited.
@@ -125,12 +132,16 @@ export class Claim {
       entry,
       history: this.#known.history(),
       from,
-      answers,
+      // A link outlives its host by seconds, so it does not prove that the former owner is back.
+      answers: (host) => (host === entry.owner || this.#isFormerOwnerHeard) && answers(host),
       copy,
     });
     if (refusal === null) return this.#propose(entry);
-    if (refusal.type !== 'ownerAnswers' || nowUs >= untilUs) return this.#refuse(refusal, entry);
+    const isInDoubt = refusal.type === 'ambiguous' && answers(refusal.absent);
+    const mayWait = nowUs < untilUs && (isInDoubt || refusal.type === 'ownerAnswers');
+    if (!mayWait) return this.#refuse(refusal, entry);
     this.#phases.enter('awaitingOwner');
+    if (isInDoubt) return [{ type: 'awaitFormerOwner', owner: refusal.absent }];
     return [{ type: 'awaitOwner', owner: entry.owner }];
   }
 

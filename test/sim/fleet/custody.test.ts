@@ -225,6 +225,24 @@ describe('a claim', () => {
     assert.equal(refusal(site.claim('c', { from: 'b' })), 'done');
   });
 
+  it('without a name does not take the lingering link of a dead host for its return', () => {
+    for (const isBack of [false, true]) {
+      const site = new Site(FIVE);
+      site.start('a');
+      site.waits(1);
+      // Only b notices at once that a has gone.
+      site.host('a').pause();
+      site.agents.tcp.reset(site.host('a'), site.host('b'), [site.host('b')]);
+      assert.ok(site.claim('b', { from: 'a' }).ok);
+      site.host('b').crash();
+      site.until(() => !site.node('c').view.links.has('b'), 'c misses b');
+      site.until(() => site.node('c').ownership.get(VM)?.owner === 'b', 'c hears of the claim');
+      assert.ok(site.node('c').view.links.has('a'));
+      if (isBack) site.host('a').resume();
+      assert.equal(refusal(site.claim('c')), isBack ? 'done' : 'ERR_DWCP_NOT_OWNER');
+    }
+  });
+
   /** The agent of a dies at `moment` of a migration to b, and b dies after it has run the VM. */
   function frozenOnA(moment: (site: Site) => boolean): Site {
     const site = new Site(FIVE);

@@ -107,12 +107,14 @@ export class Claims {
     const { guestName: vm, operator, terms: { resumeCopy = false } = {} } = command;
     const news = (input: ClaimInput): ClaimNews => ({ type: 'claimInput', command, input });
     switch (effect.type) {
-      case 'awaitOwner': {
+      case 'awaitOwner':
+      case 'awaitFormerOwner': {
         context.setTimer('claims', context.nowUs() + REVIEW_US, { type: 'reviewClaims' });
         const link = links.get(effect.owner);
         if (link === null || link === claim.pinged) return;
         claim.pinged = link;
-        const heard = context.listener<null>(() => news({ type: 'ownerHeard' }));
+        const type = effect.type === 'awaitOwner' ? 'ownerHeard' : 'formerOwnerHeard';
+        const heard = context.listener<null>(() => news({ type }));
         const onHeard = (): void => void heard(null);
         return context.effect(() => link.link.tell({ type: 'probe', onHeard }));
       }
