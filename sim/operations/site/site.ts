@@ -65,6 +65,11 @@ export class Site {
       onStarted: (host, node) => this.#started(host, node),
       onExit: (host, error) => this.#exited(host, error),
     });
+    // A full disk that fails an arrival is a failed disk too. The arrived process waits for the agent's restart.
+    this.journal.on('event', (host, { event }) => {
+      if (event.type !== 'migration' || event.status.side !== 'destination') return;
+      if (event.status.error?.message.includes('ENOSPC')) this.agents.hurt.add(host);
+    });
     this.copies = new Copies(this.agents, this.journal);
     this.journal.on('copyStarted', (host, { copy }) => {
       if (this.machine(host).isIsolated) copy.process.setBlocked(true);
