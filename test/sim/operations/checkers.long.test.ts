@@ -20,8 +20,8 @@ interface Scene extends Pick<OperationsRun, 'site' | 'checks'> {
   readonly other: SimHost;
 }
 
-/** Plants the fault once the VMs run, and returns the run's violation. */
-function finding(plant: (scene: Scene) => Script<unknown> | void): string {
+/** `plant` runs once the VMs do, and may return a script. This returns the run's violation. */
+function finding(plant: (scene: Scene) => unknown): string {
   const onRun = ({ site, checks }: OperationsRun): void => {
     const op = new Operator(site, 'test');
     function* script(): Script {
@@ -30,7 +30,7 @@ function finding(plant: (scene: Scene) => Script<unknown> | void): string {
       const db = site.copies.of('db')[0] ?? assert.fail();
       const owner = db.process.simHost;
       const other = site.world.hostAt(owner.index + 1);
-      yield* plant({ site, checks, op, db, owner, other }) ?? [];
+      yield* (plant({ site, checks, op, db, owner, other }) as Script<unknown> | undefined) ?? [];
     }
     perform(site.world, script(), () => {});
   };
