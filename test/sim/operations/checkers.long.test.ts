@@ -147,6 +147,24 @@ describe('the checkers of scenario operations', () => {
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
   });
 
+  it('find a fencing command that goes on after its host is back', () => {
+    const found = finding(function* ({ site, op, owner, other }) {
+      site.machine(owner).stopAgent(4_000_000);
+      yield* op.sleep(3.3);
+      site.journal.note('fencing', other, { target: owner, stage: 'begun' });
+    });
+    assert.match(found, /^fencing-ends: /);
+  });
+
+  it('find a commit whose source QEMU is not frozen', () => {
+    const found = finding(({ site, owner, other }) => {
+      const by = { type: 'migrated', migrationId: 'm1', from: owner.name } as const;
+      const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
+      site.journal.note('entry', other, { vm: 'db', now });
+    });
+    assert.match(found, /^frozen-first: /);
+  });
+
   it('find a stop that reports success while the VM runs', () => {
     const found = finding(({ site, owner }) => {
       const command = { type: 'stop', vm: 'db', force: true } as const;
