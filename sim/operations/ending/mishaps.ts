@@ -22,6 +22,7 @@ const MISHAPS: readonly Mishap[] = [
   { run: failBoot },
   { run: holdStopUp },
   { run: pinAfterProposal },
+  { run: nameWrongHost, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
   {
     run: loseDestination,
@@ -89,6 +90,18 @@ function* pinAfterProposal(op: Operator, { name: vm, rules }: CatalogVm, host: S
     if (op.hostOf(vm) !== host) op.site.world.violate('mishap', `a plan moved the pinned ${vm}`);
   }
   yield* withConsent(op, host, { type: 'setRules', vm, rules });
+}
+
+/** While the owner's agent is away, an operator who has missed the VM's last move claims it from another host. */
+function* nameWrongHost(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const at = op.pick(op.agents.filter((other) => other !== host));
+  const named = op.pick(op.agents.filter((other) => other !== host && other !== at));
+  if (at === undefined || named === undefined) return;
+  op.site.machine(host).stopAgent(3 * SECOND_US);
+  yield* op.sleep(0.5, 2);
+  const claimed = yield* op.run(at, { type: 'claim', vm, from: named.name });
+  if (!claimed.ok) return;
+  op.site.world.violate('mishap', `a claim from ${named.name} took ${vm} from ${host.name}`);
 }
 
 /** The host of a VM's only disks stays in the cluster, also while no VM runs there. */
