@@ -22,6 +22,7 @@ const MISHAPS: readonly Mishap[] = [
   { run: failBoot },
   { run: holdStopUp },
   { run: pinAfterProposal },
+  { run: interruptPlan, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: nameWrongHost, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
   {
@@ -84,12 +85,30 @@ function* pinAfterProposal(op: Operator, { name: vm, rules }: CatalogVm, host: S
   if ((yield* withConsent(op, host, pin)).ok) {
     yield* op.sleep(1);
     yield* op.run(host, { type: 'runPlan', planId: proposed.value.id });
-    const running = (): string | null =>
-      op.plans(host).every(({ state }) => state === 'ended') ? null : 'a plan does not end';
-    yield* demand(op, 'mishap', 90, holds(op, running));
+    yield* awaitPlans(op, host);
     if (op.hostOf(vm) !== host) op.site.world.violate('mishap', `a plan moved the pinned ${vm}`);
   }
   yield* withConsent(op, host, { type: 'setRules', vm, rules });
+}
+
+/** A plan ends although the agent of a destination goes away as the migration begins. */
+function* interruptPlan(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const goal = { type: 'evacuate', subject: host.name } as const;
+  const proposed = yield* op.run(host, { type: 'proposePlan', goal });
+  const move = proposed.ok ? proposed.value.moves.find((each) => each.vm === vm) : undefined;
+  if (!proposed.ok || move === undefined) return;
+  yield* op.run(host, { type: 'runPlan', planId: proposed.value.id });
+  for (let looks = 0; looks < 200 && op.listed(host, vm)?.migrationId === null; looks += 1) {
+    yield* op.sleep(0.005);
+  }
+  op.site.machine(op.site.world.hostNamed(move.to)).stopAgent(op.drawUs(0, 3));
+  yield* awaitPlans(op, host);
+}
+
+function* awaitPlans(op: Operator, host: SimHost): Script {
+  const running = (): string | null =>
+    op.plans(host).every(({ state }) => state === 'ended') ? null : 'a plan does not end';
+  yield* demand(op, 'mishap', 120, holds(op, running));
 }
 
 /** While the owner's agent is away, an operator who has missed the VM's last move claims it from another host. */
