@@ -2,6 +2,7 @@
 // what it touches, runs the test that the patch names and demands that it goes red.
 // A patch begins with lines `test: PATH-PART` and `name: part of the test's name that must fail`. An optional line
 // `says: TEXT` is what the failure must print. `--kvm` takes the faults of test/planted/kvm, whose test needs the KVM lab.
+// `--mistakes` takes those of the museum's mistakes that name a test.
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,
@@ -18,11 +19,14 @@ import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const isKvm = process.argv.includes('--kvm');
-const folder = join(root, isKvm ? 'test/planted/kvm' : 'test/planted');
+const isMuseum = process.argv.includes('--mistakes');
+const planted = isKvm ? 'test/planted/kvm' : 'test/planted';
+const folder = join(root, isMuseum ? 'sim/museum/mistakes' : planted);
 const limitMs = isKvm ? 3_600_000 : 300_000;
-const wanted = process.argv.slice(2).filter((word) => word !== '--kvm');
+const wanted = process.argv.slice(2).filter((word) => !word.startsWith('--'));
 const patches = readdirSync(folder)
   .filter((name) => name.endsWith('.patch'))
+  .filter((name) => !isMuseum || readFileSync(join(folder, name), 'utf8').startsWith('test: '))
   .filter((name) => wanted.length === 0 || wanted.some((part) => name.includes(part)))
   .sort();
 if (patches.length === 0) {

@@ -1,6 +1,6 @@
 /**
  * One-line slips in the code that decides whether a VM runs, planted by `mistakes/<id>.patch`. They measure the
- * scenarios, so a mistake that seeds miss stays in the list, and no scenario may aim at one.
+ * scenarios, so a mistake that seeds miss stays in the list. Its patch then names the test that finds it.
  */
 import type { Bug } from './bug.ts';
 

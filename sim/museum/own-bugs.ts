@@ -16,7 +16,7 @@ export const ownBugs: readonly Bug[] = [
     story:
       'A claim names no host, so a second operator takes the restarted VM from its healthy owner.',
     ...RELEASE,
-    checkers: ['healthy-vms', 'one-runner'],
+    checkers: ['healthy-vms', 'one-runner', 'mishap'],
   },
   {
     id: 'stale-shared-volume-restarted',

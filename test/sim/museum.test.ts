@@ -31,7 +31,7 @@ test('every mistake has a patch that fits and changes one line of shipped code',
     assert.ok(!bugs.some((bug) => bug.id === id), `${id} names an exhibit too`);
     assert.equal(applies(id), true, `${id}: the patch fits`);
     const patch = readFileSync(patchOf(id), 'utf8');
-    assert.match(patch, /^--- a\/src\//, id);
+    assert.match(patch, /^--- a\/src\//m, id);
     assert.equal(patch.match(/^- /gm)?.length, 1, id);
     assert.ok((patch.match(/^\+ /gm)?.length ?? 0) <= 1, id);
   }

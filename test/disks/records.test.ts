@@ -1,0 +1,15 @@
+/** The changes of image records that a migration's end causes. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ImageView } from '../../src/ports/qemu/disk-images.ts';
+import { settle } from '../../src/protocols/qemu/disks/records.ts';
+
+test('an image that its VM runs with is current, after an arrival as after an aborted departure', () => {
+  const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));
+  const view = { records: { about: () => stored }, files: {} } as unknown as ImageView;
+  const changes = settle('db', ['/arriving', '/left', '/here'], view);
+  assert.deepEqual(
+    changes.map((change) => 'record' in change && `${change.record.file} ${change.record.state}`),
+    ['/arriving here', '/left here'],
+  );
+});
