@@ -1,7 +1,8 @@
 /** The writable images of a running VM, from QEMU's answer to `query-block`. */
-import type { OpenImage } from '../ownership/history/types.ts';
 
-type Fields = Readonly<Record<string, unknown>>;
+import { readJson } from '../../util/input/json.ts';
+import type { OpenImage } from '../ownership/history/types.ts';
+import { type Fields, fieldsOf, listOf } from './answers.ts';
 
 /** QEMU lists a filter above its image as if the image were its backing file. */
 const FILTERS: ReadonlySet<unknown> = new Set([
@@ -20,16 +21,15 @@ export interface ImagePlaces {
 }
 
 export function openImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
-  return (Array.isArray(answer) ? answer : []).flatMap((entry: unknown) => {
-    const block = fieldsOf(entry);
-    const inserted = fieldsOf(block?.['inserted']);
-    const [top, ...backing] = chainOf(fieldsOf(inserted?.['image']));
-    if (top === undefined || inserted?.['ro'] !== false) return [];
+  return listOf(answer).flatMap((block) => {
+    const inserted = fieldsOf(block['inserted']);
+    const [top, ...backing] = chainOf(inserted['image']);
+    if (top === undefined || inserted['ro'] !== false) return [];
     const { name, isPlain } = nameOf(top);
     if (TEMPORARY.test(name)) return [];
     const file = places.resolve(name);
     return {
-      drive: String(block?.['device'] || block?.['qdev']),
+      drive: String(block['device'] || block['qdev']),
       file,
       format: isPlain ? String(top['format']) : '',
       backingFiles: backing.map((image) => places.resolve(nameOf(image).name)),
@@ -38,9 +38,8 @@ export function openImages(answer: unknown, places: ImagePlaces): readonly OpenI
   });
 }
 
-function chainOf(top: Fields | null): readonly Fields[] {
-  const chain: Fields[] = [];
-  for (let image = top; image !== null; image = fieldsOf(image['backing-image'])) chain.push(image);
+function chainOf(top: unknown): readonly Fields[] {
+  const chain = linked(top, 'backing-image');
   return chain.filter((image, at) => !FILTERS.has(image['format']) || at === chain.length - 1);
 }
 
@@ -49,21 +48,18 @@ function nameOf(image: Fields): { readonly name: string; readonly isPlain: boole
   const name = String(image['filename']);
   if (!name.startsWith('json:')) return { name, isPlain: true };
   let isPlain = !FILTERS.has(image['format']);
-  for (let node = parse(name.slice(5)); node !== null; node = fieldsOf(node['file'])) {
+  for (const node of linked(readJson(name.slice(5)), 'file')) {
     isPlain &&= Object.keys(node).every((key) => PLAIN_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
   return { name, isPlain: false };
 }
 
-function parse(text: string): Fields | null {
-  try {
-    return fieldsOf(JSON.parse(text));
-  } catch {
-    return null;
+/** `first`, and each object that the one before it has under `key`. */
+function linked(first: unknown, key: string): readonly Fields[] {
+  const all: Fields[] = [];
+  for (let each = first; typeof each === 'object' && each !== null; each = fieldsOf(each)[key]) {
+    all.push(fieldsOf(each));
   }
-}
-
-function fieldsOf(value: unknown): Fields | null {
-  return typeof value === 'object' && value !== null ? (value as Fields) : null;
+  return all;
 }

@@ -1,5 +1,6 @@
 /** QEMU's answers to `query-status` and `query-migrate`. A malformed answer reads as one that says nothing. */
 import type { PauseCause } from '../../ports/qemu/process.ts';
+import { fieldsOf } from './answers.ts';
 
 export interface MigrationInfo {
   /** `none` before the first migration. */
@@ -69,7 +70,7 @@ export function isPausedByUs(status: string, cause: PauseCause): boolean {
 }
 
 function field(value: unknown, name: string): unknown {
-  return typeof value === 'object' && value !== null ? Reflect.get(value, name) : undefined;
+  return fieldsOf(value)[name];
 }
 
 function text(value: unknown, name: string): string | null {

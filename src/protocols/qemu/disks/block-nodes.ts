@@ -1,5 +1,7 @@
 /** Reads QEMU's answers about block nodes and exports. A field that is missing or malformed gets its empty value. */
+
 import { DwcpError } from '../../../util/errors.ts';
+import { fieldsOf, listOf, numberOf, textOf } from '../answers.ts';
 
 export interface BlockNode {
   readonly name: string;
@@ -27,8 +29,6 @@ export interface NodeBitmap {
   /** False when the bitmap may lack writes: it is disabled, or was not closed in order. */
   readonly isRecording: boolean;
 }
-
-type Fields = Readonly<Record<string, unknown>>;
 
 /** `answer` is that of `query-named-block-nodes`. */
 export function nodesIn(answer: unknown): readonly BlockNode[] {
@@ -71,20 +71,4 @@ function chainOf(value: unknown): readonly NodeImage[] {
     snapshots: listOf(image['snapshots']).map(({ name }) => textOf(name)),
   };
   return [top, ...chainOf(image['backing-image'])];
-}
-
-function fieldsOf(value: unknown): Fields {
-  return typeof value === 'object' && value !== null ? (value as Fields) : {};
-}
-
-function listOf(value: unknown): readonly Fields[] {
-  return Array.isArray(value) ? value.map(fieldsOf) : [];
-}
-
-function textOf(value: unknown): string {
-  return typeof value === 'string' ? value : '';
-}
-
-function numberOf(value: unknown): number | null {
-  return typeof value === 'number' ? value : null;
 }
