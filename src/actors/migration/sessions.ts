@@ -116,6 +116,10 @@ export class SessionTable {
       from: id,
       link: this.#links.get(spec.to),
       maxBandwidth: () => this.#limitTo(spec.to),
+      hasSuccessor: () => {
+        const now = this.#guests.get(guestName)?.guest ?? spec.guest;
+        return now !== spec.guest || this.isReceiving(guestName);
+      },
       ...this.#parts(migrationId, context),
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),

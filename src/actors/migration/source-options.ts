@@ -18,6 +18,8 @@ export interface SourceSessionOptions extends SourceSpec, SessionParts {
   readonly link: SessionLink | null;
   /** Bytes per second that the link lets through right now; 0 is unlimited. */
   readonly maxBandwidth: () => number;
+  /** Another process of the VM runs or arrives on this host, so the VM's record is not this session's any more. */
+  readonly hasSuccessor: () => boolean;
   readonly publish: (status: SessionStatus) => void;
   /** Called once, even when the session fails. */
   readonly finished: Completion<SourceSessionResult>;

@@ -258,6 +258,9 @@ export class SourceSession {
       }
       case 'finished':
         return this.#finish(effect.result, context);
+      case 'forget':
+        if (effect.token === 'forgetGuest' && this.#options.hasSuccessor()) return;
+        return this.#shell.perform(effect, context, toInput);
       default:
         return this.#shell.perform(effect, context, toInput);
     }
