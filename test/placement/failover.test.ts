@@ -1,4 +1,4 @@
-/** Starts, stops, failovers and plans under Raft, on whole simulated agents. The test decides how each fencing command ends. */
+/** Starts, stops, failovers and plans, on whole simulated agents. The test decides how each fencing command ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
@@ -31,24 +31,26 @@ class Site {
   readonly commands: Command[] = [];
   readonly group: Group;
 
-  constructor(timeoutMs = 5_000, failsRecord = (): boolean => false) {
-    const fencing = { ...FENCING, timeoutMs };
-    this.group = new Group(HOSTS, [], [], {
-      fencing,
+  /** Four hosts run PBFT. */
+  constructor(timeoutMs = 5_000, failsRecord = (): boolean => false, hosts = HOSTS) {
+    const isPbft = hosts.length > 3;
+    this.group = new Group(hosts, [], [], {
+      fencing: { ...FENCING, timeoutMs },
       failsRecord,
+      group: () => (isPbft ? { consensus: 'pbft' } : {}),
       vms: (host) => this.#ports(host),
     });
     const { group } = this;
-    group.until(() => HOSTS.every((name) => group.runs(name)), 'all run');
-    assert.equal(
-      this.ask((done) => group.node('b').commands.define('db', SPEC, done)),
-      'done',
-    );
-    assert.equal(this.start('a'), 'done');
+    group.until(() => hosts.every((name) => group.runs(name)), 'all run');
+    const define = (at: string): string =>
+      this.ask((done) => group.node(at).commands.define('db', SPEC, done));
+    if (isPbft) assert.equal(define('a'), 'ERR_DWCP_CONSENT');
+    assert.equal(define('b'), 'done');
+    assert.equal(this.start('a', isPbft ? 'a' : 'b'), 'done');
   }
 
-  start(host: string): string {
-    return this.ask((done) => this.group.node('b').commands.start('db', { host }, done));
+  start(host: string, at = 'b'): string {
+    return this.ask((done) => this.group.node(at).commands.start('db', { host }, done));
   }
 
   ask(command: (done: Completion<unknown>) => void): string {
@@ -115,6 +117,15 @@ test('the failover target claims and starts a VM only after its own fencing comm
   last.done(succeeded(undefined));
   site.group.until(() => site.group.node(last.by).view.guests.has('db'), 'the restart');
   assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
+});
+
+test('the death of an idle PBFT primary begins a failover too', () => {
+  const hosts = [...HOSTS, 'd'];
+  const site = new Site(5_000, undefined, hosts);
+  assert.equal(site.group.node('b').ownership.group().leader, 'a');
+  site.group.world.run(site.group.world.nowUs + 5_000_000);
+  site.group.host('a').crash();
+  assert.equal(site.command(0).against, 'a');
 });
 
 test('a host that comes back while its fencing command runs keeps its power and its VM', () => {

@@ -12,6 +12,8 @@ export type QueueInput =
 export type QueueEffect =
   /** Answered by `tried`. */
   | { readonly type: 'failOver'; readonly vm: string }
+  /** Asks the log for anything, so that the voters notice a dead leader. */
+  | { readonly type: 'pokeLog' }
   | { readonly type: 'warn'; readonly vm: string; readonly obstacle: string };
 
 type Phase = 'idle' | 'trying';
@@ -38,6 +40,9 @@ export class FailoverQueue {
   }
 
   #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
+    // An idle PBFT cluster keeps a dead primary, and then nobody would begin a failover.
+    const { leader } = this.#known.group();
+    if (leader !== null && this.#known.deadHosts().includes(leader)) return [{ type: 'pokeLog' }];
     const entries = hosts.length === 0 ? [] : this.#known.log().list();
     const vms = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
     if (vms.length === 0) this.#obstacles.clear();

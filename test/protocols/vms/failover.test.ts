@@ -102,7 +102,7 @@ describe('the leader', () => {
     const step = (input: Parameters<typeof queue.step>[0]) =>
       queue
         .step(input)
-        .map(({ type, vm }) => `${type} ${vm}`)
+        .map((effect) => ('vm' in effect ? `${effect.type} ${effect.vm}` : effect.type))
         .join(', ');
     const due = () => step({ type: 'due', hosts: ['b'] });
     const tried = (vm: string) => step({ type: 'tried', vm, outcome: failed(ERROR) });
@@ -113,5 +113,7 @@ describe('the leader', () => {
     );
     scene.leader = 'c';
     assert.deepEqual([tried('w'), due()], ['', '']);
+    scene.leader = 'b';
+    assert.equal(due(), 'pokeLog');
   });
 });

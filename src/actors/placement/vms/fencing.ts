@@ -13,6 +13,7 @@ export interface FencingParts extends Pick<VmPorts, 'fence'> {
   readonly settings: Fencing;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
+  readonly pokeLog: () => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -113,13 +114,15 @@ class FencingActor {
   }
 
   #stepQueue(input: QueueInput, context: Context): void {
-    const { failOver, warn } = this.#parts;
+    const { failOver, pokeLog, warn } = this.#parts;
     for (const effect of this.#queue.step(input)) {
-      const { vm } = effect;
-      if (effect.type === 'warn') {
+      if (effect.type === 'pokeLog') context.effect(pokeLog);
+      else if (effect.type === 'warn') {
+        const { vm } = effect;
         const message = `a VM of a dead host is not restarted: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
       } else {
+        const { vm } = effect;
         const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));
         context.effect(() => failOver(vm, tried));
       }

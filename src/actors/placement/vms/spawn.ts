@@ -81,6 +81,7 @@ export class SpawnedVms {
         fence: ports.fence,
         priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
         failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
+        pokeLog: () => this.#definitions.catchUp(() => {}),
         warn,
       }),
     );
