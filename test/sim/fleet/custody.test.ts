@@ -274,6 +274,18 @@ describe('a claim', () => {
     assert.equal(site.copies(), '');
   });
 
+  it('elsewhere fails the migration of a VM that never ran at its destination', () => {
+    const site = new Site(FIVE);
+    site.start('a');
+    site.migrate('a', 'b');
+    site.exactlyUntil(() => site.node('b').ownership.get(VM)?.owner === 'b');
+    site.powerOff('b');
+    site.settles();
+    assert.equal(refusal(site.claim('c')), 'done');
+    site.waits(2);
+    assert.equal(site.node('a').view.migrations.get('m1')?.phase, 'failed');
+  });
+
   it('resumes or discards, as the operator chooses, a copy of which nobody knows', () => {
     for (const discardCopy of [false, true]) {
       const site = new Site(FIVE);

@@ -171,7 +171,7 @@ function unfence(state: SourceState): void {
 
 /** The guest moved on, ended or was claimed elsewhere. The frozen copy must never run again. */
 function lost(state: SourceState, vm: VmOwnership | null): void {
-  const { guestName } = state.options.terms;
+  const { guestName, epoch } = state.options.terms;
   const owner = vm === null ? 'it ended' : `"${vm.owner}" owns it under epoch ${vm.epoch}`;
   state.note('lost', owner);
   if (isShort(state)) {
@@ -185,6 +185,12 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
     const what = `the frozen copy of "${guestName}" is released: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
       hint: 'See where it is with: dwcp status',
+    });
+  } else if (!state.peerResumed && state.history !== null && state.history.ranEpoch < epoch) {
+    state.isLost = true;
+    const what = `"${guestName}" was committed to ${state.options.to}, which never reported that it runs: ${owner}`;
+    state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: 'Its frozen copy here is destroyed. See who owns it with: dwcp status',
     });
   }
   state.cancelTimer('outcome');
