@@ -133,7 +133,8 @@ export class Adoption {
   }
 
   #verdict(entry: VmOwnership): StartVerdict {
-    const { offNotes, ownership } = this.#parts;
+    const { offNotes, ownership, view } = this.#parts;
+    if (view.endedInMigration.has(entry.vm)) return 'migrating';
     return startVerdict(entry, offNotes.get(entry.vm), ownership.history(entry.vm));
   }
 

@@ -192,6 +192,7 @@ export class GuestTable {
     this.#guests.delete(name);
     this.#options.view.hideGuest(name);
     this.#options.view.machines.delete(name);
+    this.#options.view.endedInMigration.delete(name);
   }
 
   /** Called when a migration ends with the guest still here. An exit during the migration is handled now. */
@@ -271,8 +272,8 @@ export class GuestTable {
     this.#options.view.hideGuest(name);
     // During a migration the cleanup waits for the session's end.
     managed.isGone = true;
-    if (managed.migrationId !== null) return;
-    this.#guests.delete(name);
+    if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
+    this.forget(name);
     const what = `the process of "${name}" ended`;
     if (!managed.isStopping)
       reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what));

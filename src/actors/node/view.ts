@@ -31,6 +31,8 @@ export class NodeView {
   readonly needs: Map<string, GuestNeeds> = new Map();
   /** The pids, by guest name, of guests that may run but have not answered since the node started. */
   readonly silent: Map<string, number> = new Map();
+  /** VMs whose process ended during a migration from here. They count as off once that migration has ended too. */
+  readonly endedInMigration: Set<string> = new Set();
   readonly links: Map<string, BulkLink> = new Map();
   /** Why a link is down or carries no memory. */
   readonly problems: Map<string, DwcpError> = new Map();
