@@ -72,6 +72,8 @@ test('a QEMU that dies while nobody is connected is noticed by who looks', async
   const outcome = await new Promise<{ readonly ok: boolean }>((done) => guest.state(done));
   assert.equal(outcome.ok, false);
   assert.equal(exits.join(), 'ERR_DWCP_GUEST_FAILED');
+  guest.onExit((error) => exits.push(error?.code));
+  assert.equal(exits.length, 2, 'a listener that comes late is told at once');
 });
 
 test('a paused VM has not arrived when its QEMU died before the commit', async () => {

@@ -24,6 +24,7 @@ export class MemoryGuest implements Guest {
   readonly #process: MemoryProcess;
   #onExit: (error: DwcpError | null) => void = () => {};
   #isKilled = false;
+  #hasExited = false;
   readonly #cleanUps: (() => void)[] = [];
 
   constructor(process: MemoryProcess) {
@@ -43,6 +44,8 @@ export class MemoryGuest implements Guest {
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
+    // An arriving guest's process may end before the node has taken the guest over.
+    if (this.#hasExited) this.#exited();
   }
 
   /** Registers a clean-up for `detach`, such as unmapping the guest's memory. */
@@ -128,6 +131,7 @@ export class MemoryGuest implements Guest {
 
   #exited(): void {
     const wasKilled = this.#isKilled;
+    this.#hasExited = true;
     this.detach();
     this.#onExit(
       wasKilled

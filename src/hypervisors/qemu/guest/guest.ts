@@ -47,6 +47,7 @@ export class QemuGuest implements Guest {
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
   readonly #reclaims: Completion<void>[] = [];
   #onExit: (error: DwcpError | null) => void = () => {};
+  #exit: { readonly error: DwcpError | null } | null = null;
 
   constructor(parts: QemuGuestParts) {
     const { process, clock } = parts;
@@ -80,6 +81,8 @@ export class QemuGuest implements Guest {
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
+    // An arriving VM's QEMU may end before the node has taken the VM over.
+    if (this.#exit !== null) listener(this.#exit.error);
   }
 
   state(done: Completion<GuestState>): void {
@@ -272,6 +275,7 @@ export class QemuGuest implements Guest {
       case 'lookForExit':
         return void this.process.exitError();
       case 'reportExit':
+        this.#exit = effect;
         return this.#onExit(effect.error);
     }
   }
