@@ -196,3 +196,13 @@ describe('the voters of a group', () => {
     }
   });
 });
+
+describe('a VM whose process ended during a migration that is still winding up', () => {
+  it('is said to be in a migration, and not to be unrecorded', async () => {
+    const host = new Host();
+    await host.adopt('vm');
+    host.view.endedInMigration.add('vm');
+    const again = await host.adopt('vm');
+    assert.match(again.ok ? 'started' : again.error.message, /is in a migration/);
+  });
+});

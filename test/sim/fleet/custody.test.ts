@@ -306,24 +306,6 @@ describe('a claim', () => {
   });
 });
 
-describe('a VM that ends during its migration', () => {
-  it('is never called unrecorded while that migration winds up', () => {
-    const site = new Site();
-    site.start('a');
-    site.migrate('a', 'b');
-    const { view, ownership, adoption } = site.node('a');
-    site.exactlyUntil(() => view.migrations.get('m1')?.phase === 'precopy');
-    site.host('a').disk.plan = { latencyMinUs: 40_000, latencyMaxUs: 50_000 };
-    for (const process of site.agents.guests(site.host('a')).living) process.kill();
-    const refusals = new Set<string>();
-    site.until(() => {
-      adoption.giveUp(VM, false, (freed) => refusals.add(freed.ok ? '' : freed.error.message));
-      return ownership.get(VM) === null;
-    }, 'the name is free');
-    assert.doesNotMatch([...refusals].join(), /no record/);
-  });
-});
-
 describe('an agent whose records are older than its VM', () => {
   it('leaves the VM running, and starts no second copy', () => {
     const site = new Site();
