@@ -2,7 +2,8 @@
 import { LinkReceiveCore, RefusalLog } from '../../src/native.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
-import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
+import type { SimTcp } from '../transport/tcp.ts';
+import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
 import {

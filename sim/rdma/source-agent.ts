@@ -1,7 +1,8 @@
 /** The source of scenario `rdma`: its sessions, and the rounds of its guest. */
 
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
-import type { SimTcp, TcpEnd, TcpEvent } from '../transport/tcp.ts';
+import type { SimTcp } from '../transport/tcp.ts';
+import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
 import type { SimHost } from '../world/host.ts';
 import type { RdmaCard } from './card.ts';
 import {

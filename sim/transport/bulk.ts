@@ -15,7 +15,8 @@ import { type Carrier, type LinkSurroundings, SimBulkLink } from './bulk/bulk-li
 import { type ChunkName, damaged, tagOfFrame } from './bulk/frame.ts';
 import { SEAL_BYTES, type Seal, type SimLinkKeys } from './bulk/seal.ts';
 import type { Ack } from './bulk/sending.ts';
-import type { SimTcp, TcpEnd, TcpEvent } from './tcp.ts';
+import type { SimTcp } from './tcp.ts';
+import type { TcpEnd, TcpEvent } from './tcp-end.ts';
 
 const CHALLENGE_BYTES = 16;
 const MAX_JOIN_BYTES = 256;
@@ -137,6 +138,7 @@ class SimBulkStream implements BulkStream, Carrier {
       timeout.cancel();
       if (end === null) return this.#finish(this.#unreachable('ECONNREFUSED'));
       this.#end = end;
+      end.hasKeepalive = true;
       end.subscribe((event) => this.#on(event));
     });
     this.#cancelDial = () => {
@@ -147,6 +149,7 @@ class SimBulkStream implements BulkStream, Carrier {
 
   accepted(end: TcpEnd, challenge: Uint8Array): void {
     this.#end = end;
+    end.hasKeepalive = true;
     this.#challenge = challenge;
     this.#send({ type: 'challenge', challenge }, SMALL_FRAME_BYTES, challenge);
     end.subscribe((event) => this.#on(event));

@@ -8,7 +8,8 @@ import type {
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import type { SimHost } from '../world/host.ts';
-import type { SimTcp, TcpEnd, TcpEvent } from './tcp.ts';
+import type { SimTcp } from './tcp.ts';
+import type { TcpEnd, TcpEvent } from './tcp-end.ts';
 
 const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
 const HANDSHAKE_TIMEOUT_US = 5_000_000;

@@ -14,7 +14,8 @@ import {
 } from '../../sim/transport/bulk/frame.ts';
 import { LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
 import { simBulk } from '../../sim/transport/bulk.ts';
-import { SimTcp, type TcpEnd, type TcpEvent } from '../../sim/transport/tcp.ts';
+import { SimTcp } from '../../sim/transport/tcp.ts';
+import type { TcpEnd, TcpEvent } from '../../sim/transport/tcp-end.ts';
 import type { BulkLink, BulkStream } from '../../src/ports/transport.ts';
 
 const SECOND_US = 1_000_000;

@@ -2,7 +2,8 @@
 import { calmPlan, type SimHost, World } from '../../../sim/index.ts';
 import { LocalSockets } from '../../../sim/transport/bulk/local-socket.ts';
 import { simBulk } from '../../../sim/transport/bulk.ts';
-import { SimTcp, type TcpEnd } from '../../../sim/transport/tcp.ts';
+import { SimTcp } from '../../../sim/transport/tcp.ts';
+import type { TcpEnd } from '../../../sim/transport/tcp-end.ts';
 import type { BulkLink, BulkTransport } from '../../../src/ports/transport.ts';
 
 export const CONTROL_PORT = 1;
