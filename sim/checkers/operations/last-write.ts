@@ -1,9 +1,10 @@
 /**
  * A VM that boots or resumes sees the last write to its disks, a resumed copy goes on exactly where the VM was, and a VM
- * that its operator paused does not run. There are two excuses, for what no agent can know:
+ * that its operator paused does not run. There are three excuses, for what no agent can know:
  *
  * - A claim resumes the frozen copy of a VM without disks, and nobody has heard that the VM ran at its destination.
  * - A VM boots without a snapshot's overlay, because it died before its agent could tell the log.
+ * - An operator pauses a VM after its migration has begun to pause it.
  */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { GuestStart } from '../../hypervisor/guest-log.ts';
@@ -28,6 +29,8 @@ export class LastWrite {
   readonly #unreported = new Map<string, Snapshot>();
   /** The VMs of which a fault has ended a process since they booted. */
   readonly #killed = new Set<string>();
+  /** The VMs that were running when their last migration began its switchover, and have not resumed since. */
+  readonly #switching = new Set<string>();
   #seen = 0;
 
   constructor(site: Site) {
@@ -41,7 +44,9 @@ export class LastWrite {
     journal.on('event', (host, { event }) => {
       if (event.type !== 'migration' || event.status.side !== 'source') return;
       const { phase, guest } = event.status;
-      const { last } = agents.log.vm(guest);
+      const { last, isPausedByOperator } = agents.log.vm(guest);
+      if (phase === 'preflight') this.#switching.delete(guest);
+      if (phase === 'stopAndCopy' && !isPausedByOperator) this.#switching.add(guest);
       if (phase !== 'verifying' || last === null || last.host === host.name) return;
       for (const instance of this.#frozen(host, guest)) this.#knownOutdated.add(instance);
     });
@@ -66,7 +71,7 @@ export class LastWrite {
       const history = log.vm(start.vm);
       const isClaimed =
         this.#claimed.delete(start.instance) && !this.#knownOutdated.has(start.instance);
-      if (isClaimed) history.isPausedByOperator = false;
+      if (this.#switching.delete(start.vm) || isClaimed) history.isPausedByOperator = false;
       if (history.isPausedByOperator) return `${start.vm} was paused, and runs on ${start.host}`;
       const flaw = flawOf(start);
       if (flaw === null) continue;

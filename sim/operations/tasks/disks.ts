@@ -2,7 +2,7 @@
 import type { Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
-import { printed, withConsent } from '../operator/hints.ts';
+import { otherVoters, printed, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { withDisk } from '../site/catalog.ts';
@@ -52,7 +52,11 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     found.at(-1) ??
     {};
   if (host === undefined || image === undefined) return undefined;
-  const named = withDisk(spec, image, image.path.startsWith(SHARED_VOLUME));
+  const isShared = image.path.startsWith(SHARED_VOLUME);
+  const named = withDisk(spec, image, isShared);
   const command = { type: 'define', vm, spec: { ...named, disksAreCurrent: true } } as const;
-  return (yield* withConsent(op, host, command)).ok ? host : undefined;
+  // Under PBFT only voters define, and a shared disk can be named on any host.
+  const hasVote = op.status(host)?.voters.includes(host.name) ?? true;
+  const at = isShared && !hasVote ? (otherVoters(op, host)[0] ?? host) : host;
+  return (yield* withConsent(op, at, command)).ok ? host : undefined;
 }
