@@ -60,7 +60,7 @@ test('a destination that restarts gives no move up that its log still holds', ()
       givenUp.push(vms.some(({ migration }) => migration?.migrationId === migrationId));
     },
   });
-  for (const seed of [3, 5]) simulate(scenario, { seed });
+  for (const seed of [8, 10]) simulate(scenario, { seed });
   assert.deepEqual(new Set(givenUp), new Set([false]));
 });
 
