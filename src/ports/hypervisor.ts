@@ -137,6 +137,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   unfence(done: Completion<void>): void;
   /** Like {@link IncomingGuest.arriveHeld}, for a guest that an earlier agent received. */
   arriveHeld?(done: Completion<Guest>): void;
+  /** Whether a guest that arrived by post-copy has all of its memory. Absent for kinds without post-copy. */
+  hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
   /** Continues receiving a partial guest over a new link. Absent when the process cannot continue without its agent. */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;

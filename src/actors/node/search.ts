@@ -88,7 +88,10 @@ export function findGuest(
   });
 }
 
-/** Like {@link findGuest}, but kills a post-copy arrival that is not running. */
+/**
+ * Like {@link findGuest}, but kills a post-copy arrival that neither runs nor has all of its memory: the stream for
+ * the rest ended with the earlier agent. A guest that does not say may be the only whole copy, so it is kept.
+ */
 export function findArrival(
   hypervisors: Hypervisors,
   { reference, postcopy }: ArrivalRecord,
@@ -96,12 +99,24 @@ export function findArrival(
 ): void {
   findGuest(hypervisors, reference, (found) => {
     if (!found.ok || found.value === null || !postcopy) return done(found);
-    // The stream for the guest's remaining memory ended with the earlier agent.
     const guest = found.value;
-    guest.state((state) => {
-      if (state.ok && state.value === 'running') return done(found);
+    runsOrIsWhole(guest, (isUsable) => {
+      if (!isUsable.ok) {
+        guest.detach();
+        return done(isUsable.error.code === 'ERR_DWCP_GUEST_FAILED' ? succeeded(null) : isUsable);
+      }
+      if (isUsable.value) return done(found);
       guest.kill((killed) => done(killed.ok ? succeeded(null) : killed));
     });
+  });
+}
+
+function runsOrIsWhole(guest: Guest, done: Completion<boolean>): void {
+  guest.state((state) => {
+    if (!state.ok) return done(state);
+    if (state.value === 'running') return done(succeeded(true));
+    if (guest.hasAllMemory === undefined) return done(succeeded(false));
+    guest.hasAllMemory(done);
   });
 }
 

@@ -138,6 +138,14 @@ export class QemuGuest implements Guest {
   }
 
   hasLeft(done: Completion<boolean>): void {
+    this.#isMigrationComplete(done);
+  }
+
+  hasAllMemory(done: Completion<boolean>): void {
+    this.#isMigrationComplete(done);
+  }
+
+  #isMigrationComplete(done: Completion<boolean>): void {
     this.process.execute('query-migrate', {}, (query) =>
       done(query.ok ? succeeded(migrationInfo(query.value).status === 'completed') : query),
     );
