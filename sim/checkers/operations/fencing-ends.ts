@@ -2,7 +2,7 @@
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
-/** Counted in steps of the agent's own time, which stands still while the agent is paused. */
+/** Counted in steps of the agent's own time, which does not advance while the agent is paused. */
 const LOOKS = 5;
 const LOOK_US = 60_000;
 

@@ -15,7 +15,7 @@ export class Machine {
   hasLostRecords = false;
   isPowered = true;
   isHung = false;
-  /** The host is cut off from its storage, so its guests block for good and can harm nothing. */
+  /** The host is cut off from its storage, so its guests block permanently and can harm nothing. */
   isIsolated = false;
   readonly #site: Site;
   #isAgentHeld = false;
@@ -57,7 +57,7 @@ export class Machine {
     this.isIsolated = false;
   }
 
-  /** The agent and the network stand still. The guests go on. */
+  /** The agent and the network are paused. The guests keep running. */
   hang(forUs: number): void {
     if (!this.isPowered) return;
     this.isHung = true;
