@@ -1,25 +1,32 @@
 /**
- * When a host that was removed from the cluster stops. The table of hosts drops a voter at once, but the consensus core
- * counts on its vote until a configuration without it is committed. A voter that stops earlier can take the quorum along.
+ * Decides when a host that was removed from the cluster may shut down. The host table drops a voter
+ * at once, but the consensus core needs its vote until a configuration without it is committed. A
+ * voter that shuts down earlier can cost the cluster its quorum.
  */
 
 export interface DepartureFacts {
-  /** The table of hosts, as this host has applied it, no longer has this host. */
+  /** This host has applied the log entry that removes it from the host table. */
   readonly isDismissed: boolean;
-  /** `needed` while the core may count on this host. `released`: a member reported that it does not. */
+  /** `needed`: the core may still need this host's vote. `released`: a peer said it does not. */
   readonly vote: 'none' | 'needed' | 'released';
-  /** For how long this host has known no leader. */
+  /** How long this host has been without a known leader. */
   readonly leaderlessUs: number;
 }
 
 export type Departure =
   | 'stay'
-  /** The host ends, and its data directory never starts again. */
+  /** The host shuts down, and its data directory can never be started again. */
   | 'leave'
-  /** The host ends, and votes again if it is restarted: nobody has confirmed that the cluster can do without it. */
+  /**
+   * The host shuts down, but votes again if restarted, because no peer has confirmed that the
+   * cluster can do without it.
+   */
   | 'giveUp';
 
-/** Members of an earlier release confirm nothing. Below the time for which `host leave` waits. */
+/**
+ * How long to wait for that confirmation, which hosts of an older release never send. Shorter than
+ * the timeout of `host leave`.
+ */
 export const UNCONFIRMED_US = 15_000_000;
 
 export function departure({ isDismissed, vote, leaderlessUs }: DepartureFacts): Departure {

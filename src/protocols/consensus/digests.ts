@@ -1,8 +1,9 @@
 /**
- * Compares digests of the replicated state at equal indexes. Equal logs must give equal states, so a difference means a
- * bug, damaged memory or a damaged snapshot.
+ * Compares digests of the replicated state at equal log indexes. Equal logs must give equal states,
+ * so a difference means a bug, corrupt memory or a corrupt snapshot.
  *
- * A host is outvoted when more than half of the voters report one other digest. That is more than may lie under PBFT.
+ * A host is outvoted when more than half of the voters agree on a digest that differs from its own.
+ * That is more than the number of faulty voters that PBFT tolerates.
  */
 import { hasMajority } from './quorum.ts';
 
@@ -21,13 +22,16 @@ export type DigestInput = { readonly voters: readonly string[] } & (
 );
 
 export type DigestEffect =
-  /** Once, until the peer agrees again. */
+  /** Emitted once per peer, and not again until that peer's digest has matched in between. */
   | { readonly type: 'mismatch'; readonly peer: string; readonly at: LogPoint }
   | { readonly type: 'outvoted'; readonly at: LogPoint }
   /** A majority agrees with this host again, at the index of the difference or later. */
   | { readonly type: 'agreed' };
 
-/** A busy log never rests at one index on all hosts, so all of them also take a digest at the multiples of this. */
+/**
+ * Under load the hosts are never idle at the same index, so each host also computes a digest at
+ * every multiple of this index.
+ */
 export const DIGEST_EVERY_ENTRIES = 256;
 const KEPT_MAX = 8;
 
@@ -81,7 +85,7 @@ export class DigestComparison {
     return [{ type: 'mismatch', peer, at: { era: own.era, index: own.index } }];
   }
 
-  /** The newest index at which a majority has one digest decides. */
+  /** Compares our digest with the majority's, at the newest index where a majority agrees. */
   #count(voters: readonly string[]): readonly DigestEffect[] {
     for (const own of this.#own) {
       const agreed = this.#majorityAt(own, voters);

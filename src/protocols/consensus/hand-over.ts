@@ -1,24 +1,30 @@
-/** The hand-over: the voters' signed word on the state with which an era ended. A quorum of them founds the next era. */
+/**
+ * A hand-over is a signed statement of the final state of an era (a period with one log and one
+ * consensus engine). Matching hand-overs from a quorum of voters start the next era.
+ */
 import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { EngineName } from '../ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from './quorum.ts';
 
-/** A motion carries the key of every host, and every voter sends every batch to each of them. */
+/**
+ * The host limit under PBFT. A motion to switch engines carries every host's key, and every voter
+ * sends every batch to every host.
+ */
 export const PBFT_HOSTS_MAX = 64;
 
 const DOMAIN = 'dwcp-hand-over-1';
 
-/** The voters that a host believes in an era. */
+/** The engine and the voters of one era, as a host knows them. */
 export interface Regime {
   readonly era: number;
   readonly engine: EngineName;
   readonly voters: readonly string[];
-  /** Empty while the host has not heard of its group. */
+  /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly founders: readonly string[];
 }
 
-/** The regime that begins; see `EraHandOver` in `proto/era.proto`. */
+/** Describes the era that begins. See `EraHandOver` in `proto/era.proto`. */
 export interface HandOver extends Regime {
   readonly signers: readonly string[];
   readonly digest: string;
@@ -37,10 +43,10 @@ export interface EraCertificate {
   readonly signatures: readonly HostSignature[];
 }
 
-/** Signs and checks at once: an era ends seldom. */
+/** Signs and verifies synchronously, which is acceptable because eras rarely end. */
 export interface Signer {
   sign(statement: Uint8Array): HostSignature;
-  /** The card is of the authority, and the signature of the card's key. */
+  /** True if the signer's key is certified by the cluster's CA and made this signature. */
   isSigned(statement: Uint8Array, signature: HostSignature): boolean;
 }
 
@@ -52,9 +58,10 @@ export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate
 }
 
 /**
- * The certificate without the signatures that prove nothing; null unless a host under `regime` may go on to its era.
- * Under PBFT a quorum of the voters that the host
- * knows must have signed. Under Raft the voters may have changed while the host was away, so it believes who they were.
+ * Verifies a certificate and drops its invalid signatures. Returns null unless the rest allow a
+ * host in `regime` to advance to the certificate's era. Under PBFT, a quorum of the voters that the
+ * host knows must have signed. Under Raft, the voters may have changed while the host was offline,
+ * so it trusts the certificate's own list of signers.
  */
 export function provenPart(
   certificate: EraCertificate,
@@ -77,7 +84,7 @@ export function certificateToWire({ statement, signatures }: EraCertificate): dw
   return { statement, signatures: [...signatures] };
 }
 
-/** Null where the statement is no hand-over. The signatures are not checked. */
+/** Returns null if the statement is not a hand-over. Does not verify the signatures. */
 export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate | null {
   const statement = wire.statement ?? new Uint8Array();
   const signatures = (wire.signatures ?? []).map(({ card, signature }) => ({

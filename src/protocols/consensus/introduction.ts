@@ -1,15 +1,19 @@
 /**
- * A host introduces itself on every link, before any other message: its cluster's identity, and the last start of each
- * voter as its log has it. From two introductions, both ends decide alone whether they are one cluster.
+ * On every link, a host first sends an introduction: its cluster's identity, and the latest start
+ * of each voter according to its log. From the two introductions, each end decides independently
+ * whether both hosts belong to the same cluster.
  *
- * A cluster has no identity until all its hosts have started, and a host that is behind may not know it yet. The voters'
- * data directories then tell two clusters apart: a second bootstrap needs an emptied directory, which has a new id.
+ * A cluster has no identity until all its hosts have started, and a lagging host may not know it
+ * yet. The ids of the voters' data directories then tell two clusters apart: a second bootstrap
+ * needs a wiped directory, which gets a new id.
  */
 import { directoryIdOf } from '../ownership/upgrade.ts';
 
 export interface KnownStart {
   readonly host: string;
-  /** Within one era, a number stands for one data directory: a host that joins again gets another number. */
+  /**
+   * Within an era, a host number identifies one data directory. A host that rejoins gets a new one.
+   */
   readonly number: number;
   readonly era: number;
   readonly life: number;
@@ -27,10 +31,13 @@ export interface IntroducedHost extends Introduction {
   readonly host: string;
 }
 
-/** Far more voters than a cluster has in its life. */
+/** Far more voters than a cluster will ever have had. */
 export const KNOWN_STARTS_MAX = 128;
 
-/** `known` itself if the log adds nothing to it, as while a restarted host applies old entries again. */
+/**
+ * Merges the log's identity and starts into `known`. Returns the same object if nothing is new, for
+ * example while a restarted host replays old entries.
+ */
 export function withNews(
   known: Introduction,
   identity: string | null,
@@ -50,7 +57,7 @@ export function startOf({ starts }: Introduction, host: string): KnownStart | nu
   return starts.find((start) => start.host === host) ?? null;
 }
 
-/** Symmetric. False for a host that is only behind, and for one whose log has accepted nothing yet. */
+/** Symmetric. False for a host that is merely lagging, or whose log is still empty. */
 export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
   if (a.identity !== null && b.identity !== null) return a.identity !== b.identity;
   if (livesElsewhere(a, b) || livesElsewhere(b, a)) return true;
@@ -62,8 +69,9 @@ export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
 }
 
 /**
- * A log with an identity is ahead of every log of its cluster that has none. So it knows the directory of `host`, unless
- * the log that accepted this directory is another cluster's.
+ * Whether `host` belongs to a different cluster than `ahead`. A log that has an identity is ahead
+ * of every log of the same cluster that has none. It must therefore know the data directory of
+ * `host`, unless another cluster's log accepted that directory.
  */
 function livesElsewhere(host: IntroducedHost, ahead: Introduction): boolean {
   const isAccepted = directoryIdOf(startOf(host, host.host)?.nonce ?? '') === host.directoryId;
@@ -71,7 +79,7 @@ function livesElsewhere(host: IntroducedHost, ahead: Introduction): boolean {
   return ahead.identity !== null && isAccepted && isOtherDirectory(known, host.directoryId);
 }
 
-/** False where either side is unknown, as for a start of an older release. */
+/** False if either directory id is unknown, as in a start recorded by an older release. */
 export function isOtherDirectory(start: KnownStart | null, directoryId: string | null): boolean {
   const known = directoryIdOf(start?.nonce ?? '');
   return known !== null && directoryId !== null && known !== directoryId;

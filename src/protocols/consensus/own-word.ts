@@ -1,6 +1,7 @@
 /**
- * Ownership among hosts that do not trust each other: a host speaks for itself alone. It cannot give
- * another's VM away, say that another stopped or took it, or consent in another's name.
+ * Authorizes ownership commands under PBFT: a host may only submit commands about itself. It cannot
+ * give away another host's VM, claim that another host stopped or received a VM, or consent on
+ * another host's behalf.
  */
 import { assert } from '../../util/assert.ts';
 import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
@@ -8,7 +9,7 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
 import type { AuthoredApplication } from './application.ts';
 
-/** What a release answers that cannot decode the command, whoever its author is. */
+/** Matches the reply of an older release that cannot decode the command, for any author. */
 const UNKNOWN_COMMAND = { ok: false, code: 'unknownVm', vm: null } as const;
 
 export class OwnWord implements AuthoredApplication {
@@ -36,7 +37,7 @@ export class OwnWord implements AuthoredApplication {
   }
 }
 
-/** Null: no host can say that alone. */
+/** The only host that may submit this command, or null if no single host may. */
 function speakerOf(command: OwnershipCommand): string | null {
   const { type } = command;
   if (type === 'seat' || type === 'dismiss') return null;

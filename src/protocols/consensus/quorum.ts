@@ -1,12 +1,12 @@
 /**
- * How many members it takes. Two quorums share at least one more member than may lie, for every number
- * of members; the well-known 2f + 1 does that only where there are exactly 3f + 1 of them.
+ * Quorum sizes. For any cluster size, two PBFT quorums overlap in at least f + 1 replicas. The
+ * familiar 2f + 1 guarantees that only for exactly 3f + 1 replicas.
  */
 
-/** The fewest members that survive a liar. */
+/** The smallest cluster that tolerates one Byzantine replica. */
 export const MEMBERS_MIN = 4;
 
-/** Members that may lie, die or both. */
+/** f: how many replicas may crash or be Byzantine. */
 export function faultyMax(members: number): number {
   return Math.floor((members - 1) / 3);
 }
@@ -15,12 +15,12 @@ export function quorumOf(members: number): number {
   return Math.ceil((members + faultyMax(members) + 1) / 2);
 }
 
-/** One of so many is honest. */
+/** f + 1: any set of this size contains a correct replica. */
 export function weakQuorumOf(members: number): number {
   return faultyMax(members) + 1;
 }
 
-/** Among hosts that trust each other, more than half are enough. */
+/** The Raft quorum: more than half of the voters. */
 export function hasMajority<T>(voters: readonly T[], isAlive: (voter: T) => boolean): boolean {
   return 2 * voters.filter(isAlive).length > voters.length;
 }

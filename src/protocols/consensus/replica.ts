@@ -1,13 +1,14 @@
-/** The words in which a replica of either engine is read and described. */
+/** Read guarantees and replica roles, shared by Raft and PBFT. */
 
-/** Sees every write acknowledged before the read began; costs a round to a majority. */
+/** Sees every write acknowledged before the read began. Costs one round trip to a quorum. */
 export interface Linearizable {
   readonly kind: 'linearizable';
 }
 
 /**
- * Linearizable without a round, on the leader only, as long as no clock of the group drifts more
- * than `maxDriftPpm` against true time. Where the lease does not hold it becomes a linearizable read.
+ * A linearizable read without a round trip, on the leader only. Safe as long as no clock in the
+ * cluster drifts more than `maxDriftPpm` from real time. Without a valid lease it falls back to an
+ * ordinary linearizable read.
  */
 export interface Lease {
   readonly kind: 'lease';

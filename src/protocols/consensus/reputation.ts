@@ -1,11 +1,12 @@
 /**
- * One host's opinion of the others. Suspicion comes from silence, slowness and unreadable messages. Suspicion
- * proves nothing, fades, and is told to no other host. A conviction comes from evidence, and stays.
+ * Tracks this host's view of its peers' behaviour. Silence, slowness and malformed messages raise a
+ * suspicion score, which proves nothing, decays over time and is never shared. A conviction is
+ * based on signed evidence and is permanent.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
 
 const HALF_LIFE_US = 600_000_000;
-/** Suspicions within this time have one cause, and count once. */
+/** Suspicions within this interval are assumed to share a cause, and count once. */
 const ONE_CAUSE_US = 1_000_000;
 const FORGOTTEN_BELOW = 0.1;
 
@@ -15,13 +16,15 @@ interface Suspicion {
   readonly reason: string;
 }
 
-/** Bounded by the hosts of the group: the caller names no others. */
+/** The maps are bounded because the caller only passes hosts of the cluster. */
 export class Reputation {
   readonly #quarantineAt: number;
   readonly #suspicions = new Map<string, Suspicion>();
   readonly #offences = new Map<string, string>();
 
-  /** `quarantineAt` is a number of fresh suspicions; with 0 no host is ever in quarantine. */
+  /**
+   * `quarantineAt` is the suspicion score at which a host is quarantined. 0 disables quarantine.
+   */
   constructor(quarantineAt: number) {
     this.#quarantineAt = quarantineAt;
   }
@@ -36,7 +39,7 @@ export class Reputation {
     this.#offences.set(host, offence);
   }
 
-  /** The hosts against which anything speaks, by name. */
+  /** The hosts that are suspected or convicted, sorted by name. */
   list(nowUs: number): readonly HostRepute[] {
     for (const [host, suspicion] of this.#suspicions) {
       if (faded(suspicion, nowUs) < FORGOTTEN_BELOW) this.#suspicions.delete(host);
@@ -59,8 +62,8 @@ function faded(suspicion: Suspicion | undefined, nowUs: number): number {
 }
 
 /**
- * The rule over declared trust and evidence: why this host wants PBFT, or null where Raft will do. Suspicion has no say,
- * since it follows latency.
+ * Returns why this host wants PBFT, or null if Raft is enough. Only the configured trust and signed
+ * evidence count. Suspicion is ignored because it varies with latency.
  */
 export function reasonToDistrust(
   self: string,

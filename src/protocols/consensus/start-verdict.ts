@@ -1,10 +1,11 @@
 /**
- * Judges a voter's start by what its peers know of its earlier starts. A voter on an emptied or restored data directory
- * has forgotten votes and entries that the others count on. The log refuses such a start too, but only with a quorum, to
- * which the voter would already have lent its vote.
+ * Decides whether a starting voter may vote, from what its peers know of its earlier starts. A
+ * voter whose data directory was wiped or restored from a backup has forgotten votes and entries
+ * that others rely on. The log rejects such a start too, but that takes a quorum, in which this
+ * voter might already have voted.
  *
- * Every vote crosses a link, and every link begins with the peer's introduction. So a voter waits for nobody, and neither
- * a first bootstrap nor a restart of all hosts can block.
+ * Every vote crosses a link, and every link begins with the peer's introduction. A voter therefore
+ * never has to wait for this check, so it cannot block a bootstrap or a full cluster restart.
  */
 import type { EngineName } from '../ownership/types.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
@@ -19,11 +20,11 @@ export interface PastStart {
 export interface OwnStart {
   readonly directoryId: string;
   readonly life: number;
-  /** The last starts on this directory, with this one. */
+  /** The most recent starts on this data directory, including the current one. */
   readonly history: readonly PastStart[];
 }
 
-/** The seat in which this host is about to vote. */
+/** The host number, era and voter set under which this host is about to vote. */
 export interface OwnSeat {
   readonly number: number;
   readonly era: number;
@@ -31,7 +32,7 @@ export interface OwnSeat {
   readonly voters: readonly string[];
 }
 
-/** What `peer` says of this host. */
+/** The latest start of this host that `peer` knows of. */
 export interface Witness {
   readonly peer: string;
   readonly start: KnownStart;
@@ -39,7 +40,10 @@ export interface Witness {
 
 export type StartVerdict =
   | { readonly type: 'vote' }
-  /** The directory is outdated, but so is its era. The next era may have no seat for it, or a new one. */
+  /**
+   * The data directory is outdated, but its era has ended too. In the next era this host may not be
+   * a voter, or may have a new number.
+   */
   | { readonly type: 'abstain' }
   | { readonly type: 'halt'; readonly witness: Witness };
 
@@ -49,7 +53,7 @@ export function startVerdict(
   witnesses: readonly Witness[],
 ): StartVerdict {
   if (seat === null) return { type: 'vote' };
-  // A witness that is behind may speak of an earlier host of this name.
+  // A lagging peer may be reporting an earlier host that had the same name.
   const against = witnesses.filter(
     (witness) =>
       witness.start.number === seat.number &&
@@ -65,13 +69,19 @@ export function startVerdict(
     : { type: 'halt', witness };
 }
 
-/** Counting lives is not enough: a restored directory that starts often enough counts past the log. */
+/**
+ * Compares nonces as well as boot counts, because a restored directory that is started often enough
+ * overtakes the count in the log.
+ */
 function isForgotten(start: KnownStart, own: OwnStart): boolean {
   if (start.life > own.life || isOtherDirectory(start, own.directoryId)) return true;
   return own.history.some(({ life, nonce }) => life === start.life && nonce !== start.nonce);
 }
 
-/** An emptied directory has a new key, and so no vote. It stays up, for the voters to accept that key. */
+/**
+ * Under PBFT a wiped directory has a new key, so its votes do not count anyway. The host keeps
+ * running so that the voters can accept the new key.
+ */
 function countsUnderPbft({ peer, start }: Witness, own: OwnStart, seat: OwnSeat): boolean {
   return seat.voters.includes(peer) && directoryIdOf(start.nonce) === own.directoryId;
 }

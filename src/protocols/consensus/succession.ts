@@ -39,7 +39,7 @@ export interface SuccessionOptions {
 }
 
 export type SuccessionInput =
-  /** This host applied the last entry of its era. */
+  /** This host applied the last log entry of its era. */
   | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
   | { readonly type: 'message'; readonly peer: string; readonly message: dwcp.EraMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
@@ -48,15 +48,15 @@ export type SuccessionInput =
 export type SuccessionEffect =
   | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
   | { readonly type: 'setTimer'; readonly atUs: number }
-  /** The last effect of this core: the next era has its own. */
+  /** The final effect of this instance. The next era creates a new one. */
   | { readonly type: 'enter'; readonly heritage: Heritage };
 
 interface Peer {
   /** The era that the peer last reported. */
   era: number;
-  /** The peer's own hand-over, checked. */
+  /** The hand-over that this peer signed, once verified. */
   word: EraCertificate | null;
-  /** Each peer has its own transfer, so that a liar spoils no other. */
+  /** State transfers are per peer, so that a faulty peer cannot corrupt another peer's transfer. */
   transfer: Transfer | null;
 }
 
@@ -68,9 +68,12 @@ interface Transfer {
 
 const AGAIN_US = 500_000;
 const CHUNK_BYTES = 128 << 10;
-/** A host that missed more eras follows only if a quorum of the voters that it knows signed one of these. */
+/**
+ * The most certificates kept. A host that missed more eras can catch up only if a quorum of the
+ * voters that it knows signed one of the remaining certificates.
+ */
 const CHAIN_MAX = 16;
-/** A chain travels in one frame. */
+/** A chain must fit in one frame. */
 const CHAIN_BYTES_MAX = 512 << 10;
 
 export class Succession {

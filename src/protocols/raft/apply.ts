@@ -1,6 +1,6 @@
 /**
- * Committed and locally durable entries go to the state machine, a bounded number of bytes at a
- * time. Snapshots are cut at indices that the log alone determines, so that all replicas cut the same.
+ * Passes committed, locally durable entries to the state machine, a bounded number of bytes at a
+ * time. Snapshot indexes depend only on the log, so all replicas snapshot at the same points.
  */
 import { assert } from '../../util/assert.ts';
 import { entryBytes } from './entry-size.ts';

@@ -1,16 +1,21 @@
 /**
- * A replica whose log's end is damaged cannot tell a write that a power loss tore from one that was
- * synced, acknowledged and flipped later. It remembers where its log may have ended, at most, and votes
- * as if it still ended there: for logs that reach it. That alone would lock up a group whose replicas
- * all came back with a torn end, so such a replica also grants pre-votes by what it still has, marked
- * as damaged, and those count only together with the grants of all voters: then nobody holds more,
- * what was torn off was on no majority that still exists, and the campaign says so (`unanimous`).
+ * Recovery from a corrupt log tail. A replica cannot tell a write torn by a power loss from one
+ * that was synced, acknowledged and corrupted later. It records the furthest position that its log
+ * may have reached, and votes only for candidates whose logs reach that position.
+ *
+ * That rule alone would deadlock a cluster in which every replica restarts with a torn tail. So
+ * such a replica also grants pre-votes based on the entries it still has, marked as `damaged`.
+ * These count only if all voters grant. Then no replica has a longer log, so the lost entries
+ * survive nowhere, and the campaign is marked `unanimous`.
  */
 import type { LogPosition } from './log.ts';
 import type { ReplicaState } from './state.ts';
 import type { Restored, Term } from './types.ts';
 
-/** `lastTerm` and `lastIndex` of the log that was read; null when nothing can be missing. */
+/**
+ * The furthest position that the log may have reached, given that the readable part ends at `last`.
+ * Null if no entry can be missing.
+ */
 export function lostEndOf(
   { damagedIndex, damagedTerm }: Restored,
   term: Term,
@@ -21,12 +26,12 @@ export function lostEndOf(
   return reaches(last, lost) ? null : lost;
 }
 
-/** Whether a log that ends there misses nothing that the damaged one may have held. */
+/** Whether a log that ends at `last` covers every entry that our corrupt tail may have held. */
 export function reachesLostEnd({ lostEnd }: ReplicaState, last: LogPosition): boolean {
   return lostEnd === null || reaches(last, lostEnd);
 }
 
-/** Our log equals a leader's up to `position`. */
+/** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
 export function heal(state: ReplicaState, position: LogPosition): void {
   if (reachesLostEnd(state, position)) state.lostEnd = null;
 }

@@ -1,23 +1,24 @@
 /**
- * Writes in the order of their tokens: what each one makes durable, and which one a promise rests on.
- * A truncation clips what older writes will prove: after entry 7 was replaced, the write of the old
- * entry 7 says nothing about the new one, even if a third leader brings the old one back.
+ * Tracks pending disk writes in token order: what each makes durable, and which one an outgoing
+ * message must wait for. A truncation lowers the `lastIndex` of earlier writes. Once entry 7 has
+ * been replaced, the write of the old entry 7 proves nothing about the new one, even if a third
+ * leader restores the old one.
  */
 import { assert } from '../../util/assert.ts';
 import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from './types.ts';
 
-/** The consequences of a finished write for the replica. */
+/** What a completed write means for the replica. */
 export interface Written {
   readonly token: number;
   readonly sinceUs: number;
-  /** The log is stable up to here; clipped when a later truncation takes entries away. */
+  /** The write makes the log durable up to this index. A later truncation lowers it. */
   lastIndex: LogIndex;
   readonly installs: Snapshot | null;
-  /** A chunk: the snapshot whose last byte it brought, or null. */
+  /** The snapshot that is complete after this chunk is written, or null. */
   readonly completes: Snapshot | null;
 }
 
-/** The part of a replica that a write takes its content from. */
+/** The replica state that a write reads its content from. */
 export interface DiskSource {
   readonly nowUs: number;
   readonly term: Term;
@@ -131,7 +132,7 @@ export class DiskQueue {
     return !this.#isTermDirty && this.#termToken <= this.#durableToken;
   }
 
-  /** Takes the finished writes, oldest first. */
+  /** Removes and returns the writes up to `token`, oldest first. */
   finished(token: number): readonly Written[] {
     assert(token <= this.#issuedToken, 'only what was asked for is durable');
     this.#durableToken = Math.max(this.#durableToken, token);

@@ -1,4 +1,4 @@
-/** The replica's work once the disk has caught up to a token. */
+/** Advances the replica after all writes up to `token` have become durable. */
 import { handToStateMachine } from './apply.ts';
 import { countOwnVote } from './election.ts';
 import { advanceCommit } from './replication/commit.ts';

@@ -1,8 +1,9 @@
 /**
- * Elections. A replica first asks whether it would win (pre-vote), so that one that was cut off does
- * not depose a leader by its high term; voters protect a leader they heard within the shortest
- * time-out. Nothing of a campaign leaves before its term and vote are durable, and the own vote
- * counts only then: after a crash a replica must not stand in the same term with a shorter log.
+ * Leader election. A replica first runs a pre-vote, so that a partitioned replica cannot depose a
+ * leader with an inflated term. Voters reject candidates for the minimum election timeout after
+ * hearing from a leader (leader stickiness). A candidate sends vote requests, and counts its own
+ * vote, only once its term and vote are durable. Otherwise it could crash and campaign in the same
+ * term with a shorter log.
  */
 import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
@@ -37,8 +38,8 @@ function mayStand(state: ReplicaState): boolean {
 }
 
 /**
- * A replica that its newest configuration leaves out stands while that one may not be committed: it
- * may be the only one whose log the others would vote for (thesis, figure 4.6).
+ * A replica that the latest configuration removes may still campaign until that configuration is
+ * committed, because it may have the only log that can win (Raft thesis, figure 4.6).
  */
 function isEligible({ configurations, commit, id }: ReplicaState): boolean {
   if (isVoter(configurations.current, id)) return true;
@@ -47,7 +48,7 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 }
 
 export function startPreVote(state: ReplicaState): void {
-  // This replica protects the leader from its own vote too: a lease may rest on that vote.
+  // Leader stickiness also applies to our own vote, because the leader's lease may depend on it.
   if (state.role === 'leader' || !mayStand(state) || protectsLeader(state)) return;
   stand(state, 'preCandidate', 'no leader was heard');
   state.votes.set(state.id, true);
@@ -95,7 +96,7 @@ function otherVoters(state: ReplicaState): readonly number[] {
   return [...all].sort((a, b) => a - b);
 }
 
-/** After every write: the candidate's vote for itself is durable now. */
+/** Called after every write. A candidate's own vote counts once it is durable. */
 export function countOwnVote(state: ReplicaState): void {
   if (state.role !== 'candidate' || !state.disk.isTermDurable || state.votes.has(state.id)) return;
   state.votes.set(state.id, true);
@@ -110,7 +111,10 @@ function tally(state: ReplicaState): void {
   else startElection(state, result === 'won' ? 'majority' : 'unanimous');
 }
 
-/** A majority whose logs are whole is enough; with a damaged one among them, own or not, all it takes. */
+/**
+ * A quorum of voters with intact logs wins the pre-vote. If it takes a voter with a corrupt tail,
+ * including this replica, all voters must grant.
+ */
 function preVoteResult(state: ReplicaState): VoteResult | 'unanimous' {
   const { configuration, votes, damagedGrants, lostEnd } = state;
   if (lostEnd === null) {
@@ -148,7 +152,7 @@ function becomeLeader(state: ReplicaState): void {
   }
   trackMembers(state);
   for (const peer of state.peers.values()) peer.probeFrom(state.log.lastIndex + 1);
-  // Any torn-off entries are void now: this log is the group's.
+  // The leader's log is authoritative, so entries lost from its tail no longer matter.
   state.lostEnd = null;
   appendOwn(state, { kind: 'noop' });
   replicate(state);
@@ -158,13 +162,13 @@ function becomeLeader(state: ReplicaState): void {
 
 // Voting -----------------------------------------------------------------------------------------
 
-/** Whether a leader is alive as far as we know, so that a stranger's campaign only disturbs. */
+/** Leader stickiness: true while we believe that a leader is alive, so candidates are rejected. */
 export function protectsLeader(state: ReplicaState): boolean {
   const heardUs = state.role === 'leader' ? quorumContactUs(state) : state.heardUs;
   return state.nowUs - heardUs < state.timing.electionUs;
 }
 
-/** Judges by the entries that this log still has, ignoring entries lost to damage. */
+/** The up-to-date check, against the entries that this log still has. Ignores a lost tail. */
 function wouldElect(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
   return !state.voteDamaged && state.log.isCoveredBy(lastIndex, lastTerm);
 }
@@ -190,8 +194,9 @@ export function preVoteReply(state: ReplicaState, message: PreVoteReply): void {
 }
 
 /**
- * In our term already: a higher one was taken over before, a lower one refused. We may have come to it by
- * another message than a candidate's, and still owe our promise to the leader of the term before.
+ * Handles a vote request for our current term. The caller has already adopted a higher term or
+ * rejected a lower one. Some other message may have raised our term, so leader stickiness can still
+ * apply to the previous term's leader.
  */
 export function voteRequest(state: ReplicaState, message: VoteRequest): void {
   const { from: to, lastIndex, lastTerm, transfer, unanimous } = message;

@@ -1,7 +1,7 @@
 /** An entry's size for every limit: its data plus an allowance for overhead. */
 import type { Entry } from './types.ts';
 
-/** Index, term, kind and framing, about; it keeps a flood of empty commands inside the limits. */
+/** Roughly the index, term, kind and framing. Makes empty commands count against the limits. */
 const ENTRY_OVERHEAD_BYTES = 24;
 const MEMBER_BYTES = 8;
 

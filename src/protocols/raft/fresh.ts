@@ -2,7 +2,7 @@
 import { EMPTY_CONFIGURATION, votersOnly } from './configuration/configuration.ts';
 import type { Configuration, ReplicaId, Restored } from './types.ts';
 
-/** One of the founders: all of them start from the same voters. */
+/** The state of an initial voter. All initial voters start with the same configuration. */
 export function founder(voters: Iterable<ReplicaId>): Restored {
   return fresh(votersOnly(voters));
 }

@@ -1,4 +1,4 @@
-/** Bounds and times where the embedder names none, and the relations they must keep. */
+/** Default limits and timeouts, and their validation. */
 import { assert } from '../../util/assert.ts';
 import type { RaftLimits, RaftTiming } from './types.ts';
 
@@ -35,7 +35,7 @@ export function checkedTiming(given: Partial<RaftTiming> | undefined): RaftTimin
   for (const [name, value] of Object.entries(timing)) {
     assert(Number.isSafeInteger(value) && value > 0, `${name} is a positive integer`);
   }
-  // One lost heartbeat must not cost a leader its office.
+  // A single lost heartbeat must not trigger an election.
   assert(timing.electionUs >= 2 * timing.heartbeatUs, 'an election waits for two heartbeats');
   return timing;
 }

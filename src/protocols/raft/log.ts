@@ -18,7 +18,7 @@ export class RaftLog {
   #base: LogPosition;
   #entries: Entry[] = [];
   #bytes = 0;
-  /** Durable up to here; never above `lastIndex`. */
+  /** The log is durable up to this index. Never above `lastIndex`. */
   stableIndex: LogIndex;
 
   constructor(base: LogPosition, entries: readonly Entry[]) {
@@ -41,7 +41,7 @@ export class RaftLog {
     return this.#bytes;
   }
 
-  /** Null where it was compacted away or is not there yet. */
+  /** Null if the entry has been compacted or does not exist yet. */
   termAt(index: LogIndex): Term | null {
     if (index === this.#base.index) return this.#base.term;
     return this.#entries[index - this.#base.index - 1]?.term ?? null;
@@ -57,14 +57,14 @@ export class RaftLog {
     return this.termAt(index) === term;
   }
 
-  /** Whether a log that ends in (index, term) misses nothing that ours may have had committed. */
+  /** Whether a log that ends at (index, term) is at least as up-to-date as ours. */
   isCoveredBy(index: LogIndex, term: Term): boolean {
     return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);
   }
 
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
-      // Fixed texts: an assertion on the hot path must not build a sentence each time it holds.
+      // Constant messages, so that these hot-path assertions do not build a string on every call.
       assert(entry.index === this.lastIndex + 1, 'entries are contiguous');
       assert(entry.term >= this.lastTerm, 'terms never go down');
       this.#entries.push(entry);
@@ -72,7 +72,7 @@ export class RaftLog {
     }
   }
 
-  /** Drops everything from `index` on: another leader wrote something else there. */
+  /** Drops the entries from `index` on, because they conflict with the leader's log. */
   truncate(index: LogIndex): void {
     assert(index >= this.firstIndex && index <= this.lastIndex, `${index} can be truncated`);
     for (const dropped of this.#entries.splice(index - this.firstIndex)) {
@@ -90,7 +90,7 @@ export class RaftLog {
     this.#base = { index: throughIndex, term };
   }
 
-  /** A snapshot took the place of everything. It is not durable yet. */
+  /** Replaces the whole log with a snapshot, which is not durable yet. */
   reset(base: LogPosition): void {
     this.#base = base;
     this.#entries = [];
@@ -98,7 +98,7 @@ export class RaftLog {
     this.stableIndex = 0;
   }
 
-  /** Entries `from..to` within `bytesMax`, but at least one, or nothing would ever move. */
+  /** Entries `from..to`, limited to `bytesMax`. Returns at least one, to guarantee progress. */
   slice(from: LogIndex, to: LogIndex, bytesMax: number): readonly Entry[] {
     const start = from - this.firstIndex;
     const end = Math.min(to, this.lastIndex) - this.#base.index;
@@ -115,8 +115,9 @@ export class RaftLog {
   }
 
   /**
-   * The highest place at or below `index` whose term is at most `term`: nothing above it can agree
-   * with a log that has `term` there. Skips whole terms where probing would go entry by entry.
+   * The highest position at or below `index` whose term is at most `term`. No later entry can match
+   * a log that has `term` at `index`. This lets conflict resolution skip whole terms instead of
+   * probing entry by entry.
    */
   agreement(index: LogIndex, term: Term): LogPosition {
     let at = Math.min(index, this.lastIndex);
@@ -125,7 +126,7 @@ export class RaftLog {
       assert(own !== null, 'the log has no gap');
       if (own <= term) return { index: at, term: own };
     }
-    // Below the compacted part: who needs that gets a snapshot.
+    // The match lies in the compacted prefix, so the follower will need a snapshot.
     return { index: at, term: 0 };
   }
 }

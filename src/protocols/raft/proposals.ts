@@ -22,14 +22,15 @@ function refusal(state: ReplicaState, data: Uint8Array): RejectionCode | null {
   const { messageBytes, uncommittedBytes } = state.limits;
   const bytes = entryBytes({ kind: 'command', index: 0, term: 0, data });
   if (bytes > messageBytes) return 'tooLarge';
-  // One command always fits, or a limit below its size would refuse it for ever.
+  // Always admit one command. Otherwise a command larger than the limit would never be accepted.
   const isFull = state.uncommittedBytes > 0 && state.uncommittedBytes + bytes > uncommittedBytes;
   return isFull ? 'uncommittedLimit' : null;
 }
 
 /**
- * One change at a time, and only by a leader that has committed in its own term: otherwise a change
- * of an older leader, unseen by this one, could leave two majorities without a common member.
+ * Allows one configuration change at a time, and only after the leader has committed an entry in
+ * its own term. Otherwise an earlier leader's change, unknown to this one, could produce two
+ * disjoint quorums.
  */
 export function proposeConfiguration(
   state: ReplicaState,

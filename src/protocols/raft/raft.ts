@@ -81,7 +81,7 @@ function take(
   }
 }
 
-/** Only who asks is answered; the rest of this life is silence. */
+/** A halted replica rejects client requests and ignores all other input until it is restarted. */
 function refuseHalted(input: Input): readonly Effect[] {
   if (input.type === 'propose') {
     return input.commands.map(({ requestId }) => ({

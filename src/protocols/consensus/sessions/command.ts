@@ -1,15 +1,14 @@
 /**
- * What a client's command looks like in the log: who asks, which of its commands this is, and up to
- * where it has the answers. One encoding only, because snapshots that hold it are compared by digest.
+ * The log encoding of a client command: its session, its sequence number, and the sequence number
+ * up to which the client has received results. The encoding is canonical, because snapshots that
+ * contain it are compared by digest.
  *
- *   open   00 | nonce (16 bytes, or none)
- *   run    01 | session u64 | sequence u64 | answered u64 | command...
- *   close  02 | session u64
+ * @@FIX
  */
 import { assert, assertSafeInteger } from '../../../util/assert.ts';
 
 export type SessionCommand =
-  /** The session's id is the index at which this is applied. By its nonce a client knows its own. */
+  /** The session id is this entry's log index. A client recognizes its own entry by the nonce. */
   | { readonly kind: 'open'; readonly nonce?: Uint8Array }
   | RunCommand
   | { readonly kind: 'close'; readonly session: number };
@@ -19,7 +18,9 @@ export interface RunCommand {
   readonly session: number;
   /** 1, 2, 3, ... per session. */
   readonly sequence: number;
-  /** The client has the answers of all commands up to this one and will not ask again. */
+  /**
+   * The client has the results of all commands up to this sequence number, and won't retry them.
+   */
   readonly answeredThrough: number;
   readonly command: Uint8Array;
 }
@@ -58,7 +59,7 @@ export function putRunCommand(bytes: Uint8Array, at: number, command: RunCommand
   bytes.set(command.command, at + RUN_HEADER_BYTES);
 }
 
-/** Null for bytes that no encoder of ours wrote: every replica sees the same and ignores them. */
+/** Returns null for malformed bytes. Every replica sees the same bytes and ignores them alike. */
 export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
   switch (bytes[0]) {
     case OPEN:
@@ -82,7 +83,9 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
   }
 }
 
-/** The sequence, if this is a command to run in `session`: for whoever looks for its own only. */
+/**
+ * Returns the sequence number if `bytes` is a `run` command of `session`, without a full decode.
+ */
 export function sequenceIn(session: number, bytes: Uint8Array): number | null {
   if (bytes[0] !== RUN || bytes.length < RUN_HEADER_BYTES) return null;
   return getU64(bytes, 1) === session ? getU64(bytes, 9) : null;
@@ -97,7 +100,7 @@ export function putU64(bytes: Uint8Array, at: number, value: number): void {
   putU32(bytes, at + 4, value);
 }
 
-/** Byte by byte: a view of its own for each number costs more than the number. */
+/** Writes byte by byte, because creating a DataView per number costs more than the write. */
 function putU32(bytes: Uint8Array, at: number, value: number): void {
   const low = value >>> 0;
   bytes[at] = low >>> 24;

@@ -1,32 +1,32 @@
 /**
- * Exactly once: a command that comes again, because its client heard no answer or its leader died,
- * gets the answer of the first time and is not run again (Raft thesis, section 6.3). The table is
- * part of the replicated state: it changes only by entries, and travels in every snapshot.
+ * Client sessions for exactly-once execution (Raft thesis, section 6.3). A command that is retried,
+ * after a lost reply or a leader failure, gets its cached result and does not run again. The table
+ * is replicated state: only log entries change it, and every snapshot includes it.
  */
 import { assert } from '../../../util/assert.ts';
 import { getU64, putU64, type SessionCommand } from './command.ts';
 
 export type SessionResult =
   | { readonly kind: 'opened'; readonly session: number }
-  /** `repeated`: this is the answer of the first time. */
+  /** `repeated`: the command ran earlier, and this is its cached result. */
   | { readonly kind: 'ran'; readonly answer: Uint8Array; readonly repeated: boolean }
   | { readonly kind: 'closed' }
-  /** Nobody knows this session (any more): whether its open commands ran, only their effects tell. */
+  /** The session was evicted or never existed. Its pending commands may or may not have run. */
   | { readonly kind: 'unknownSession' }
-  /** The client said that it has this answer. */
+  /** The client already acknowledged this result, so it is no longer cached. */
   | { readonly kind: 'alreadyAnswered' }
-  /** Too many answers that the client has not acknowledged: not run. */
+  /** The command did not run, because the session has too many unacknowledged results. */
   | { readonly kind: 'windowFull' };
 
 export interface SessionLimits {
-  /** The one used longest ago gives way. */
+  /** At this limit, the least recently used session is evicted. */
   readonly sessions: number;
   readonly answersPerSession: number;
 }
 
 interface Session {
   readonly id: number;
-  /** Index of the last entry that used it. */
+  /** Index of the last log entry that used this session. */
   usedAt: number;
   answeredThrough: number;
   readonly answers: Map<number, Uint8Array>;
@@ -47,7 +47,7 @@ export class SessionTable {
     return this.#sessions.size;
   }
 
-  /** `run` is called at most once per (session, sequence), whatever comes in. */
+  /** Calls `run` at most once per (session, sequence), however often a command is repeated. */
   apply(
     index: number,
     command: SessionCommand,
@@ -93,7 +93,7 @@ export class SessionTable {
   }
 
   #forgetAnswered(session: Session, through: number): void {
-    // Commands proposed together all say the same, and the first has done it.
+    // Commands of one batch carry the same `through`, so only the first has anything to drop.
     if (through <= session.answeredThrough) return;
     session.answeredThrough = through;
     for (const sequence of session.answers.keys()) {
@@ -101,7 +101,7 @@ export class SessionTable {
     }
   }
 
-  /** Sorted throughout: two replicas with the same history write the same bytes. */
+  /** Sorts everything, so that replicas with the same history produce the same bytes. */
   encode(): Uint8Array {
     const parts: Uint8Array[] = [numbers(this.#sessions.size)];
     for (const session of [...this.#sessions.values()].sort((a, b) => a.id - b.id)) {
@@ -114,7 +114,7 @@ export class SessionTable {
     return joined(parts);
   }
 
-  /** Takes the place of everything; `bytes` are exactly what `encode` wrote. */
+  /** Replaces the whole table. `bytes` must come from `encode`. */
   restore(bytes: Uint8Array): void {
     const reader = new Reader(bytes);
     const sessions: Map<number, Session> = new Map();

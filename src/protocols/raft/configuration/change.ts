@@ -1,7 +1,7 @@
 /**
- * The next configuration, or why there is none. Two configurations that follow each other must have
- * majorities that intersect: a simple change may therefore differ in one voter, anything else goes
- * through a joint configuration (Ongaro's thesis, sections 4.1 and 4.3).
+ * Computes the next configuration, or the reason for rejecting a change. The quorums of consecutive
+ * configurations must intersect, so a simple change may add or remove one voter, and anything else
+ * needs joint consensus (Raft thesis, sections 4.1 and 4.3).
  */
 
 import type {
@@ -24,7 +24,7 @@ interface Draft {
   readonly learnersNext: Set<ReplicaId>;
 }
 
-/** Changes apply in their order. Id 0 names nobody: a change that was struck out on the way. */
+/** Applies the changes in order. A change with id 0 has been cancelled and is skipped. */
 export function changeConfiguration(
   configuration: Configuration,
   mode: ConfigurationMode,
@@ -66,7 +66,8 @@ function apply(draft: Draft, changes: readonly ConfigurationChange[]): void {
         break;
       case 'addLearner':
         remove(draft, id);
-        // Nobody is voter and learner at once: who still votes in the old half waits for its end.
+        // A replica is never voter and learner at once. An outgoing voter becomes a learner only
+        // when the joint configuration ends.
         (draft.votersOutgoing.has(id) ? draft.learnersNext : draft.learners).add(id);
         break;
       case 'remove':
@@ -100,7 +101,7 @@ function draftOf(configuration: Configuration): Draft {
   };
 }
 
-/** Sets in order of id: what is encoded or hashed must not tell in which order members came. */
+/** Sorts the sets by id, so that encodings and digests don't depend on the order of joining. */
 function accepted(draft: Draft, autoLeave: boolean): ChangeResult {
   const ordered = (ids: Set<ReplicaId>) => new Set([...ids].sort((a, b) => a - b));
   const configuration = {

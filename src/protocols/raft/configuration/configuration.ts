@@ -1,4 +1,4 @@
-/** The group's members and their roles. */
+/** A Raft configuration: the replicas and their roles. */
 import type { Configuration, ReplicaId } from '../types.ts';
 
 const NOBODY: ReadonlySet<ReplicaId> = new Set();
@@ -23,7 +23,7 @@ export function isVoter(configuration: Configuration, id: ReplicaId): boolean {
   return configuration.voters.has(id) || configuration.votersOutgoing.has(id);
 }
 
-/** Everyone the leader replicates to, in order of id, so that no run depends on history. */
+/** Every replica that the leader replicates to, sorted by id for determinism. */
 export function membersOf(configuration: Configuration): readonly ReplicaId[] {
   const { voters, votersOutgoing, learners, learnersNext } = configuration;
   const all = new Set([...voters, ...votersOutgoing, ...learners, ...learnersNext]);

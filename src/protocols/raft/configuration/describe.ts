@@ -1,4 +1,6 @@
-/** How far every voter is, as a picture: the longer the bar, the more voters are behind it. */
+/**
+ * Draws each voter's acknowledged index as a bar, whose length is the number of voters behind it.
+ */
 import type { Configuration, ReplicaId } from '../types.ts';
 
 /**

@@ -1,6 +1,6 @@
 /**
- * The configurations along the log. The newest configuration counts, committed or not. Truncating a
- * configuration restores its predecessor.
+ * The configurations in the log. The latest one is in effect, committed or not. Truncating its
+ * entry restores the previous one.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Configuration, Entry, LogIndex } from '../types.ts';
@@ -54,12 +54,12 @@ export class ConfigurationHistory {
     return since.configuration;
   }
 
-  /** A snapshot took the place of the log. */
+  /** Called when a snapshot replaces the log. */
   reset(index: LogIndex, configuration: Configuration): void {
     this.#history = [{ index, configuration }];
   }
 
-  /** Forgets what held only below `index`. */
+  /** Drops the configurations that were superseded at or before `index`. */
   compact(index: LogIndex): void {
     const first = this.#history.findLastIndex((each) => each.index <= index);
     if (first > 0) this.#history = this.#history.slice(first);

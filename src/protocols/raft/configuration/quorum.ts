@@ -1,12 +1,12 @@
 /**
- * Majorities of one set of voters or, while the group is joint, of both halves. An empty half
- * constrains nothing, so a plain configuration is a joint configuration with one half.
+ * Quorum arithmetic. A joint configuration needs a majority of both its incoming and its outgoing
+ * voters. An empty set imposes no constraint, so a plain configuration needs no special case.
  */
 import type { Configuration, ReplicaId } from '../types.ts';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
-/** The highest index that a majority (of each half) has acknowledged; absent counts as 0. */
+/** The highest index that a quorum has acknowledged. A voter missing from `acked` counts as 0. */
 export function committedIndex(
   configuration: Configuration,
   acked: ReadonlyMap<ReplicaId, number>,
@@ -14,7 +14,7 @@ export function committedIndex(
   return quorumValue(configuration, (id) => acked.get(id) ?? 0);
 }
 
-/** The same over any number per replica, such as the time of its last answer. */
+/** The highest value of `measure` that a quorum has reached, such as a time of last contact. */
 export function quorumValue(
   configuration: Configuration,
   measure: (id: ReplicaId) => number,
@@ -41,7 +41,8 @@ const descending: number[] = [];
 function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) => number): number {
   const count = voters.size;
   if (count === 0) return Number.POSITIVE_INFINITY;
-  // Groups are small: inserting into a sorted array beats a call to sort on every acknowledgement.
+  // Clusters are small, so an insertion sort is faster than calling `sort` on every
+  // acknowledgement.
   let known = 0;
   for (const id of voters) {
     const value = measure(id);

@@ -18,14 +18,14 @@ export type SeatingStep =
       readonly changes: readonly ConfigurationChange[];
     }
   | { readonly type: 'propose'; readonly command: HostCommand }
-  /** Something is missing: look again soon. */
+  /** A precondition is not met yet. Check again soon. */
   | { readonly type: 'wait' }
   | { readonly type: 'settled' };
 
-/** Under load a learner is always some entries behind. */
+/** How many entries a learner may lag and still be promoted. Under load it always lags a little. */
 const BEHIND_MAX = 128;
 
-/** `heardSinceUs`: who was not heard since then is taken for dead. */
+/** A peer that has not been heard from since `heardSinceUs` is considered down. */
 export function nextSeating(
   machine: OwnershipMachine,
   raft: RaftStatus,
@@ -57,7 +57,7 @@ function changed(
 ): SeatingStep {
   const learnersOnly = changes.every(({ op }) => op === 'addLearner');
   if (learnersOnly) return { type: 'changeConfiguration', mode: 'simple', changes };
-  // A configuration without a live majority would decide nothing until the missing hosts return.
+  // A configuration without a live quorum could commit nothing until the missing hosts return.
   if (!hasMajority(votersOf(hosts), isAlive)) return { type: 'wait' };
   return { type: 'changeConfiguration', mode: 'enterJoint', changes };
 }
@@ -81,7 +81,10 @@ function changesTo(
   return changes;
 }
 
-/** Null while it does not hold the log yet. */
+/**
+ * The command that promotes a learner or cancels its promotion. Null if the learner has not caught
+ * up, or if the new voters would lack a live quorum.
+ */
 function nextSeat(
   { host, number, replaces }: GroupHost,
   machine: OwnershipMachine,

@@ -1,4 +1,6 @@
-/** Reads whose leader is gone are refused: who asked asks again, and gets a newer index. */
+/**
+ * Rejects pending reads when the leader changes. The caller retries and gets a newer read index.
+ */
 import type { ReplicaState } from '../state.ts';
 
 export function dropLeaderReads(state: ReplicaState): void {

@@ -1,9 +1,9 @@
 /**
- * Reads by the guarantee their caller names (Raft thesis, section 6.4).
+ * Serves reads with the guarantee that the caller asks for (Raft thesis, section 6.4).
  *
- * A lease is a promise by clocks: a majority echoed a round that began at t, and each of them
- * protects its leader for an election time-out T on its own clock. With clocks that drift at most r
- * against true time, nobody else can be elected before t + T * (1 - r) / (1 + r) on our clock.
+ * Leases rely on clocks. If a quorum acknowledged a heartbeat round that began at t, each of those
+ * voters rejects other candidates for an election timeout T on its own clock. With clock drift of
+ * at most r, no other leader can be elected before t + T * (1 - r) / (1 + r) on our clock.
  */
 import { confirmedRoundUs, startWaitingReads } from '../replication/heartbeat.ts';
 import type { ReplicaState } from '../state.ts';
@@ -20,7 +20,7 @@ export function read(state: ReplicaState, requestId: number, guarantee: ReadGuar
   }
   if (state.role === 'leader') return readAsLeader(state, requestId, guarantee);
   if (state.leader === null) return rejectRead(state, requestId, 'notLeader');
-  // A lease speaks for the leader's clock only; here it takes the leader's word instead.
+  // A lease is valid only on the leader's clock, so a follower asks the leader for a read index.
   const deadlineUs = state.nowUs + 2 * state.timing.electionUs;
   state.reads.forwarded.set(requestId, deadlineUs);
   const { incarnation } = state.reads;
@@ -39,7 +39,7 @@ function readAsLeader(state: ReplicaState, requestId: number, guarantee: ReadGua
 }
 
 function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
-  // A negative drift would stretch the lease beyond the promise.
+  // A negative drift would extend the lease beyond the election timeout.
   if (!(maxDriftPpm >= 0 && maxDriftPpm < MILLION)) return false;
   if (state.leaseRevoked || !state.hasCommittedInTerm) return false;
   const { electionUs } = state.timing;
@@ -47,7 +47,7 @@ function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
   return state.nowUs < confirmedRoundUs(state) + leaseUs;
 }
 
-/** A follower asks for an index that is linearizable for it too. */
+/** Handles a follower's request for a read index, with which it serves a linearizable read. */
 export function readIndexRequest(state: ReplicaState, message: ReadIndexRequest): void {
   const { from, requestId, incarnation } = message;
   if (state.role !== 'leader' || state.reads.count >= state.limits.waitingReads) {
@@ -74,7 +74,7 @@ export function readIndexReply(state: ReplicaState, message: ReadIndexReply): vo
   answerRead(state, message.requestId, message.index, 'linearizable');
 }
 
-/** Followers' reads whose question or answer was lost. */
+/** Rejects the forwarded reads that timed out because the request or the reply was lost. */
 export function expireForwarded(state: ReplicaState): void {
   for (const [requestId, deadlineUs] of state.reads.forwarded) {
     if (deadlineUs > state.nowUs) continue;

@@ -1,13 +1,13 @@
 /**
- * Reads that wait: for the leader's first commit of its term, for a round that proves it still
- * leads, for a leader elsewhere to answer, or for the state machine to catch up. Bounded by the
- * caller through `count`.
+ * Pending reads. A read waits for the leader's first commit in its term, for a heartbeat round that
+ * confirms leadership, for the leader's reply to a follower, or for the state machine to catch up.
+ * The caller bounds the queue by checking `count`.
  */
 import type { LogIndex, ReadGuarantee, ReplicaId } from '../types.ts';
 
 export interface WaitingRead {
   readonly requestId: number;
-  /** Null: asked here. Otherwise the follower to answer, and the life it asked in. */
+  /** Null for a local read. Otherwise the follower that asked, and its incarnation at the time. */
   readonly from: { readonly id: ReplicaId; readonly incarnation: number } | null;
 }
 
@@ -23,18 +23,18 @@ export interface ApplyingRead {
 }
 
 export class ReadQueue {
-  /** Answers to a former life of this replica carry another number. */
+  /** Changes on restart, so that replies to reads from before the restart are ignored. */
   readonly incarnation: number;
-  /** Newest round begun in this term, and when recent ones began. */
+  /** The latest heartbeat round of this term. The map holds the start times of recent rounds. */
   round = 0;
   readonly #roundStartsUs: Map<number, number> = new Map();
-  /** Leader: no round yet, either before the first commit of the term or behind a round under way. */
+  /** Leader: reads that wait for the term's first commit or for the current round to finish. */
   unstarted: WaitingRead[] = [];
-  /** Leader: ascending rounds. */
+  /** Leader: reads that wait for a quorum to acknowledge their round, in round order. */
   confirming: ConfirmingRead[] = [];
-  /** Follower: sent to the leader, with the time they give up. */
+  /** Follower: the deadlines of reads that were forwarded to the leader, by request id. */
   readonly forwarded: Map<number, number> = new Map();
-  /** The index is known, the state machine is not there yet. */
+  /** Reads that have their read index and wait for the state machine to apply it. */
   applying: ApplyingRead[] = [];
 
   constructor(incarnation: number) {
@@ -53,17 +53,17 @@ export class ReadQueue {
     return this.round;
   }
 
-  /** Null for a round too old to say anything about a lease. */
+  /** Null if the round is too old to support a lease. */
   roundStartUs(round: number): number | null {
     return this.#roundStartsUs.get(round) ?? null;
   }
 
-  /** Rounds count within a term. */
+  /** Round numbers restart in each term. */
   newTerm(): void {
     this.round = 0;
     this.#roundStartsUs.clear();
   }
 }
 
-/** An echo of a round this far back comes later than any lease could last. */
+/** Any lease based on an older round has long expired. */
 const ROUNDS_KEPT = 1024;
