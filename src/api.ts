@@ -41,66 +41,88 @@ export type { CallOptions } from './util/open-calls.ts';
 export interface DwcpNode extends AsyncDisposable {
   readonly id: string;
   readonly address: { readonly controlPort: number; readonly bulkPort: number };
-  /** Resolves once the group has a leader, and each peer is connected or says in `problem` why not. */
+  /**
+   * Resolves once the cluster has a leader and every peer is either connected or reports a
+   * `problem`.
+   */
   ready(options?: CallOptions): Promise<void>;
-  /** Starts managing a guest of this host; resolves with its name. */
+  /** Starts managing a VM on this host. Resolves with the VM's name. */
   adopt(guest: GuestHandle, options?: CallOptions): Promise<string>;
-  /** Stops managing a guest, so that another program can. The guest keeps running, and its name becomes free. */
+  /**
+   * Stops managing a VM, so that another program can. The VM keeps running, and its name becomes
+   * free.
+   */
   release(guestName: string): Promise<void>;
   guests(): readonly GuestStatus[];
   peers(): readonly PeerStatus[];
   group(): GroupView;
-  /** Bytes by name that one host hands to others. */
+  /**
+   * Publishes named byte arrays from this host to other hosts, and reads those that arrived here.
+   */
   readonly state: SharedState;
-  /** The hosts of the group, sorted, as far as this host has applied its log. */
+  /** The cluster's hosts, sorted, according to the log entries that this host has applied. */
   groupMembers(): readonly GroupMember[];
   /**
-   * Changes the group's members or voters; resolves once the change is in force. Rejects with `ERR_DWCP_NO_QUORUM` if
-   * the group would lose its majority, and with `ERR_DWCP_GUEST_STATE` if a VM needs the departing host.
-   * Under `pbft` the call is this host's consent, and rejects with `ERR_DWCP_CONSENT` while more voters have to give theirs.
+   * Changes the cluster's members or voters, and resolves once the change has taken effect. Rejects
+   * with `ERR_DWCP_NO_QUORUM` if the cluster would lose its quorum, and with `ERR_DWCP_GUEST_STATE`
+   * if a VM needs the departing host. Under `pbft` the call records this host's consent, and
+   * rejects with `ERR_DWCP_CONSENT` until enough other voters have consented too.
    */
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]>;
-  /** Joins a group through the listening `address` of any member. The node must have been started with `group.join`. */
+  /**
+   * Joins a cluster through the listening `address` of any member. The node must have been started
+   * with `group.join`.
+   */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
   /** Warnings for the operator: certificates and revocation lists that expire within days. */
   warnings(): readonly string[];
   /** The content cache's counters. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
-  /** The owner of every VM in the group, as far as this host has applied the log. */
+  /**
+   * The owner of every VM in the cluster, according to the log entries that this host has applied.
+   */
   owners(): readonly VmOwner[];
-  /** Starts a move. An aborted signal or a time-out cancels the move, if that is still possible. */
+  /** Starts a migration. An aborted signal or a timeout cancels it, if that is still possible. */
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession;
-  /** A dry run of `migrate`: rejects with the error that would refuse the move, and changes nothing. */
+  /**
+   * A dry run of `migrate`: changes nothing, and rejects with the error that would refuse the
+   * migration.
+   */
   checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck>;
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
   /**
-   * Makes this host the guest's owner in the log, on the operator's word that the old owner is dead or fenced. Rejects with
-   * `ERR_DWCP_NOT_OWNER` while the owner answers, and without `from` while the host of an earlier claim is still absent.
+   * Records this host as the VM's owner. By calling this, the operator asserts that the old owner
+   * is dead or fenced (powered off). Rejects with `ERR_DWCP_NOT_OWNER` if the owner is still
+   * reachable, or if `from` is omitted while the host of an earlier claim is still absent.
    */
   claim(
     guestName: string,
     operator: string,
     options?: ClaimTerms & CallOptions,
   ): Promise<ClaimReceipt>;
-  /** One bucket per link, for every migration on it; 0 is unlimited. */
+  /** Limits the total bandwidth of all migrations on the link to `peer`; 0 is unlimited. */
   setMaxBandwidth(peer: string, bytesPerSec: number): void;
-  /** Pins a link's mode, or lets the mode follow measurements. Resolves once the setting is durable. */
+  /**
+   * Pins a link's mode, or with `auto` chooses it from measurements. Resolves once the setting is
+   * durable.
+   */
   setLinkMode(peer: string, policy: LinkMode | 'auto', options?: CallOptions): Promise<void>;
   /**
-   * Limits an outgoing migration at once; 0 lifts the limit. Migrations on a link share its
-   * bucket, so the lowest of their limits and the link's own counts for all of them.
+   * Limits the bandwidth of an outgoing migration immediately; 0 lifts the limit. All migrations on
+   * a link share one token bucket, so the lowest of their limits and the link's limit applies to
+   * all.
    */
   setMigrationBandwidth(
     migrationId: string,
     bytesPerSec: number,
     options?: CallOptions,
   ): Promise<void>;
-  /** Where VMs could run, and plans that take them there. */
+  /** Finds suitable hosts for VMs, and proposes and runs migration plans. */
   readonly placement: Placement;
-  /** Features that can be switched, and their roll-outs. */
+  /** Feature flags and their gradual rollouts. */
   readonly flags: Flags;
-  /** VMs that any host of the group can start by name. */
+  /** VM definitions, from which any host of the cluster can start a VM by name. */
   readonly vms: Vms;
   readonly events$: Observable<NodeEvent>;
   /**
@@ -109,14 +131,19 @@ export interface DwcpNode extends AsyncDisposable {
    * whenever they change; an error in them is then reported as a `fault` event.
    */
   reloadIdentity(): void;
-  /** Pending calls end with `ERR_DWCP_CLOSED`. Guests keep running, and moves continue at the next start. */
+  /**
+   * Stops the node. Pending calls reject with `ERR_DWCP_CLOSED`. VMs keep running, and migrations
+   * continue at the next start.
+   */
   stop(): Promise<void>;
 }
 
 export interface MigrationSession {
   readonly id: string;
   readonly progress$: Observable<MigrationProgress>;
-  /** Rejects with a coded error; the guest is where receipt or error says. */
+  /**
+   * Resolves with the receipt, or rejects with a `DwcpError`. Either one says where the VM is now.
+   */
   readonly done: Promise<MigrationReceipt>;
   cancel(): void;
 }

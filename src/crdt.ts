@@ -1,5 +1,6 @@
 /**
- * `dwcp/crdt`: small state that stays writable without a majority. The embedder carries and stores the deltas.
+ * `dwcp/crdt`: replicated data types for small state that stays writable without a quorum. The
+ * embedder transports and stores the deltas.
  *
  *   const [here, there] = [createReplica(), createReplica()];
  *   there.merge(here.map('vm1').set('tags').add('web'));
@@ -13,13 +14,18 @@ export type { Counter, List, OrSet, Register } from './protocols/crdt/fields.ts'
 export type { OrMap, Replica } from './protocols/crdt/replica.ts';
 
 export interface ReplicaOptions {
-  /** Never used before, not even by an earlier start of the same program. Default: a random id. */
+  /** Must be unique, even across restarts of the same program. Default: a random id. */
   readonly id?: string;
-  /** Milliseconds that order concurrent writes of a register. Default: `Date.now`. */
+  /**
+   * The clock, in milliseconds, that orders concurrent writes to a register. Default: `Date.now`.
+   */
   readonly nowMs?: () => number;
 }
 
-/** An empty replica. To go on after a restart, merge the stored `state()` into a new replica. */
+/**
+ * Creates an empty replica. To continue after a restart, merge the stored `state()` into a new
+ * replica.
+ */
 export function createReplica({
   id = randomUUID(),
   nowMs = Date.now,

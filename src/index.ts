@@ -44,7 +44,9 @@ export type {
 export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
 export { DwcpError, type ErrorCode } from './util/errors.ts';
 
-/** Starts a node on this host's kernel; rejects with a coded error and leaves nothing running. */
+/**
+ * Starts a node on this host. On failure it rejects with a `DwcpError` and leaves nothing running.
+ */
 export async function startNode(options: StartNodeOptions): Promise<DwcpNode> {
   return startNodeFrom(options, realParts(options));
 }

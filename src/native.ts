@@ -1,4 +1,7 @@
-/** The whole native boundary. Other modules import from here, and only `native/addon.ts` loads the addon. */
+/**
+ * The TypeScript interface to the native addon. Other modules import from here, and only
+ * `native/addon.ts` loads the addon.
+ */
 export * from './native/cache.ts';
 export * from './native/codec.ts';
 export * from './native/core.ts';

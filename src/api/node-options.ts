@@ -8,12 +8,17 @@ import type { QemuBinary } from '../ports/qemu/host.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { Fencing } from '../ports/vms.ts';
 
-/** `startNode(options): Promise<DwcpNode>` rejects with a coded error; nothing is left behind then. */
+/**
+ * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing
+ * running.
+ */
 export interface StartNodeOptions {
   readonly id: string;
   /** Port 0 lets the kernel choose; `DwcpNode.address` has the chosen port. */
   readonly listen: HostPort;
-  /** Bulk streams of peers arrive here, on the host of `listen`; default 0, chosen by the kernel. */
+  /**
+   * The port for peers' bulk streams, on the address of `listen`. Default 0: the kernel chooses.
+   */
   readonly bulkPort?: number;
   readonly peers: readonly PeerAddress[];
   /** Locked while the node runs; one data directory belongs to one node. */
@@ -23,20 +28,26 @@ export interface StartNodeOptions {
   readonly labels?: Readonly<Record<string, string>>;
   /** The resources of this host that plans may use. Default: all. */
   readonly placement?: Partial<HostLimits>;
-  /** Lets this host restart the defined VMs of dead hosts; default: nothing restarts by itself. */
+  /**
+   * Enables failover: this host may fence a dead host and restart its defined VMs. Default: no
+   * automatic failover.
+   */
   readonly fencing?: Partial<Fencing>;
   /**
-   * The group whose majority decides which host runs which VM. All founders list the same `voters`; absent or empty
-   * means this node and all its peers. A node missing from `voters` joins their group without a vote. A node that
-   * already has a group stays in that group: see {@link DwcpNode.changeGroup}.
+   * The cluster, whose quorum decides which host runs which VM. All initial voters must list the
+   * same `voters`; absent or empty means this node and all its peers. A node that is not in
+   * `voters` joins as a non-voter. A node that already belongs to a cluster stays in it: see {@link
+   * DwcpNode.changeGroup}.
    */
   readonly group?: {
     readonly voters: readonly string[];
-    /** Founds nothing, and belongs to no group until {@link DwcpNode.joinGroup} names one of its hosts. Default false. */
+    /**
+     * Do not bootstrap a cluster, and wait for {@link DwcpNode.joinGroup} instead. Default false.
+     */
     readonly join?: boolean;
     /**
-     * The leader's silence after which a host stands for election, randomised up to double. Default 150. Hosts that
-     * stall for longer need a higher value. All hosts need the same value.
+     * The election timeout in milliseconds, randomised up to double. Default 150. Raise it if hosts
+     * stall for longer. All hosts need the same value.
      */
     readonly electionMs?: number;
     /**
@@ -44,12 +55,21 @@ export interface StartNodeOptions {
      * not trust each other.
      */
     readonly consensus?: 'raft' | 'pbft';
-    /** With `none` this host changes its group to `pbft` as soon as it can, and consents to no way back. Default `all`. */
+    /**
+     * With `none` this host switches its cluster to `pbft` as soon as it can, and never consents to
+     * switching back to `raft`. Default `all`.
+     */
     readonly trust?: 'all' | 'none';
-    /** This host moves no VM to a host with so many fresh suspicions, or to a convicted host. Default 0: no quarantine. */
+    /**
+     * This host migrates no VM to a host whose suspicion score reaches this value, or that is
+     * proven to have misbehaved. Default 0: no quarantine.
+     */
     readonly quarantineAt?: number;
   };
-  /** The mode of links that no operator pinned. `auto`, the default, starts as `datacenter` and follows measurements. */
+  /**
+   * The mode of links that no operator pinned. `auto`, the default, starts as `datacenter` and then
+   * adapts to measurements.
+   */
   readonly linkMode?: LinkMode | 'auto';
   /** The thresholds and rate limits for mode changes under `auto`. */
   readonly linkModeRules?: Partial<LinkModeRules>;
@@ -64,35 +84,43 @@ export interface StartNodeOptions {
    * RDMA is unavailable. `tcp` never uses RDMA.
    */
   readonly transport?: 'auto' | 'tcp' | 'rdma';
-  /** With `rdma`: refuses to start without a device, and a peer that offers none. Default false: falls back to TCP. */
+  /**
+   * With `rdma`: refuse to start without an RDMA device, and refuse peers that have none. Default
+   * false: fall back to TCP.
+   */
   readonly requireTransport?: boolean;
-  /** Unacknowledged bytes per link; default 32 MiB. */
+  /** The maximum of unacknowledged bytes per link; default 32 MiB. */
   readonly windowBytes?: number;
-  /** The limit on incoming plus outgoing moves; default 4. Up to 1000 more wait; beyond that, `ERR_DWCP_LIMIT`. */
+  /**
+   * The limit on concurrent migrations, incoming plus outgoing; default 4. Up to 1000 more are
+   * queued, and further ones fail with `ERR_DWCP_LIMIT`.
+   */
   readonly maxConcurrentMigrations?: number;
   /**
-   * How long a move from here waits for a broken link while its guest runs, at most an hour; default 5
-   * minutes. 0 gives up at once. Once the guest is stopped, the downtime it may have is the limit.
+   * How long an outgoing migration waits for a broken link to reconnect while its VM runs. Default
+   * 5 minutes, at most an hour; 0 fails immediately. Once the VM is paused, the downtime limit
+   * applies instead.
    */
   readonly resumeGraceMs?: number;
   /**
-   * `off` trusts the network to every peer that does not set `trustedNetwork`: memory travels unencrypted, with a
-   * checksum. Default `on`. A link is encrypted if either side wants encryption.
+   * With `off`, memory travels with a checksum but unencrypted to every peer that has no
+   * `trustedNetwork` setting of its own. Default `on`. A link is encrypted if either side wants
+   * encryption.
    */
   readonly encryption?: 'on' | 'off';
-  /** Default `aes-128-gcm`; the longer of both sides' keys is taken. */
+  /** Default `aes-128-gcm`. If the two hosts differ, the cipher with the longer key is used. */
   readonly cipher?: Cipher;
   /** Bytes per second per link, for all migrations on it; default 0, unlimited. */
   readonly maxBandwidth?: number;
   /** The default for {@link MigrateOptions.allowPostcopy}. False when absent. */
   readonly allowPostcopy?: boolean;
-  /** Bytes per second of a migration that names no limit of its own; default 0, unlimited. */
+  /** The default bandwidth limit of a migration, in bytes per second; default 0, unlimited. */
   readonly migrationBandwidth?: number;
   /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
   /** VMs under KVM take the direct path (shared RAM); default true. With false they use QEMU's migration stream. */
   readonly directUnderKvm?: boolean;
-  /** Runs incoming QEMU guests; default `qemu-system-x86_64` on the PATH. */
+  /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
   /** A disk cache of pages, so that peers need not resend pages that this host has seen; default none. */
   readonly contentCache?: ContentCacheOptions;
@@ -101,7 +129,11 @@ export interface StartNodeOptions {
   readonly onFatal?: (error: unknown) => void;
 }
 
-/** Below `nearMs` and at `wideBytesPerSec` or more is a datacenter; above `farMs` or below the rate the internet. */
+/**
+ * How `auto` chooses a link's mode. A link is `datacenter` if its round-trip time is below `nearMs`
+ * and its bandwidth is at least `wideBytesPerSec`. It is `internet` if its round-trip time is above
+ * `farMs` or its bandwidth is below `wideBytesPerSec`.
+ */
 export interface LinkModeRules {
   /** Default 10. */
   readonly nearMs: number;
@@ -109,17 +141,17 @@ export interface LinkModeRules {
   readonly farMs: number;
   /** Default 125e6, 1 Gbit/s. */
   readonly wideBytesPerSec: number;
-  /** The share by which a threshold must be passed to leave a mode; default 0.2. */
+  /** The fraction by which a measurement must exceed a threshold to leave a mode; default 0.2. */
   readonly hysteresis: number;
-  /** Share of the samples that must agree; default 0.7. */
+  /** The fraction of samples that must agree on the new mode; default 0.7. */
   readonly confidence: number;
-  /** Samples per judgement; default 10. */
+  /** Samples per decision; default 10. */
   readonly samples: number;
-  /** A chosen mode lasts at least so long; default 60000. */
+  /** The minimum time that a link stays in a mode; default 60000. */
   readonly minStayMs: number;
-  /** The pause after a change, even a failed change; default 30000. */
+  /** The minimum time after a mode change, even a failed one, before the next; default 30000. */
   readonly coolDownMs: number;
-  /** The limit on automatic changes; default 2. */
+  /** The limit on automatic mode changes per minute; default 2. */
   readonly maxPerMinute: number;
 }
 
@@ -146,7 +178,9 @@ export const ELECTION_MS: { readonly min: number; readonly max: number } = { min
 
 export interface PeerAddress extends HostPort {
   readonly id: string;
-  /** True accepts that guest memory is readable on the wire to this peer. When absent, `encryption` decides. */
+  /**
+   * True allows VM memory to travel unencrypted to this peer. When absent, `encryption` decides.
+   */
   readonly trustedNetwork?: boolean | undefined;
 }
 
@@ -154,8 +188,8 @@ export interface IdentityFiles {
   readonly certFile: string;
   readonly keyFile: string;
   readonly caFile: string;
-  /** Node ids and certificate serial numbers that are refused, one per line; absent: none are. */
+  /** A file of revoked node ids and certificate serial numbers, one per line. Optional. */
   readonly revokedFile?: string | undefined;
-  /** The authority's own list of revoked certificates, X.509 in PEM; absent: none is asked for. */
+  /** The CA's certificate revocation list (X.509 CRL in PEM). Optional. */
   readonly crlFile?: string | undefined;
 }

@@ -1,4 +1,4 @@
-/** The reports of a running node: progress, receipts, guests, peers and events. */
+/** What a running node reports: progress, receipts, VMs, peers and events. */
 import type { Cipher } from '../ports/encryption.ts';
 import type { HostHealth } from '../ports/group/group.ts';
 import type {
@@ -15,14 +15,17 @@ import type { DwcpError } from '../util/errors.ts';
 export interface MigrationProgress extends TransferProgress {
   readonly migrationId: string;
   readonly phase: MigrationPhase;
-  /** The move waits in phase `preflight` until both hosts are below their limit of concurrent moves. */
+  /**
+   * The migration is queued in phase `preflight` until both hosts are below their limit of
+   * concurrent migrations.
+   */
   readonly isWaiting: boolean;
   readonly round: number;
   readonly totalBytes: number;
   readonly goodputBytesPerSec: number;
   /** The link's current limit, in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
-  /** The estimated time left. Null when the move cannot converge at the current rates. */
+  /** The estimated time left. Null when the migration cannot converge at the current rates. */
   readonly etaMs: { readonly low: number; readonly high: number } | null;
   readonly reason: string;
 }
@@ -32,7 +35,7 @@ export type MigrationPhase =
   | 'precopy'
   | 'stopAndCopy'
   | 'committing'
-  /** The guest runs at its destination, while part of its memory is still at the source. */
+  /** The VM runs at its destination, while part of its memory is still at the source. */
   | 'postcopy'
   | 'verifying'
   | 'completed'
@@ -46,9 +49,12 @@ export interface MigrationReceipt extends PageClasses {
   readonly from: string;
   readonly to: string;
   readonly rounds: number;
-  /** The steps taken to make the move converge, with their results. Empty when rounds sufficed. */
+  /**
+   * The steps taken to make the migration converge, with their results. Empty when pre-copy rounds
+   * sufficed.
+   */
   readonly steps: readonly string[];
-  /** The guest ran at its destination before all of its memory was there. */
+  /** The VM ran at its destination before all of its memory had arrived. */
   readonly postcopy: boolean;
   readonly totalMs: number;
   readonly stoppedMs: number;
@@ -56,17 +62,26 @@ export interface MigrationReceipt extends PageClasses {
   readonly rawBytes: number;
   readonly comparedPages: number;
   readonly differentPages: number;
-  /** How often the link broke, or an agent died, and the move went on. */
+  /**
+   * How often the migration continued after a broken link (`cuts`) or an agent restart
+   * (`restarts`).
+   */
   readonly cuts: number;
   readonly restarts: number;
-  /** After the last agent that died: pages that were at the destination already, and not sent again. */
+  /**
+   * The pages that were not sent again after the last agent restart, because the destination
+   * already had them.
+   */
   readonly heldPages: number;
   /** The transport at the end; null without a stream. `transportFallback` says why requested RDMA was not used. */
   readonly transport: 'tcp' | 'rdma' | null;
   readonly transportFallback: string | null;
-  /** The road that the memory took; null when an earlier agent process ended the move. */
+  /**
+   * The data path: `direct` (shared RAM) or `stream` (QEMU's migration stream). Null when the
+   * migration ended before the agent's last restart.
+   */
   readonly memory: MemoryRoad['road'] | null;
-  /** The reason against the direct road; null on the direct road. */
+  /** Why the direct path was not used; null if it was. */
   readonly memoryReason: string | null;
   /**
    * True when every page of RAM and disks was compared and is equal. False when a page differs: the VM runs at its destination, and its
@@ -79,7 +94,7 @@ export interface MigrationReceipt extends PageClasses {
    * in any record that ends with its own CRC32C.
    */
   readonly comparison: 'keyed' | 'crc32c' | null;
-  /** The disks that moved with the guest. */
+  /** The disks that were copied with the VM. */
   readonly disks: readonly MovedDisk[];
 }
 
@@ -92,7 +107,7 @@ export interface MovedDisk {
   readonly usedBytes: number;
   /** The image's path at the destination. */
   readonly file: string;
-  /** The disk's share of the move's `wireBytes`. */
+  /** The disk's share of the migration's `wireBytes`. */
   readonly wireBytes: number;
   /** As {@link MigrationReceipt.verified}, for the blocks of this disk. */
   readonly verified: boolean | null;
@@ -102,25 +117,36 @@ export interface VmOwner {
   readonly vm: string;
   readonly owner: string;
   readonly epoch: number;
-  /** The destination of the VM's current move, or null. */
+  /** The destination of the VM's current migration, or null. */
   readonly movingTo: string | null;
 }
 
 export interface ClaimTerms {
-  /** The host that the operator knows to be off. The claim is refused if another host owns the VM by now. */
+  /**
+   * The host that the operator knows to be powered off. The claim is refused if another host owns
+   * the VM by now.
+   */
   readonly from?: string | undefined;
   /** Destroys this host's frozen copy instead of resuming it, for a VM that may have run at the dead host. */
   readonly discardCopy?: boolean | undefined;
-  /** The operator's word that the VM never ran at the dead host, so that this host's frozen copy may run again. */
+  /**
+   * Resumes this host's frozen copy. The operator asserts that the VM never ran at the dead host.
+   */
   readonly resumeCopy?: boolean | undefined;
 }
 
 export interface ClaimReceipt {
   readonly guest: string;
   readonly epoch: number;
-  /** A frozen copy was here and runs again. False: this host owns a guest that it must start anew. */
+  /**
+   * True if this host had a frozen copy, which now runs. False if this host now owns the VM but has
+   * not resumed it.
+   */
   readonly resumed: boolean;
-  /** Present when a frozen copy may be older than the VM's disks. It waits for a claim with `discardCopy` or `resumeCopy`. */
+  /**
+   * Present when this host's frozen copy may be older than the VM's disks. The copy stays frozen
+   * until a claim with `discardCopy` or `resumeCopy`.
+   */
   readonly isCopyUndecided?: true;
 }
 
@@ -129,7 +155,10 @@ export interface GuestStatus {
   readonly kind: GuestKind;
   readonly state: 'running' | 'paused' | 'fenced' | 'incoming' | 'outcomeUnknown';
   readonly memoryBytes: number;
-  /** The road that a move would take; null before the first probe. `memoryReason` says why the road is not direct. */
+  /**
+   * The data path that a migration would use; null before the first probe. `memoryReason` says why
+   * it is not `direct`.
+   */
   readonly memory: MemoryRoad['road'] | null;
   readonly memoryReason: string | null;
   readonly pid: number;
@@ -154,11 +183,11 @@ export interface PeerStatus {
   /** The reason why some or all streams lack the requested RDMA, or null. */
   readonly transportFallback: string | null;
   readonly rdma: BulkRdmaCounters;
-  /** Read back from the kernel; null without a stream. */
+  /** The algorithm in use, as the kernel reports it; null without a stream. */
   readonly congestionControl: string | null;
   /** The link's current limit, in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
-  /** Why the link is down or cannot carry memory; null while all is well. */
+  /** Why the link is down or cannot carry memory; null while it is healthy. */
   readonly problem: Problem | null;
   readonly wireBytesSent: number;
   readonly wireBytesReceived: number;
@@ -188,21 +217,27 @@ export interface LinkModeChange {
   readonly to: LinkMode;
   readonly forced: boolean;
   readonly reason: string;
-  /** `inForce` here, not yet confirmed by the peer; then `agreed`, or `rolledBack` on both sides. */
+  /**
+   * `inForce`: applied on this host, but not yet confirmed by the peer. It then becomes `agreed`,
+   * or `rolledBack` on both hosts.
+   */
   readonly outcome: 'inForce' | 'agreed' | 'rolledBack';
   /** The reason for the rollback, or null. */
   readonly problem: string | null;
-  /** The time from the first sample for the new mode to the decision; null when an operator or the peer decided. */
+  /**
+   * The time from the first sample that favoured the new mode to the decision; null when an
+   * operator or the peer decided.
+   */
   readonly detectedMs: number | null;
-  /** The time from the decision until all settings were in force here. */
+  /** The time from the decision until all new settings were applied on this host. */
   readonly appliedMs: number;
   /** The further time until every stream had a chunk acknowledged under the new settings. */
   readonly effectiveMs: number | null;
-  /** The longest time without a chunk that landed here meanwhile. */
+  /** The longest gap between two chunks written on this host during the change. */
   readonly stallMs: number | null;
 }
 
-/** The reason why a move failed or its guest is stopped, with a remedy. */
+/** Why a migration failed or its VM is paused, with a hint about what to do. */
 export type MigrationFault = Problem;
 
 export interface Problem {
@@ -214,20 +249,28 @@ export interface Problem {
 export type NodeEvent =
   | { readonly type: 'peerUp' | 'peerDown'; readonly peer: string; readonly detail: string }
   | { readonly type: 'migration'; readonly status: MigrationStatus }
-  /** A mode change came into force, was agreed by the peer, took effect, or was rolled back. */
+  /**
+   * A link's mode change was applied, confirmed by the peer, became effective, or was rolled back.
+   */
   | { readonly type: 'linkMode'; readonly peer: string; readonly change: LinkModeChange }
-  /** A guest appeared, or its state, process, epoch or migration changed. Null: the guest left or ended. */
+  /**
+   * A VM appeared, or its state, process, epoch or migration changed. `status` is null when the VM
+   * left this host or exited.
+   */
   | { readonly type: 'guest'; readonly guest: string; readonly status: GuestStatus | null }
-  /** An ownership change that this host applied. A start replays the log. Null: the VM has no owner any more. */
+  /**
+   * This host applied an ownership change, possibly while replaying the log at startup. `owner` is
+   * null when the VM no longer has one.
+   */
   | { readonly type: 'owner'; readonly vm: string; readonly owner: VmOwner | null }
-  /** `leader` is null while the group has no leader. */
+  /** `leader` is null while the cluster has no leader. */
   | { readonly type: 'leader'; readonly leader: string | null; readonly term: number }
-  /** A host of the group answers no more, or answers again. */
+  /** A host of the cluster became unreachable, or reachable again. */
   | { readonly type: 'member'; readonly host: string; readonly health: HostHealth }
-  /** A version of a shared state is whole on this host, and can be read. */
+  /** A version of a shared state has arrived completely on this host, and can be read. */
   | { readonly type: 'state'; readonly origin: string; readonly name: string }
   | { readonly type: 'fault'; readonly error: DwcpError }
-  /** Identity files were reread and are in force: all files, or only the revocation files. */
+  /** The identity files were reloaded: all of them, or only the revocation files. */
   | { readonly type: 'identity'; readonly read: 'all' | 'revoked' }
-  /** The node stopped by itself and may not go on; the last event. */
+  /** The node stopped itself because it must not continue. This is the last event. */
   | { readonly type: 'halted'; readonly error: DwcpError };

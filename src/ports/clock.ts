@@ -1,8 +1,8 @@
-/** Time as a port: production reads the kernel's clocks, the simulator its own. */
+/** The source of time: the kernel's clocks in production, and virtual time in the simulator. */
 export interface Clock {
   /** Monotonic, integer microseconds; the origin is arbitrary but fixed for the process. */
   nowUs(): number;
-  /** Wall clock, integer milliseconds since the epoch. Only for people, logs and certificates. */
+  /** Wall clock, integer milliseconds since the epoch. Only for display, logs and certificates. */
   wallMs(): number;
   /** Calls `fire` once, at or after `atUs`, never inside this call. */
   setTimer(atUs: number, fire: () => void): Timer;

@@ -1,6 +1,7 @@
 /**
- * A host's cache of the pages of guests that moved, so that no cached page is sent again for any
- * guest. Pages are found by a hash that is keyed per tenant. Only native threads use the cache.
+ * A host's cache of pages from migrated VMs, so that peers need not send a cached page again for
+ * any VM. Pages are looked up by a hash that is keyed per tenant. Only native threads use the
+ * cache.
  */
 
 export interface ContentCacheOptions {
@@ -21,10 +22,12 @@ export interface ContentCacheCounters {
   readonly bytes: number;
   readonly bytesMax: number;
   readonly segments: number;
-  /** Pages that a peer named by hash and that were found; `misses` counts the others. */
+  /**
+   * Pages that a peer referenced by hash and that were in the cache; `misses` counts the others.
+   */
   readonly hits: number;
   readonly misses: number;
-  /** Bytes that peers did not have to send, minus the hashes, before any codec. */
+  /** Bytes that peers did not have to send, minus the size of the hashes, before compression. */
   readonly savedBytes: number;
   /** Misses in which the stored page did not match its hash. */
   readonly corruptPages: number;
@@ -34,6 +37,6 @@ export interface ContentCacheCounters {
   /** Unreadable files that were removed. */
   readonly damagedSegments: number;
   readonly writeErrors: number;
-  /** Pages of guests that moved are being stored. */
+  /** True while the pages of migrated VMs are being added to the cache. */
   readonly isFilling: boolean;
 }

@@ -1,4 +1,4 @@
-/** The ciphers that can seal memory in transit. */
+/** The ciphers that can encrypt and authenticate memory in transit. */
 export const CIPHERS = ['aes-128-gcm', 'aes-256-gcm'] as const;
 
 export type Cipher = (typeof CIPHERS)[number];

@@ -1,17 +1,21 @@
 /**
- * The abilities of each kind of guest. A move consults this table, never a kind's name. Only code that makes a guest
- * from a command line or a definition asks for the name, because each kind has settings of its own.
+ * What each kind of VM supports. Migration code consults this table and never branches on a kind's
+ * name. Only code that creates a VM from a command line or a definition uses the name, because each
+ * kind has its own settings.
  *
- * The default comparison is not here, because it differs between two moves of one guest: see `comparesBefore` in
- * `hypervisor.ts`.
+ * The default time of the memory comparison is not here, because it can differ between two
+ * migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
  */
 export const GUEST_KINDS = ['memory', 'qemu'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];
 
 export interface GuestAbilities {
-  /** The guest can run at its destination before all of its memory is there. */
+  /** The VM can run at its destination before all of its memory has arrived. */
   readonly postcopy: boolean;
-  /** The incoming guest's process outlives the agents. A QEMU ends with the stream that it loads. */
+  /**
+   * The destination process survives an agent restart. A QEMU does not: it exits when its migration
+   * stream breaks.
+   */
   readonly regain: boolean;
 }
 

@@ -1,16 +1,16 @@
 /**
- * The Hypervisor port: VMs that run, and the two ends of migrating one. The migration session drives every kind of
- * VM through these same steps. How a kind finds its dirty pages or carries its stream is its own affair.
- * Every hypervisor implements the required members. An optional member is a feature that the session does without, and
- * `ports/qemu/` has what only QEMU needs.
+ * The Hypervisor port: running VMs, and the source and destination of a migration. The migration
+ * protocol drives every kind of VM through the same steps; each kind decides how it finds dirty pages
+ * and transfers its state. Every hypervisor implements the required members, and the protocol works
+ * without the optional ones. `ports/qemu/` has what only QEMU needs.
  *
  *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> destroySource
  *                                                                     \-> abort, before `fenced` was sent
  *   target  prepareIncoming -> loaded -> (the commit is applied) -> resume
  *                                    \-> discard
  *
- * An agent that dies during the rounds leaves both guests alive. The destination's guest keeps the pages in
- * its memory:
+ * If an agent crashes during pre-copy, both VM processes survive, and the destination keeps the pages
+ * that it has received. The migration then continues like this:
  *
  *   source  openOutgoing -> held* -> round* ...      target  [adopt, or suspend] -> resumeIncoming -> held* ...
  */
@@ -32,19 +32,28 @@ import type { BulkLink, PageClasses, TransferName } from './transport.ts';
 export interface Hypervisor {
   readonly kind: GuestKind;
   /**
-   * Takes over a guest, running or frozen, that an earlier agent left. `ERR_DWCP_GUEST_FAILED` says
-   * that its process is gone for certain; with any other code it may live.
+   * Takes over a running or frozen VM that an earlier agent process left. `ERR_DWCP_GUEST_FAILED`
+   * means that the VM's process is certainly gone; after any other error it may still be alive.
    */
   adopt(reference: GuestReference, done: Completion<Guest>): void;
-  /** Fails with a preflight code when this host cannot take the guest. One per attempt. */
+  /**
+   * Creates the destination VM for one migration attempt. Fails with a preflight error when this
+   * host cannot accept the VM.
+   */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** Fails where `prepareIncoming` would, and leaves nothing behind. Absent in models, which have no dry runs. */
+  /**
+   * A dry run of `prepareIncoming`: fails in the same cases, and leaves nothing behind. Simulated
+   * hypervisors omit it.
+   */
   checkIncoming?(
     description: GuestDescription,
     done: Completion<void>,
     mayPostcopy?: boolean,
   ): void;
-  /** The process is a recorded VM now, and never counts as an orphan, even if the record is lost. Never throws. */
+  /**
+   * Marks the process as a managed VM, so that it is never killed as an orphan, even if its record
+   * is lost. Never throws.
+   */
   protect?(reference: GuestReference): void;
   /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
@@ -52,11 +61,16 @@ export interface Hypervisor {
 
 export type { GuestKind };
 
-/** The data that finds a guest again after its agent restarted. Plain JSON, kept in the data directory. */
+/**
+ * Identifies a VM's process, so that a restarted agent can find it. Plain JSON, kept in the data
+ * directory.
+ */
 export interface GuestReference {
   readonly kind: GuestKind;
   readonly name: string;
-  /** Process identity: a pid alone may have been reused. */
+  /**
+   * Identifies the process together with `startTicks`, because a pid alone may have been reused.
+   */
   readonly pid: number;
   /** Field 22 of `/proc/PID/stat`, in clock ticks since boot. */
   readonly startTicks: number;
@@ -69,16 +83,22 @@ export interface GuestDescription {
   readonly name: string;
   readonly memoryBytes: number;
   readonly pageBytes: number;
-  /** Compared for equality by the preflight; the key names what differs. */
+  /**
+   * Properties that the preflight check requires to be equal on both hosts. A mismatch is reported
+   * by its key.
+   */
   readonly machine: Readonly<Record<string, string>>;
-  /** The data from which the destination builds the empty incoming guest; opaque to the session. */
+  /**
+   * The data from which the destination builds the empty incoming VM; opaque to the migration
+   * protocol.
+   */
   readonly launch: Readonly<Record<string, unknown>>;
-  /** The disks that move with the guest. Absent means none. */
+  /** The disks that are copied with the VM. Absent means none. */
   readonly disks?: readonly DiskDescription[];
 }
 
 export interface DiskDescription {
-  /** The name that operators use, unique within the guest. */
+  /** The name that operators use, unique within the VM. */
   readonly name: string;
   readonly format: string;
   /** The virtual size, which the guest sees. */
@@ -102,20 +122,29 @@ export interface DiskWishes {
   readonly overwriteDisks?: boolean;
 }
 
-/** The options of a migration that decide what its guest takes along, and by which data path. */
+/** The migration options that decide which disks are copied and which data path is used. */
 export interface MoveWishes extends DiskWishes {
   readonly mayThrottle: boolean;
   readonly mayPostcopy?: boolean;
-  /** The flag `direct-memory`; asked only where nothing else speaks against the direct path. */
+  /**
+   * Evaluates the feature flag `direct-memory`. Called only when nothing else rules out the direct
+   * path.
+   */
   readonly mayGoDirect?: () => boolean;
 }
 
 export interface Guest extends Partial<PostcopyGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /** The data path found by the last probe. Null before the first probe. Absent for kinds that always go direct. */
+  /**
+   * The data path found by the last probe. Null before the first probe. Absent for kinds that
+   * always use the direct path.
+   */
   readonly memory?: MemoryRoad | null;
-  /** As the last call of `state` found them. Absent for kinds that any host can run. */
+  /**
+   * What the VM requires of a host, as of the last call of `state`. Absent for kinds that any host
+   * can run.
+   */
   readonly needs?: GuestNeeds;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
   describe?(wishes: MoveWishes, done: Completion<GuestDescription>): void;
@@ -124,15 +153,21 @@ export interface Guest extends Partial<PostcopyGuest> {
   state(done: Completion<GuestState>): void;
   /** The writable images that the VM has open now. Absent for kinds without disks. */
   images?(done: Completion<readonly OpenImage[]>): void;
-  /** The workload's own account of itself, where the guest has one. */
+  /** The statistics that the guest's workload reports, or null if it reports none. */
   workload(done: Completion<WorkloadReport | null>): void;
-  /** Measures for a moment how many bytes a second the guest writes. Absent where `workload` tells. */
+  /**
+   * Briefly measures the dirty rate in bytes per second. Absent for kinds whose `workload` reports
+   * it.
+   */
   dirtyRate?(done: Completion<number>): void;
-  /** Fails with a preflight code when the guest cannot move. Runs before the destination is contacted. */
+  /**
+   * Fails with a preflight error when the VM cannot be migrated. Runs before the destination is
+   * contacted.
+   */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**
-   * Resumes the guest once the log confirms this host as owner, never on a time-out. A guest that was paused by its
-   * operator or shut itself down stays stopped.
+   * Resumes a frozen VM. Call it only once the log confirms this host as owner, never on a timeout.
+   * A VM that its operator paused, or that shut itself down, is not resumed.
    */
   unfence(done: Completion<void>): void;
   /** Like {@link IncomingGuest.arriveHeld}, for a guest that an earlier agent received. */
@@ -140,15 +175,24 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** Whether a guest that arrived by post-copy has all of its memory. Absent for kinds without post-copy. */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
-  /** Continues receiving a partial guest over a new link. Absent when the process cannot continue without its agent. */
+  /**
+   * Continues a partly received migration over a new link. Absent when the process cannot survive
+   * an agent restart.
+   */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** Presses the power button; the guest may take its time, or ignore that. Absent where there is no button. */
+  /**
+   * Presses the virtual power button, which the guest may handle slowly or ignore. Absent for kinds
+   * without one.
+   */
   powerOff?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
-  /** A permanent `detach`: no later agent kills the guest. Absent for kinds that only an agent can manage. */
+  /**
+   * Detaches permanently, so that no later agent kills the VM. Absent for kinds that only an agent
+   * can manage.
+   */
   release?(done: Completion<void>): void;
 }
 
@@ -156,7 +200,7 @@ export interface Guest extends Partial<PostcopyGuest> {
 export interface GuestNeeds {
   /** Null while unknown. */
   readonly cpu: CpuNeeds | null;
-  /** Why the hypervisor cannot migrate the guest to any host, in its own words. Null when it can. */
+  /** The hypervisor's message about why it cannot migrate the VM at all. Null when it can. */
   readonly blocker: string | null;
 }
 
@@ -181,7 +225,8 @@ export interface GuestHandle {
   /** `open` takes over a process that is running already. Default false: `open` starts one. */
   readonly adoptsProcess?: boolean;
   /**
-   * Applies this handle's declarations to a managed guest of the same name. False when `pid` is a different process.
+   * Applies this handle's declarations (such as shared disks) to an already managed VM of the same
+   * name. Returns false when `pid` is a different process.
    */
   readonly declareAgain?: (host: { readonly dataDir: string; readonly pid: number }) => boolean;
 }
@@ -193,19 +238,22 @@ export interface WorkloadReport {
   readonly operations: number;
   /** Longest time between two operations since the last reset, as the guest's clock saw it. */
   readonly longestGapMs: number;
-  /** Accounts sum to the constant, and no operation number is missing or doubled. */
+  /**
+   * The workload's consistency check passed: its account balances have the right sum, and no
+   * operation was lost or repeated.
+   */
   readonly invariantHeld: boolean;
-  /** Distinct pages dirtied per second times the page size, achieved. */
+  /** The achieved dirty rate: distinct pages written per second, times the page size. */
   readonly dirtyBytesPerSec: number;
   readonly askedDirtyBytesPerSec: number;
 }
 
 export interface PreflightOptions {
-  /** How the migration will be checked; not every guest can be compared after it runs elsewhere. */
+  /** When memory will be compared. Not every VM can be compared once it runs at the destination. */
   readonly verify: 'after' | 'strict' | 'off';
-  /** The disks that move with the guest, and so need not be shared. */
+  /** The disks that are copied with the VM, and so need not be on shared storage. */
   readonly disks?: readonly DiskDescription[];
-  /** The description's `launch`. */
+  /** The `launch` field of the VM's description, as JSON. */
   readonly launchJson?: string;
   /** Post-copy may be used, so memory goes in the hypervisor's own stream. Default false. */
   readonly allowPostcopy?: boolean;
@@ -217,37 +265,50 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   readonly digestKey: DigestKey;
   /** From the destination's prepareIncoming. */
   readonly endpoint: IncomingEndpoint;
-  /** The `launch` that the incoming guest was built from. The guest must still match at the fence. */
+  /**
+   * The `launch` from which the destination VM was built. The source VM must still match it at
+   * switchover.
+   */
   readonly launch?: GuestDescription['launch'];
   /** The disks announced to the destination. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
-  /** Memory is compared once the VM runs at the destination, so the destination must digest landing pages; default false. */
+  /**
+   * Memory is compared after the VM resumes at the destination, which must therefore digest pages
+   * as it writes them; default false.
+   */
   readonly comparesAfter?: boolean;
-  /** The guest may be slowed down so that it converges; default false. */
+  /** The VM may be throttled so that the migration converges; default false. */
   readonly mayThrottle?: boolean;
   readonly onFailure: (error: DwcpError) => void;
 }
 
 /**
- * The way a guest's memory travels. On the `direct` path dwcp's engine reads and writes the RAM in place. On the
- * `stream` path the hypervisor's own stream carries the RAM, and `reason` says why.
+ * The data path for a VM's memory. On the `direct` path dwcp's engine reads and writes the shared
+ * RAM itself. On the `stream` path the hypervisor's migration stream carries the RAM, and `reason`
+ * says why.
  */
 export type MemoryRoad =
   | { readonly road: 'direct'; readonly reason: null }
   | { readonly road: 'stream'; readonly reason: string };
 
 export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
-  /** Absent for kinds of guest that always go direct. */
+  /** Absent for kinds of VM that always use the direct path. */
   readonly memory?: MemoryRoad;
   /** True when the default comparison should run before the switchover, if it fits into the downtime. */
   readonly comparesBefore?: boolean;
-  /** Says which guest memory `digests` leaves out. The migration then cannot be called verified. */
+  /**
+   * Describes any guest memory that `digests` does not cover. The migration is then not reported as
+   * verified.
+   */
   readonly uncompared?: string | null;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
-  /** A random key for this outgoing migration, under which the peer hashes the pages it holds. */
+  /**
+   * A random key for this migration, with which the destination hashes the pages that it has
+   * already received.
+   */
   readonly holdKey?: Uint8Array;
   /**
    * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
@@ -255,29 +316,39 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    */
   held?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
   /**
-   * Takes this share of its processor time from the guest, 1 to 99, until it is stopped or the migration
-   * ends. `ERR_DWCP_UNSUPPORTED` where a guest of this kind cannot be slowed down, or must not be.
+   * Takes 1 to 99 percent of the VM's CPU time away, until the VM is paused or the migration ends.
+   * Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot or must not be throttled.
    */
   throttle(percent: number, done: Completion<void>): void;
-  /** A cheap sample; safe at any time. */
+  /** Returns the current counters. Cheap, and safe to call at any time. */
   progress(): TransferProgress;
   /**
-   * Stops the guest, confirms that every writer stopped, then scans and sends the rest. Done when
-   * all was acknowledged (memory) or handed to the peer's side (QEMU: its `loaded` says the rest).
+   * Pauses the VM, confirms that nothing writes to its memory any more, and sends the remaining
+   * dirty pages. For a memory guest it completes when all pages are acknowledged. For QEMU it
+   * completes when they are handed to the destination, whose `loaded` confirms the rest.
    */
   stopAndCopy(done: Completion<RoundReport>): void;
-  /** Completes when every thread of the guest is stopped. Only `unfence` or `abort` can then run the guest. */
+  /**
+   * Freezes the VM for switchover, and completes when all its threads are stopped. Only `unfence`
+   * or `abort` can then resume it.
+   */
   fence(done: Completion<void>): void;
-  /** Digests of the frozen memory itself, never of send buffers; all ones for a page that the guest gave up. */
+  /**
+   * Computes digests from the frozen memory itself, never from send buffers. A page that the guest
+   * has discarded gets a digest of all ones.
+   */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
    * Resumes the guest here. Allowed before `fenced` is sent, or once the abort is decided. A pending `stopAndCopy`
    * fails and no longer stops the guest. Idempotent.
    */
   abort(done: Completion<void>): void;
-  /** After the commit: the source guest is killed for good. Idempotent. */
+  /** Kills the source VM after the commit. Idempotent. */
   destroySource(done: Completion<void>): void;
-  /** The node stops: closes what this process holds, and leaves the guest as a dead agent would. Absent in models. */
+  /**
+   * Called when the node stops: closes this process's handles, and leaves the VM as an agent crash
+   * would. Simulated hypervisors omit it.
+   */
   detach?(): void;
 }
 
@@ -286,9 +357,12 @@ export interface RoundReport {
   /** The bytes that are dirty now, or the hypervisor's own estimate. */
   readonly remainingBytes: number;
   readonly elapsedUs: number;
-  /** The guest stopped by itself at the end of this round (QEMU's own switch-over). */
+  /** The hypervisor itself paused the VM at the end of this round (QEMU's own switchover). */
   readonly stopped: boolean;
-  /** In the last round: the guest was already paused or shut down, and must arrive stopped. */
+  /**
+   * Set in the last round if the VM was already paused or shut down, so that the destination must
+   * not resume it.
+   */
   readonly isHeld?: boolean;
 }
 
@@ -310,9 +384,15 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
   /** The source's verify mode. When absent, no comparison is possible once the guest runs. */
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
-  /** The incoming guest's process died and another has taken its place, from the first page on. */
+  /**
+   * Called when the destination process died and a new one replaced it, which receives all pages
+   * again.
+   */
   readonly onReplaced?: (reference: GuestReference, reason: string) => void;
-  /** The incoming guest of an earlier attempt, which is ended; see {@link IncomingGuest.keepsPages}. */
+  /**
+   * The destination VM of an earlier attempt, which this attempt kills and replaces; see {@link
+   * IncomingGuest.keepsPages}.
+   */
   readonly former?: Guest;
 }
 
@@ -322,8 +402,9 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   /**
-   * The process cannot go on after an agent's death, but its successor can take its memory over. The successor's
-   * endpoint then says `holdsPages`, and the source asks for their hashes.
+   * True if the process cannot continue after an agent restart, but a replacement process can take
+   * over its memory. The replacement's endpoint then sets `holdsPages`, and the source asks for the
+   * hashes of those pages.
    */
   readonly keepsPages?: boolean;
   /** The current process, which may change: see {@link IncomingOptions.onReplaced}. */
@@ -339,15 +420,18 @@ export interface IncomingGuest {
    */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
-   * Hashes the memory itself under `key`, `PAGE_HASH_BYTES` per page. No page may be landing meanwhile. Absent when a
-   * migration cannot reuse earlier pages.
+   * Hashes the received memory with `key`, `PAGE_HASH_BYTES` per page. No page may be written
+   * meanwhile. Absent when a migration cannot reuse pages from an earlier attempt.
    */
   held?(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void;
-  /** Stops receiving, and keeps the landed pages for {@link Guest.resumeIncoming}. */
+  /** Stops receiving, and keeps the received pages for {@link Guest.resumeIncoming}. */
   suspend?(done: Completion<Guest>): void;
-  /** Only after the commit is applied. */
+  /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
   resume(done: Completion<Guest>): void;
-  /** Replaces `resume` for a guest that was already stopped at its source. Absent for kinds that never are. */
+  /**
+   * Used instead of `resume` for a VM that was already paused at its source. Absent for kinds that
+   * cannot be paused.
+   */
   arriveHeld?(done: Completion<Guest>): void;
   /** As {@link OutgoingMigration.detach}. */
   detach?(): void;

@@ -4,5 +4,5 @@
  */
 export type LinkMode = 'datacenter' | 'hybrid' | 'internet';
 
-/** The modes, from the shortest and widest path to the longest and narrowest. */
+/** The modes, from the lowest latency and highest bandwidth to the opposite. */
 export const LINK_MODES: readonly LinkMode[] = ['datacenter', 'hybrid', 'internet'];

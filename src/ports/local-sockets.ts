@@ -1,25 +1,34 @@
-/** Connections to and from programs of this host. JavaScript reads no byte but the answers that pass a tap. */
+/**
+ * Connections to and from programs on this host. JavaScript sees only the bytes that pass through a
+ * `tap`.
+ */
 import type { Completion } from '../util/errors.ts';
 
 /** A unix socket's path, or a TCP port of this host. */
 export type Place = { readonly path: string } | { readonly host: string; readonly port: number };
 
-/** The piece waits until `pass` is called: with null to go on, or with the reason that breaks the connection. */
+/**
+ * Inspects a piece of a connection's data, which is held back until `pass` is called: with null to
+ * forward it, or with a reason to break the connection.
+ */
 export type Look = (piece: Uint8Array, pass: (objection: string | null) => void) => void;
 
 export interface LocalConnection {
   /** -1 once the connection is closed or broken. A transfer takes its own duplicate. */
   readonly fd: number;
-  /** Has to see all that the program writes, before the peer does. */
+  /**
+   * If set, all of the local program's output must pass this check before it is sent to the peer.
+   */
   readonly gate?: Look;
   /**
-   * Leads one direction past `look`, and returns the descriptor that replaces `fd` for that direction.
-   * `onEnd` gets null once the direction's end was passed on, and a reason when the direction breaks.
+   * Routes one direction of the connection through `look`, and returns the descriptor that replaces
+   * `fd` for that direction. `onEnd` gets null once end-of-file was forwarded, or a reason when the
+   * direction breaks.
    */
   tap(way: 'fromProgram' | 'toProgram', look: Look, onEnd: (reason: string | null) => void): number;
   /**
-   * Reads the program from `readFd`: `fd` or a tap. From here on only the transcoder's `fd` may be carried.
-   * `onBroken` is called once at most.
+   * Starts a transcoder that reads the program's output from `readFd`, which is `fd` or a tap. From
+   * then on only the transcoder's `fd` may be relayed. `onBroken` is called at most once.
    */
   transcode(readFd: number, onBroken: (reason: string) => void): Transcoder;
   close(): void;
@@ -33,7 +42,10 @@ export interface Transcoder {
   close(): void;
 }
 
-/** `silent`: neither program has spoken. `handshake` and `disk`: the program here is an NBD client. */
+/**
+ * `silent`: neither program has sent anything yet. `handshake` and `disk`: the local program is an
+ * NBD client.
+ */
 export type Stage = 'silent' | 'handshake' | 'disk' | 'stream';
 
 export interface CarriedCounters {
@@ -41,16 +53,22 @@ export interface CarriedCounters {
   /** Byte counts as the local program sees them, without encoding. */
   readonly sentBytes: number;
   readonly receivedBytes: number;
-  /** Pages that were left out: zeros, pages in the peer's cache, and pages that a write did not change. */
+  /**
+   * Pages that were not sent: zero pages, pages in the peer's cache, and pages that a write did not
+   * change.
+   */
   readonly zeroPages: number;
   readonly knownPages: number;
   readonly unchangedPages: number;
-  /** Writes that were answered on this host. */
+  /** Writes that this host acknowledged without waiting for the peer. */
   readonly earlyWrites: number;
 }
 
 export interface LocalSockets {
-  /** Strangers never reach `onConnection`. A unix socket replaces a socket that nobody listens on any more. */
+  /**
+   * Unauthorised clients never reach `onConnection`. A stale unix socket at the same path is
+   * replaced.
+   */
   listen(
     place: Place,
     onConnection: (connection: LocalConnection) => void,

@@ -1,9 +1,12 @@
-/** The memory hypervisor's port to its host. The real twin is the kernel with the addon; the simulator has another. */
+/**
+ * The memory hypervisor's interface to its host, implemented by the kernel and the addon, or by the
+ * simulator.
+ */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
 import type { DigestKey, DirtyTracker, PageSet, Region } from './memory.ts';
 
-/** Pages from `firstPage` on, hashed under `key`. */
+/** A range of pages, starting at `firstPage`, to hash with `key`. */
 export interface HashedPages {
   readonly region: Region;
   readonly firstPage: number;
@@ -28,7 +31,7 @@ export interface PageHost {
     key: DigestKey,
   ): Uint8Array;
   hashPages(pages: HashedPages, pageCount: number): Uint8Array;
-  /** Takes the pages that have these hashes out of `set`, and returns their number. */
+  /** Removes from `set` the pages that match these hashes, and returns how many they are. */
   removeEqualPages(pages: HashedPages, hashes: Uint8Array, set: PageSet): number;
 }
 
@@ -46,7 +49,7 @@ export interface MemoryProcess {
   isFrozen(): boolean;
   freeze(done: Completion<void>): void;
   thaw(): void;
-  /** Done when the exit was seen. */
+  /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Maps the guest's memory into the agent. Throws when the process is gone. */
   map(): Region;

@@ -1,6 +1,6 @@
 /**
- * Guest memory as actors see it: opaque handles. The bytes stay in native memory (real twin)
- * or in a model (simulated twin); nothing here lets JavaScript read a guest's page.
+ * An opaque handle to guest memory. The bytes stay in native memory, or in the simulator's model;
+ * JavaScript cannot read a guest's pages through it.
  */
 export interface Region {
   readonly sizeBytes: number;
@@ -21,7 +21,7 @@ export interface PageSet {
   exclude(other: PageSet): void;
 }
 
-/** Which back-end finds dirty pages; reported, never guessed by the reader. */
+/** The mechanism that finds dirty pages, as the tracker reports it. */
 export type DirtyTrackingBackend = KernelTracking | 'rehash';
 
 /** The back-ends that need kernel support. */
@@ -30,7 +30,7 @@ export type KernelTracking = 'pagemap-scan' | 'soft-dirty';
 export interface DirtyTracker {
   readonly backend: DirtyTrackingBackend;
   /**
-   * Moves every page written since the last scan into `into` and protects it again, in one step.
+   * Atomically adds every page written since the last scan to `into` and write-protects it again.
    * The first scan returns every page. Throws `ERR_DWCP_NATIVE` when the tracked process is gone.
    */
   scan(into: PageSet): DirtyScan;
@@ -43,8 +43,9 @@ export interface DirtyScan {
 }
 
 /**
- * The secret under which both hosts of a migration digest its pages, in hex; see `native/memory/page_digester.h`.
- * Null selects CRC32C, which is all that a host of an older release knows.
+ * The secret key, in hex, with which both hosts of a migration digest its pages; see
+ * `native/memory/page_digester.h`. Null selects CRC32C, the only digest that older releases
+ * support.
  */
 export type DigestKey = string | null;
 export const DIGEST_KEY_BYTES = 16;

@@ -1,36 +1,47 @@
-/** The placement of VMs, and plans of moves. An operator may ask any agent of the group. */
+/** VM placement and migration plans. An operator may ask any agent of the cluster. */
 
 export interface Placement {
-  /** Nothing moves: the plan is kept for ten minutes, in which it may be run. */
+  /**
+   * Computes a plan without migrating anything. The plan can be run within the next ten minutes.
+   */
   propose(goal: PlanGoal): Promise<Plan>;
   /** Each host's verdict and cost for `vm`, the best host first. */
   explain(vm: string): Promise<readonly HostVerdict[]>;
-  /** Puts rules for `vm` into the group's log; null takes them back. Rejects as `Vms.define` does. */
+  /**
+   * Stores the placement rules of `vm` in the replicated log; null removes them. Rejects as
+   * `Vms.define` does.
+   */
   setRules(vm: string, rules: VmRules | null): Promise<void>;
   rules(): ReadonlyMap<string, VmRules>;
   /** The bandwidth forecasts of the links that are up. */
   forecasts(): readonly PeerForecast[];
   /** Resolves when the plan has begun. `plans` shows the progress. */
   run(planId: string, operator: string): Promise<Plan>;
-  /** No further move begins; those that run go on to their end. */
+  /** Starts no further migration of the plan. Migrations that are already running finish. */
   stop(planId: string): Promise<Plan>;
   /** This agent's plans, the latest last. */
   plans(): readonly Plan[];
-  /** The moves of the whole group, by hand and by plans, the oldest first; `silent` hosts did not tell theirs. */
+  /**
+   * All migrations in the cluster, manual and planned, oldest first. `silent` lists the hosts that
+   * did not answer.
+   */
   moves(): Promise<GroupMoves>;
-  /** Records the operator behind a migration from this host, for {@link Placement.moves}. */
+  /** Records which operator started a migration from this host, for {@link Placement.moves}. */
   attribute(migrationId: string, operator: string): void;
 }
 
 /** The resources of a host that plans may use. A limit of 0 is no limit. */
 export interface HostLimits {
-  /** The memory of all guests together. Memory that the host does not have is never planned with. */
+  /**
+   * The total memory of all VMs. Plans never use more memory than the host has, whatever this limit
+   * says.
+   */
   readonly memoryBytes: number;
   /** The virtual CPUs of all guests together. */
   readonly cpus: number;
   /** The capacity of all the host's links together. Plans leave a tenth to other traffic. */
   readonly uplinkBytesPerSec: number;
-  /** Plans keep room on other hosts for the VMs of this host, in case this host fails. */
+  /** Plans keep failover capacity on other hosts for the VMs of this host. */
   readonly reserve: boolean;
 }
 
@@ -48,30 +59,36 @@ export interface GroupMoves {
 
 export interface GroupMove
   extends Pick<PlannedMove, 'vm' | 'from' | 'to' | 'memoryBytes' | 'state'> {
-  /** Null while the move waits in a plan. */
+  /** Null while the migration is queued in a plan. */
   readonly migrationId: string | null;
-  /** Null for a move that was started by hand. */
+  /** Null for a migration that was started manually. */
   readonly planId: string | null;
-  /** The name in the certificate that asked; null where the source was not told. */
+  /**
+   * The name in the certificate of the operator who started the migration; null if the source does
+   * not know it.
+   */
   readonly operator: string | null;
-  /** The time since the source was asked; 0 while the move waits in a plan. */
+  /** The time since the migration was requested from its source; 0 while it is queued in a plan. */
   readonly ageMs: number;
 }
 
 export interface PeerForecast {
   readonly peer: string;
-  /** The number of samples. A sample is the mean of five seconds in which the link was full. */
+  /**
+   * The number of samples. A sample is the mean bandwidth over five seconds in which the link was
+   * saturated.
+   */
   readonly samples: number;
   /** Null before the first sample. */
   readonly forecast: LinkForecast | null;
 }
 
-/** The mean of the next 30 seconds, in bytes per second. */
+/** The predicted mean bandwidth of the next 30 seconds, in bytes per second. */
 export interface LinkForecast {
   readonly bytesPerSec: number;
   /** The predictor with the greater weight. */
   readonly by: 'ewma' | 'ar1';
-  /** Null: too little is known. */
+  /** The 80% and 90% prediction intervals; null while there are too few samples. */
   readonly within80: Interval | null;
   readonly within90: Interval | null;
 }
@@ -85,23 +102,23 @@ export interface Plan {
   readonly id: string;
   readonly goal: PlanGoal;
   readonly state: 'proposed' | 'running' | 'stopping' | 'ended';
-  /** The name in the certificate that ran the plan; null until the plan is run. */
+  /** The name in the certificate of the operator who ran the plan; null until it is run. */
   readonly operator: string | null;
-  /** The moves in starting order. Moves over different links run at the same time. */
+  /** The migrations in starting order. Migrations over different links run concurrently. */
   readonly moves: readonly PlannedMove[];
   /** The VMs that the plan leaves in place, with the reasons. */
   readonly stays: readonly StayingVm[];
   /**
-   * A solver proved of the proposal that no more VMs can leave while other hosts keep theirs, or that no rebalancing costs
-   * less. Absent: nothing was proven.
+   * True if a solver proved the proposal optimal: no more VMs can be evacuated without moving other
+   * hosts' VMs, or no rebalancing costs less. Absent if nothing was proven.
    */
   readonly isOptimal?: boolean | undefined;
 }
 
 export interface PlanGoal {
   /**
-   * `evacuate` empties the host `subject`. `place` takes the VM `subject` to its best host. `rebalance` evens out the
-   * hosts' load, and has no subject.
+   * `evacuate` migrates all VMs off the host `subject`. `place` migrates the VM `subject` to its
+   * best host. `rebalance` evens out the hosts' load, and has no subject.
    */
   readonly type: 'evacuate' | 'place' | 'rebalance';
   readonly subject: string;
@@ -109,7 +126,7 @@ export interface PlanGoal {
   readonly withinMs?: number | undefined;
   /** The rate to assume for links that were never measured. */
   readonly assumedBytesPerSec?: number | undefined;
-  /** The plan may use up the room that is kept for a host's failure. */
+  /** The plan may use the reserved failover capacity. */
   readonly usesReserve?: boolean | undefined;
 }
 
@@ -121,26 +138,34 @@ export interface PlannedMove {
   readonly to: string;
   readonly memoryBytes: number;
   readonly state: (typeof MOVE_STATES)[number];
-  /** Why the move failed, waits again or has another destination, with what to do about it. */
+  /**
+   * Why the migration failed, was queued again or got another destination, with what to do about
+   * it.
+   */
   readonly problem: PlacementProblem | null;
-  /** Made with the proposal; absent once the move has another destination. */
+  /** The estimate made when the plan was proposed; absent once the destination has changed. */
   readonly estimate?: MoveEstimate | undefined;
-  /** Tries that failed because a host or the majority was away; absent: none. */
+  /**
+   * Attempts that failed because a host or the quorum was unreachable; absent if there were none.
+   */
   readonly retries?: number | undefined;
 }
 
-/** Where the rate of a link comes from: its forecast, earlier moves, a configured limit, the goal, or nowhere. */
+/**
+ * The source of a link's estimated bandwidth: its forecast, earlier migrations, a configured limit,
+ * the goal's assumption, or none.
+ */
 export const RATE_BASES = ['forecast', 'moves', 'limit', 'assumed', 'none'] as const;
 
 /**
- * Times count from the start of the plan. Null is unknown: the link has no rate, rounds do not catch up with the guest, or
- * the move waits behind such a move.
+ * Times count from the start of the plan. A time is null if it is unknown: the link's bandwidth is
+ * unknown, the migration would not converge, or it is queued behind such a migration.
  */
 export interface MoveEstimate {
   readonly basis: (typeof RATE_BASES)[number];
   readonly startMs: number | null;
   readonly endMs: number | null;
-  /** The end time with every link at the low end of its rate. */
+  /** The end time if every link runs at the low end of its estimated bandwidth. */
   readonly latestEndMs: number | null;
   /** The time by which `latestEndMs` misses the deadline; 0 without a deadline. */
   readonly lateMs: number | null;
@@ -154,9 +179,9 @@ export interface PlacementProblem {
 
 export interface StayingVm {
   readonly vm: string;
-  /** All refusals by each candidate host. */
+  /** Every reason why each candidate host cannot take the VM. */
   readonly refusals: readonly HostRefusal[];
-  /** The names of the fewest rules that together forbid every host. */
+  /** The names of the smallest set of rules that together exclude every host. */
   readonly conflict: readonly string[];
 }
 
@@ -164,7 +189,10 @@ export interface StayingVm {
 export interface HostRefusal {
   readonly host: string;
   readonly rule: PlacementRule;
-  /** The rule as the operator said it, such as `apart web@rack=1`; absent where `rule` is the whole name. */
+  /**
+   * The rule as the operator wrote it, such as `apart web@rack=1`; absent if `rule` already says
+   * everything.
+   */
   readonly name?: string | undefined;
   readonly reason: string;
 }
@@ -176,20 +204,25 @@ export interface HostVerdict {
   readonly refusals: readonly HostRefusal[];
   /** The share of the host's memory in use once `vm` is there. */
   readonly loadShare: number;
-  /** The cost in MiB of memory above the hosts' safety levels, moving included; less is better. */
+  /**
+   * The cost of this choice, including the migration, in MiB of memory above the hosts' safety
+   * levels. Lower is better.
+   */
   readonly cost: number;
 }
 
-/** An operator's rules for a VM's hosts, and for its moves by plans. */
+/** An operator's rules for where a VM may run, and for how plans migrate it. */
 export interface VmRules {
   /** Labels that the VM's host needs, each with its allowed values, such as `region` with `de` and `fr`. */
   readonly requires: Readonly<Record<string, readonly string[]>>;
-  /** Hosts that must be near, each with the longest round trip in milliseconds. */
+  /**
+   * Hosts that the VM must stay close to, each with the maximum round-trip time in milliseconds.
+   */
   readonly near: Readonly<Record<string, number>>;
   readonly ties: readonly VmTie[];
   /** Plans never move the VM. */
   readonly isPinned: boolean;
-  /** The downtime limit for moves by plans; null: the agent's default. */
+  /** The downtime limit for planned migrations; null means the agent's default. */
   readonly maxDowntimeMs: number | null;
   /** Plans move urgent VMs first, and give them more of a shared uplink. */
   readonly priority: keyof typeof PRIORITY_WEIGHTS;
@@ -197,7 +230,10 @@ export interface VmRules {
 
 export const PRIORITY_WEIGHTS = { urgent: 4, normal: 2, background: 1 } as const;
 
-/** A rule over all VMs that name the same type, group and zone. */
+/**
+ * An affinity or anti-affinity rule, which covers all VMs that name the same type, affinity group
+ * and zone.
+ */
 export interface VmTie {
   /** `apart`: at most `count` VMs per zone. `together`: all in one zone. `spread`: at least `count` zones. */
   readonly type: 'apart' | 'together' | 'spread';
@@ -217,15 +253,15 @@ export const NO_RULES: VmRules = {
 };
 
 export const PLACEMENT_RULES = [
-  'state', // the VM is in no state to be moved
-  'answer', // the host says nothing of itself
-  'leaving', // a plan empties the host
-  'quarantine', // the host is convicted, or under too much suspicion
+  'state', // the VM cannot be migrated in its current state
+  'answer', // the host did not report its status
+  'leaving', // a plan is evacuating the host
+  'quarantine', // the host has provably misbehaved, or its suspicion score is too high
   'machine', // the host lacks the machine type, the accelerator or CPU features
-  'room', // the host's memory is promised to others
-  'cpu', // the host has as many virtual CPUs as it may
-  'reserve', // the room for a host's failure would be used up
-  'pinned', // this rule and those below are said by operators
+  'room', // the host has too little free memory
+  'cpu', // the host is at its limit of virtual CPUs
+  'reserve', // the failover capacity would be used up
+  'pinned', // this rule and those below are set by operators
   'label',
   'near',
   'apart',

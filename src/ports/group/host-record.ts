@@ -1,12 +1,12 @@
-/** The report that each host publishes about itself to its group. */
+/** The report that each host publishes about itself to its cluster. */
 
-/** The part of a record that the kernel and the installation tell. */
+/** The part of a host's report that comes from the kernel and the installed software. */
 export interface HostFigures {
   readonly processors: number;
   /** Runnable processes, averaged over a minute. */
   readonly load: number;
   readonly memoryBytes: number;
-  /** Memory that could still be promised to guests. */
+  /** Memory that is still available for VMs. */
   readonly roomBytes: number;
   /** Version strings, keyed by `dwcp`, `node` and `kernel`. */
   readonly versions: Readonly<Record<string, string>>;
@@ -19,10 +19,10 @@ export interface HostReport extends HostFigures {
   readonly guestBytes: number;
 }
 
-/** A host's report as it reached this host, with a signature that was checked. */
+/** A host's report as received by this host, after its signature was verified. */
 export interface HostRecord extends HostReport {
-  /** Time since the host wrote the record. No two clocks are compared for it. */
+  /** Time since the host wrote the record, computed without comparing the clocks of two hosts. */
   readonly ageMs: number;
-  /** Three renewals of the record are missing: the host is gone or cut off. */
+  /** The host has missed three renewals of its record, so it is down or unreachable. */
   readonly isStale: boolean;
 }

@@ -1,12 +1,15 @@
 /**
- * A host's word about itself, in a form that other hosts can pass on and cannot change.
- * A proof holds all that is needed to check it, so no host has to have met the signer.
+ * Signs a host's statements about itself, so that other hosts can forward them but not alter them.
+ * A proof contains everything needed to verify it, so the verifier need not know the signer.
  */
 export interface Notary {
-  /** The proof that this host said `text`. */
+  /** Signs `text` as this host, and returns the proof. */
   sign(text: Uint8Array): Uint8Array;
-  /** False for anything but a proof that `host` made of `text`. Never throws. */
+  /** Whether `proof` is a valid signature of `text` by `host`. Never throws. */
   isSignedBy(host: string, text: Uint8Array, proof: Uint8Array): boolean;
-  /** `listener` hears when this host has another certificate, under which it has to sign again. */
+  /**
+   * Calls `listener` when this host's certificate is replaced, after which statements must be
+   * signed again.
+   */
   onRenewed(listener: () => void): void;
 }

@@ -14,27 +14,32 @@ export type RaftWrite =
   | Extract<Effect, { readonly type: 'compact' | 'discardSnapshot' }>;
 
 /**
- * The durable half of one replica: its log, hard state and snapshots. Writes begin and complete in
- * call order, and waiting writes share one sync. After one failure all later writes fail: the
- * disk's content is unknown until the replica restarts.
+ * The durable storage of one replica: its log, hard state and snapshots. Writes begin and complete
+ * in call order, and queued writes share one sync. After one failure all later writes fail, because
+ * the disk's content is unknown until the replica restarts.
  */
 export interface RaftLog {
   write(write: RaftWrite, done: Completion<void>): void;
-  /** A snapshot that this replica cut itself; its name, term and configuration are kept with it. */
+  /**
+   * Saves a snapshot that this replica took itself, together with its name, term and configuration.
+   */
   saveSnapshot(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void;
-  /** Part of an installed or own snapshot, for a follower that needs it. */
+  /** Reads part of a stored snapshot, to send it to a follower. */
   readSnapshot(
     snapshot: Snapshot,
     offset: number,
     lengthBytes: number,
     done: Completion<Uint8Array>,
   ): void;
-  /** Whether the bytes received so far have the digest that names them. */
+  /** Checks that the received bytes of a snapshot match the digest in its name. */
   verifySnapshot(snapshot: Snapshot, done: Completion<boolean>): void;
   close(done: Completion<void>): void;
 }
 
-/** The owner of a log. A directory of another group or member, or in a newer format, is refused. */
+/**
+ * Identifies whose log this is. A directory of another cluster or replica, or in a newer format, is
+ * refused.
+ */
 export interface RaftLogIdentity {
   readonly group: string;
   readonly replica: number;
@@ -43,15 +48,21 @@ export interface RaftLogIdentity {
 export interface OpenedRaftLog {
   readonly log: RaftLog;
   readonly restored: Restored;
-  /** Absent: all snapshots travel in the messages of Raft. */
+  /** When absent, all snapshots are sent in Raft messages. */
   readonly carrier?: SnapshotCarrier;
 }
 
-/** The way of a whole snapshot to another host, beside the control channel. A name has one delivery at a time. */
+/**
+ * Transfers a whole snapshot to another host, outside the control channel. Only one delivery per
+ * name runs at a time.
+ */
 export interface SnapshotCarrier {
   /** Completes when the host `to` holds `data` durably. */
   deliver(to: string, name: string, data: Uint8Array, done: Completion<void>): void;
-  /** Takes what the host `from` has delivered, or null. Nothing stays behind of any delivery. */
+  /**
+   * Returns the snapshot that host `from` has delivered, or null, and deletes all stored
+   * deliveries.
+   */
   collect(from: string, name: string, done: Completion<Uint8Array | null>): void;
 }
 

@@ -1,4 +1,4 @@
-/** Bulk state: named bytes that one host writes and hands to other hosts of its group. */
+/** Shared state: named byte arrays that one host writes and sends to other hosts of its cluster. */
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { BulkLink } from '../transport.ts';
 
@@ -6,7 +6,7 @@ export const STATE_LIMITS = {
   /** The size of a chunk before compression. */
   chunkBytes: 1_048_576,
   chunks: 128,
-  /** States per host, over all origins. */
+  /** The number of states that a host stores, from all origins together. */
   states: 16,
   /** Receivers per call of `publish`. */
   receivers: 16,
@@ -26,15 +26,21 @@ export interface StateSummary extends StateName {
 
 export interface StateProgress {
   readonly host: string;
-  /** Stored bytes that the host has verified, of `totalBytes`. Equal chunks count once. */
+  /** How many of `totalBytes` the host has stored and verified. Identical chunks count once. */
   readonly heldBytes: number;
   readonly totalBytes: number;
-  /** The part of `heldBytes` that came since the host's agent took the offer. The rest was on its disk. */
+  /**
+   * The part of `heldBytes` that was transferred since the host's agent accepted the offer. The
+   * rest was already on its disk.
+   */
   readonly fetchedBytes: number;
 }
 
 export interface PublishOptions {
-  /** 1 to 16 hosts, in the order of the chain. List the hosts of a site together: a slow link is then crossed once. */
+  /**
+   * 1 to 16 hosts, each of which forwards the data to the next. List the hosts of a site together,
+   * so that a slow link is crossed only once.
+   */
   readonly to: readonly string[];
   /** Called about once a second for each host. */
   readonly onProgress?: (progress: StateProgress) => void;
@@ -52,9 +58,12 @@ export interface SharedState {
    * Publishing again sends only the chunks that are missing.
    */
   publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt>;
-  /** The last whole version on this host, or null. Rejects with `ERR_DWCP_CORRUPT` where the disk has changed it. */
+  /**
+   * Reads the last complete version on this host, or null. Rejects with `ERR_DWCP_CORRUPT` if it
+   * was corrupted on disk.
+   */
   read(state: StateName): Promise<Uint8Array | null>;
-  /** The states of which this host holds a whole version. */
+  /** The states of which this host has a complete version. */
   list(): Promise<readonly StateSummary[]>;
   /** Removes the state from this host only. Idempotent. */
   remove(state: StateName): Promise<void>;
@@ -72,7 +81,7 @@ export interface StateManifest extends StateName {
   readonly chunks: readonly StateChunk[];
 }
 
-/** One chunk on its way between two hosts. The receiver draws the id. */
+/** The transfer of one chunk between two hosts. The receiver chooses the id. */
 export interface ChunkTransfer {
   readonly state: StateName;
   readonly chunk: StateChunk;
@@ -91,9 +100,12 @@ export interface ChunkLanding {
   close(): void;
 }
 
-/** The port of the protocol: chunks at rest, and their way over a link. */
+/** The sync protocol's port: stores chunks, and transfers them over a link. */
 export interface StateShelf {
-  /** Makes room for a version beside the last whole one. Completes with the hashes that are there and intact. */
+  /**
+   * Prepares to store a new version next to the last complete one. Completes with the hashes of the
+   * chunks that are already stored intact.
+   */
   begin(manifest: StateManifest, done: Completion<readonly string[]>): void;
   land(
     link: BulkLink,
@@ -102,6 +114,6 @@ export interface StateShelf {
   ): ChunkLanding;
   /** Completes when the peer has acknowledged the chunk. */
   serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void };
-  /** Replaces the last whole version in one step. */
+  /** Atomically replaces the last complete version. */
   commit(manifest: StateManifest, done: Completion<void>): void;
 }

@@ -1,14 +1,14 @@
 import type { Completion } from '../../util/errors.ts';
 
-/** Somebody's claim that a member signed something. */
+/** A signature to verify, with the statement and the member that supposedly signed it. */
 export interface SignatureCheck {
-  /** A host's place among the group's hosts, by name, from 1 on. */
+  /** The host's 1-based index among the cluster's hosts, sorted by name. */
   readonly member: number;
   readonly statement: Uint8Array;
   readonly signature: Uint8Array;
 }
 
-/** A host's voting key under its certificate; see `identity/voter-card.ts`. */
+/** A host's voting key, signed with the key of its certificate. */
 export interface VoterCard {
   readonly group: string;
   readonly nodeId: string;
@@ -19,10 +19,10 @@ export interface VoterCard {
   readonly signature: string;
 }
 
-/** Ed25519 with the keys of one group. */
+/** Ed25519 signing and verification with the keys of one cluster. */
 export interface Signatures {
   /** Signs with this host's key. */
   sign(statement: Uint8Array, done: Completion<Uint8Array>): void;
-  /** One answer for each check, in their order. */
+  /** Completes with one result per check, in the same order. */
   verify(checks: readonly SignatureCheck[], done: Completion<readonly boolean[]>): void;
 }

@@ -1,4 +1,4 @@
-/** How QEMU's migration stream gets to the other host. */
+/** Carries QEMU's migration stream to the other host. */
 import type { DwcpError } from '../../util/errors.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 import type { BulkLink, PageClasses, TransferName } from '../transport.ts';
@@ -8,7 +8,7 @@ export interface Carried {
   readonly pages: (PageClasses & { readonly rawBytes: number }) | null;
   readonly wireBytes: number;
   readonly ackedBytes: number;
-  /** Read from QEMU and not at the other host yet. */
+  /** Bytes that were read from QEMU but have not reached the other host yet. */
   readonly waitingBytes: number;
 }
 
@@ -33,7 +33,7 @@ export interface CarrierOptions extends TransferName {
   readonly link: BulkLink;
   /** Where QEMU will connect. */
   readonly listenPath: string;
-  /** The encoding profile for pages that travel apart from the stream. */
+  /** The encoding profile for pages that are extracted from the stream and sent separately. */
   readonly profile: TransferProfile;
   readonly windowBytes?: number;
   /** Called when QEMU has written its whole stream. A pass-through carrier cannot tell, and never calls. */

@@ -20,13 +20,13 @@ export interface FreeSpace {
   readonly freeBytes: number;
 }
 
-/** Questions that change nothing. */
+/** Read-only queries about image files. */
 export interface ImageFacts {
   /** Null where there is no file or block device. */
   inspect(file: string): FoundImage | null;
-  /** The same under every name of a file or block device. Null for anything else. */
+  /** An id that is the same for every path to one file or block device. Null for anything else. */
   identityOf(file: string): string | null;
-  /** The same under every name of an image, also before the image is created. */
+  /** An id that is the same for every path to one image, even before the image is created. */
   placeOf(file: string): string;
   isDevice(file: string): boolean;
   /** The modification time. Throws when the file is gone. */
@@ -57,14 +57,16 @@ export interface ImageRecord {
   readonly format: string;
   readonly sizeBytes: number;
   /**
-   * `arriving`: a migration writes the image, or did and failed. `here`: the VM runs with the image. `left`: the VM went
-   * on elsewhere under `epoch`.
+   * `arriving`: a migration is writing the image, or failed while doing so. `here`: the VM runs
+   * with the image. `left`: the VM continued on another host, in epoch `epoch`.
    */
   readonly state: 'arriving' | 'here' | 'left';
-  /** The VM's epoch from which `state` holds. */
+  /** The VM's epoch since which `state` applies. */
   readonly epoch: number;
   readonly migrationId: string;
-  /** The file's mtime when dwcp gave the image up, which exposes later writes. 0 before that. */
+  /**
+   * The file's mtime when dwcp stopped using the image, which reveals later writes. 0 before that.
+   */
   readonly writtenMs: number;
   /** The copy of a read-only medium never becomes stale. */
   readonly isReadOnly?: boolean | undefined;
@@ -80,9 +82,12 @@ export interface StoredRecord extends ImageRecord {
 export interface RecordedImages {
   /** Where this host creates the images of a VM. */
   directoryOf(vm: string): string;
-  /** The latest first. */
+  /** The records of a VM's images, newest first. */
   of(vm: string): readonly StoredRecord[];
-  /** The records of these images, under whichever name. Without `vm`, those of every VM. */
+  /**
+   * The records of these images, whichever path names them. Without `vm`, the records of all VMs
+   * are searched.
+   */
   about(files: readonly string[], vm?: string): readonly StoredRecord[];
 }
 
@@ -94,7 +99,7 @@ export interface ImageRecordStore extends RecordedImages {
   remove(file: string): void;
 }
 
-/** What a decision about images may read. */
+/** A read-only view of image files and records, for code that makes decisions about them. */
 export interface ImageView {
   readonly files: ImageFacts;
   readonly records: RecordedImages;
@@ -108,9 +113,9 @@ export interface ImageStore extends ImageView {
 /** The image in which an incoming disk is written. */
 export interface Target extends IncomingDisk {
   readonly file: string;
-  /** `zeros`: the image is yet to be created. */
+  /** What the image contains before the copy. `zeros` means that it has yet to be created. */
   readonly holds: Holding;
-  /** The target is a device that reaches beyond its raw disk. */
+  /** The target is a block device that is larger than the raw disk. */
   readonly isOversized: boolean;
   /** The image's record from before this migration. */
   readonly record: StoredRecord | null;
