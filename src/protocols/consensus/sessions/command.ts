@@ -3,7 +3,9 @@
  * up to which the client has received results. The encoding is canonical, because snapshots that
  * contain it are compared by digest.
  *
- * @@FIX
+ *   open   00 | nonce (16 bytes, or none)
+ *   run    01 | session u64 | sequence u64 | answered u64 | command...
+ *   close  02 | session u64
  */
 import { assert, assertSafeInteger } from '../../../util/assert.ts';
 
