@@ -1,6 +1,7 @@
 /**
- * The applied log is this host's state of its group. A host that gets a vote has two states for a
- * while. The follower's state serves until the new replica catches up, so reads never go back.
+ * This host's view of the replicated cluster state. A host that is being promoted to voter has two
+ * state machines for a while. The follower's keeps serving until the new replica has caught up, so
+ * reads never go back in time.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
@@ -9,7 +10,7 @@ import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
 import type { ReplicaStatus } from './messages.ts';
 
-/** The callbacks that a replica or a follower calls in its own turns. */
+/** Callbacks that a replica or a follower invokes while it handles its own messages. */
 export interface ReplicaHooks {
   readonly application: Application;
   readonly onStatus: (status: ReplicaStatus) => void;
@@ -22,12 +23,12 @@ export interface AppliedHooks extends ReplicaHooks {
 
 export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
-/** The state from which the log of an era starts. */
+/** The initial state of an era's log. */
 export interface Beginning {
   readonly founders: readonly string[];
   /** The engine of the first era; default `raft`. */
   readonly engine?: EngineName;
-  /** The final state of the era before; absent in the first era. */
+  /** The final state of the previous era. Absent in the first era. */
   readonly lastState?: Uint8Array;
 }
 
@@ -48,28 +49,30 @@ interface Reading {
 
 export class AppliedLog {
   readonly listeners: OwnershipListener[] = [];
-  /** Called after the table of hosts changed. */
+  /** Called after the host table changes. */
   readonly hostListeners: (() => void)[] = [];
   /** Called after entries were applied, and when an era begins. */
   readonly entryListeners: (() => void)[] = [];
-  /** The log has accepted this start of the agent, so everything from before the start is applied. */
+  /** The log has accepted this start of the agent, so all earlier entries have been applied. */
   hasCaughtUp = false;
-  /** Called after the core's voters changed, or were committed. */
+  /** Called when the core's voter set changes, and when that change commits. */
   readonly voterListeners: (() => void)[] = [];
-  /** This host was removed from the cluster, is no longer needed, and is about to end. */
+  /**
+   * This host was removed from the cluster, its vote is no longer needed, and it will shut down.
+   */
   isLeaving = false;
-  /** The last work of a removed host. */
+  /** Cleanup that a removed host runs before it shuts down. */
   beforeLeaving: (done: () => void) => void = (done) => done();
-  /** The hosts whose state differs from this one at the same index. */
+  /** The hosts whose state digest differs from ours at the same log index. */
   disagreeing: readonly string[] = [];
-  /** Where most voters held another state, and the VMs that the listeners knew by then. */
+  /** Where our state diverged from the majority's, and the VMs that listeners knew at that time. */
   #outvoted: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
   #beginning: Beginning;
   readonly #onNews: (status: ReplicaStatus | null) => void;
   #reading: Reading | null = null;
 
-  /** `onNews` is called after every entry and every change of the status, of what is read at that time. */
+  /** `onNews` is called after each applied entry and status change of the active state machine. */
   constructor(beginning: Beginning, onNews: (status: ReplicaStatus | null) => void) {
     this.#beginning = beginning;
     this.#onNews = onNews;
@@ -79,22 +82,24 @@ export class AppliedLog {
     return this.#now.machine;
   }
 
-  /** The entry after which the machine has its present state. */
+  /** The position of the last applied entry. */
   get point(): LogPoint {
     return { era: this.machine.charter.era.number, index: this.#now.appliedIndex };
   }
 
-  /** Encodes the whole state. */
+  /** Expensive: encodes the whole state. */
   stateDigest(digest: SnapshotDigest): StateDigest {
     return { ...this.point, digest: digest(this.machine.encode()) };
   }
 
-  /** Null unless this host's state is known to be wrong. Nothing may be decided from such a state. */
+  /**
+   * Where this host's state diverged from the majority's, or null. A diverged host must not act.
+   */
   get outvotedAt(): LogPoint | null {
     return this.#outvoted?.at ?? null;
   }
 
-  /** The listeners hear of no VM while the state is wrong, and of all VMs once it is right again. */
+  /** Suppresses VM notifications while the state is diverged, and replays all VMs on recovery. */
   setOutvoted(at: LogPoint | null): void {
     const before = this.#outvoted;
     this.#outvoted = at === null ? null : { at, vms: this.machine.list() };
@@ -111,7 +116,9 @@ export class AppliedLog {
     return this.#hooksOf(this.#now, () => {});
   }
 
-  /** Hooks for a replica that takes over once it has caught up and `mayTakeOver` agrees. */
+  /**
+   * Hooks for a new replica, which becomes active once it has caught up and `mayTakeOver` agrees.
+   */
   successor(
     founders: readonly string[],
     mayTakeOver: (machine: OwnershipMachine) => boolean,
@@ -128,7 +135,7 @@ export class AppliedLog {
     });
   }
 
-  /** The engine of the era before has stopped. */
+  /** Call after the previous era's engine has stopped. */
   beginEra(beginning: Beginning): void {
     const before = this.machine;
     this.#beginning = beginning;
@@ -138,12 +145,15 @@ export class AppliedLog {
     this.hooks().onApplied(0);
   }
 
-  /** Null while the log is being read. */
+  /** Null while the log is being loaded from disk. */
   get status(): ReplicaStatus | null {
     return this.#now.status;
   }
 
-  /** True while the core may count on `host`, which it does for a while after the table of hosts has dropped a voter. */
+  /**
+   * Whether the core may need the vote of `host`. This stays true for a while after the host table
+   * has dropped a voter.
+   */
   mayNeedVoteOf(host: string): boolean {
     const { status } = this;
     return status === null || status.isReconfiguring === true || status.voters.includes(host);

@@ -1,6 +1,7 @@
 /**
- * The auditor is the shell of `protocols/consensus/digests.ts`. A digest costs one encoding of the whole state, so it is
- * taken only when the log has come to rest, and at fixed indexes while it has not.
+ * The actor around `protocols/consensus/digests.ts`, which detects diverged replicas. A digest
+ * requires encoding the whole state, so it is computed only when the log is idle, and at fixed
+ * indexes while the log is busy.
  */
 import type { Storage } from '../../ports/storage.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
@@ -53,7 +54,7 @@ class Auditor {
   readonly #options: AuditorOptions;
   readonly #core: DigestComparison;
   readonly #linked = new Set<string>();
-  /** The actor knows that the log has moved. Later entries need not wake it. */
+  /** The actor already knows that the log has advanced, so further entries need not notify it. */
   #isAwake = false;
 
   constructor(options: AuditorOptions, context: Context) {
@@ -63,7 +64,7 @@ class Auditor {
     const tell = context.listener<AuditorMessage>((message) => message);
     const onEntries = (): void => {
       if (!log.machine.isUpgraded) return;
-      // The state moves on before this actor's next turn.
+      // Compute the digest here, because the state may change before the actor handles a message.
       if (log.point.index % DIGEST_EVERY_ENTRIES === 0) {
         tell({ type: 'computed', state: log.stateDigest(digest) });
       }
@@ -145,7 +146,9 @@ class Auditor {
     }
   }
 
-  /** Stored, so that a restart does not act on the same state before it is compared again. */
+  /**
+   * Persists the divergence, so that a restarted agent does not act before it has compared again.
+   */
   #setOutvoted(at: LogPoint | null): void {
     const { log, storage, report } = this.#options;
     log.setOutvoted(at);

@@ -1,4 +1,4 @@
-/** Why a change of the group is refused, in the words for its operator. */
+/** The errors that an operator gets when a cluster change is rejected. */
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,8 +1,8 @@
 /**
- * An operator's changes to the group run one at a time. A change that would cost the majority or a
- * VM is refused. The leader carries out a logged change; this host watches until it is in force.
+ * Runs an operator's cluster changes one at a time, and rejects any that would lose the quorum or a
+ * VM. The leader carries out a change once it is in the log. This host polls until it takes effect.
  *
- *   idle -> asked (the log has not answered) -> watching -> idle
+ *   idle -> proposed (not applied yet) -> polling -> idle
  */
 import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -30,33 +30,35 @@ export interface ChangesOptions {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
-  /** Brings about the changes that need a new era, or the word of several hosts. */
+  /** The actor for changes that need a new era or the consent of several hosts. */
   readonly steward: ActorRef<StewardMessage>;
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
-  /** Makes a host peer of this one; answered with its name. */
+  /** Connects to the host at `address` as a peer, and completes with its name. */
   readonly call: (address: HostPort, done: Completion<string>) => void;
 }
 
-/** Answers with the hosts of the group when it votes as asked. */
+/** Completes with the cluster's hosts once the requested voter set is in effect. */
 type Changed = Completion<readonly GroupMember[]>;
 
-/** On `full` or `dead` the sender answers `done` itself. */
+/** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
 export type ChangesMessage =
   | {
       readonly type: 'change';
       readonly change: GroupChange;
       readonly done: Changed;
-      /** The change has waited for the report of a VM that has just left the host. */
+      /**
+       * The change was already delayed once, for the log to learn of a VM that just left the host.
+       */
       readonly hasWaited?: true;
     }
-  /** Into the group of whoever listens there. */
+  /** Joins the cluster of the host at `address`. */
   | { readonly type: 'join'; readonly address: HostPort; readonly done: Changed }
   | { readonly type: 'called'; readonly outcome: Outcome<string> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'look' };
 
-/** This host itself wants to be in a group. */
+/** This host's own request to join a cluster. */
 interface Joining {
   readonly type: 'join';
   readonly host: string;
@@ -71,10 +73,10 @@ interface UnderWay {
 type ChangesContext = ActorContext<ChangesMessage>;
 
 const PATIENCE_MS = 5_000;
-/** An operator waits; a learner needs the state and what follows it. */
+/** How long to wait for a change. A learner must fetch a snapshot, but an operator is waiting. */
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 50_000;
-/** A migration ends when its destination runs the VM, which the log learns a moment later. */
+/** A migration ends when the destination runs the VM. The log records that within this time. */
 const REPORT_WITHIN_US = 2_000_000;
 
 export function spawnChanges(
@@ -102,7 +104,7 @@ export function membersOf({
 }: ChangesOptions): readonly GroupMember[] {
   const { machine } = log;
   const hosts = machine.hosts.list();
-  // One pass over the VMs serves all hosts, because an open page asks four times a second.
+  // One pass over the VMs for all hosts, because the web UI polls four times a second.
   const vms = new Map(hosts.map(({ host }): [string, string[]] => [host, []]));
   for (const each of machine.list()) {
     for (const host of hostsNeededBy(each)) vms.get(host)?.push(each.vm);
@@ -225,7 +227,7 @@ class Changes {
     const members = membersOf(this.#options);
     const { self, log } = this.#options;
     const { change } = underWay;
-    // A voter that leaves never gets the configuration without itself.
+    // A departing voter never receives the configuration that excludes it.
     const isLeave = change.type === 'remove' && change.host === self;
     const isOwnEnd = log.isLeaving && change.type !== 'add' && change.host === self;
     if (isOwnEnd || (!isLeave && isDone(change, log.group().voters, members))) {
@@ -238,7 +240,7 @@ class Changes {
     this.#giveUp(underWay.change, context);
   }
 
-  /** Nothing stays behind of a host that did not come to hold the log. */
+  /** Fails a change that timed out, and withdraws a learner that did not catch up. */
   #giveUp(change: SeatChange | Joining, context: ChangesContext): void {
     if (change.type === 'join') {
       const behind = this.#options.log.machine.outdatedBy(null);

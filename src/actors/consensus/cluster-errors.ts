@@ -1,4 +1,4 @@
-/** The errors of hosts that are not one cluster with one state, each with its way out. */
+/** Errors for hosts that disagree on their cluster or its state. Each includes its remedy. */
 import type { LogPoint } from '../../protocols/consensus/digests.ts';
 import type { IntroducedHost } from '../../protocols/consensus/introduction.ts';
 import type { Witness } from '../../protocols/consensus/start-verdict.ts';
@@ -6,7 +6,7 @@ import { DwcpError } from '../../util/errors.ts';
 
 const JOIN_AGAIN = 'start its agent with an empty data directory and "group: { join: true }"';
 
-/** Only the message reaches the peer, so the message has the remedy too. */
+/** The peer receives the message but not the hint, so the message includes the remedy. */
 export function olderRelease(peer: string, identity: string): DwcpError {
   const what = `"${peer}" runs an older release of dwcp, and cluster ${identity} uses data format 3: upgrade dwcp on "${peer}"`;
   return new DwcpError('ERR_DWCP_VERSION', what, {

@@ -1,4 +1,4 @@
-/** A host's records of which data directory it is on, and of which cluster that directory belongs to. */
+/** Stored records that identify this host's data directory and the cluster that it belongs to. */
 import type { Storage } from '../../ports/storage.ts';
 import type { LogPoint } from '../../protocols/consensus/digests.ts';
 import type { Introduction } from '../../protocols/consensus/introduction.ts';
@@ -16,7 +16,10 @@ export interface ClusterMemory {
 const DIRECTORY_KEY = 'owner/directory';
 const CLUSTER_KEY = 'owner/cluster';
 const OUTVOTED_KEY = 'owner/outvoted';
-/** A restored directory that starts more often than this without meeting a peer is taken for the original. */
+/**
+ * How many starts are remembered. A restored backup that is started more often than this without
+ * contacting a peer can no longer be told from the original.
+ */
 const HISTORY_MAX = 256;
 
 /** Throws `ERR_DWCP_CORRUPT`. A directory without an id gets `newId`. */
@@ -34,7 +37,7 @@ export function readClusterMemory(records: Records, newId: () => string): Cluste
   return { known: { ...known, directoryId: id }, history, outvotedAt };
 }
 
-/** A start that the log refused gives its number to the next. */
+/** Records a start. If the log rejected the previous start, this one reuses its boot count. */
 export function withStart(memory: ClusterMemory, start: PastStart): ClusterMemory {
   const earlier = memory.history.filter(({ life }) => life < start.life);
   return { ...memory, history: [...earlier, start].slice(-HISTORY_MAX) };
@@ -53,7 +56,9 @@ export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Comple
   else storage.put(OUTVOTED_KEY, encode(at), done);
 }
 
-/** Stores what a host knows of its cluster: one write at a time, and only the newest of what waits. */
+/**
+ * Persists this host's introduction, one write at a time. Only the latest pending value is kept.
+ */
 export class IntroductionKeeper {
   readonly #storage: Storage;
   readonly #onFailure: (error: DwcpError) => void;

@@ -1,4 +1,4 @@
-/** Introductions and digests as they cross a link or lie in a record. */
+/** Encodes introductions and state digests for the network and for storage. */
 import { dwcp } from '#wire';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import {
@@ -15,7 +15,7 @@ export function encodeIntroduction({ identity, directoryId, starts }: Introducti
   return dwcp.Introduction.encode(wire).finish();
 }
 
-/** Null for bytes that no host writes, and for no bytes, which is what an older release sends. */
+/** Returns null for malformed input, and for the empty input that an older release sends. */
 export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
   const wire = attempt(() => dwcp.Introduction.decode(bytes));
   if (wire === null || wire.directoryId === '' || !isShort(wire.directoryId)) return null;

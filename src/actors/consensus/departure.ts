@@ -1,7 +1,8 @@
 /**
- * Ends a host that was removed from the cluster, when `protocols/consensus/departure.ts` says so.
+ * Shuts down a host that was removed from the cluster, once `protocols/consensus/departure.ts`
+ * allows it.
  *
- *   watching -> leaving (a last look) -> the host's VMs are killed -> the removal is stored -> halted
+ *   watching -> leaving (checked again) -> local VMs killed -> removal persisted -> halted
  */
 import type { Storage } from '../../ports/storage.ts';
 import {
@@ -27,7 +28,7 @@ export interface DepartureMessage {
 }
 
 const LOOK_EVERY_US = 100_000;
-/** Time for the answer to `host leave` to reach its operator. */
+/** Gives the reply to `host leave` time to reach the operator. */
 const LINGER_US = 1_000_000;
 
 export function departureActor(

@@ -1,6 +1,6 @@
 /**
- * An engine orders the commands of one era: Raft or PBFT. The layers above this interface, from the
- * owner to the migrations, know neither protocol.
+ * An engine (Raft or PBFT) orders the commands of one era. The layers above this interface, from
+ * ownership to migration, do not depend on either protocol.
  */
 import type { dwcp } from '#wire';
 import type { Random } from '../../ports/random.ts';
@@ -14,7 +14,10 @@ import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { OwnerSeat } from './owner-records.ts';
 
-/** Opens what the host keeps of the era. Nothing is said to any peer before `spawn`. `Own` is what this engine alone needs. */
+/**
+ * Opens this host's stored state for an era. Sends nothing to peers until `spawn` is called. `Own`
+ * holds the dependencies that are specific to the engine.
+ */
 export type Engine<Own> = (
   parts: EngineParts & Own,
   place: EraPlace,
@@ -22,11 +25,13 @@ export type Engine<Own> = (
 ) => void;
 
 export interface OpenedEngine {
-  /** Whether `machine` means an earlier host, with another data directory, where it names this one. */
+  /**
+   * Whether this host's name in `machine` refers to an earlier host with another data directory.
+   */
   readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
-  /** The number under which this host has a replica from the start; null if it has none. */
+  /** This host's replica number at the start of the era, or null if it has no replica. */
   readonly number: number | null;
-  /** Null where this host has no part in the era. */
+  /** Returns null if this host does not take part in the era. */
   readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
 }
 
@@ -35,19 +40,19 @@ export interface EngineParts {
   readonly storage: Storage;
   readonly random: Random;
   readonly digest: SnapshotDigest;
-  /** Absent: every flag is on. */
+  /** Feature flags. If absent, every flag is on. */
   readonly flags?: Pick<FlagChoices, 'isOn'>;
 }
 
-/** Where a host stands when an era begins. */
+/** What a host knows about its own position when an era begins. */
 export interface EraPlace {
-  /** Empty while the host has not heard of its group. */
+  /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly founders: readonly string[];
   /** The first state of the era. */
   readonly first: OwnershipMachine;
-  /** The number of an earlier host of this name, if `first` tells of one. */
+  /** The number of an earlier host with the same name, if `first` contains one. */
   readonly namesake: number | null;
-  /** A seat that Raft gave to this host during the era. */
+  /** This host's replica, if it was added to the Raft configuration during the era. */
   readonly seat: OwnerSeat | null;
 }
 
@@ -55,30 +60,31 @@ export interface EngineWiring {
   /** Actors that are spawned here stop with the era. */
   readonly actors: Pick<ActorHost, 'spawn' | 'stop'>;
   readonly log: AppliedLog;
-  /** Of this start of the agent. */
+  /** A random value that identifies this start of the agent. */
   readonly nonce: string;
   readonly electionMs: number;
-  /** Reaches the peer's engine of the same era only. */
+  /** Delivered to the peer's engine only if the peer is in the same era. */
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly report: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   readonly onSuspicion: (host: string, reason: string) => void;
-  /** The engine has tried to store the evidence by then. */
+  /** Called after the engine has tried to persist the evidence. */
   readonly onConviction: (conviction: Conviction) => void;
   readonly onHalt: (error: DwcpError) => void;
 }
 
-/** A host that is proven to have lied. */
+/** A host that signed evidence proves to be faulty. */
 export interface Conviction {
   readonly accused: string;
   readonly offence: string;
 }
 
-/** The length of the digest in a group's name. */
+/** How many hex digits of the digest go into the consensus group's name. */
 const GROUP_DIGITS = 16;
 
 /**
- * The name in consensus messages and in the log's files. It comes from the initial voters' names, so a second bootstrap
- * repeats it: `protocols/consensus/introduction.ts` keeps such clusters apart.
+ * The consensus group's name, used in messages and log files. It is derived from the initial
+ * voters' names, so a second bootstrap gets the same name. `protocols/consensus/introduction.ts`
+ * keeps such clusters apart.
  */
 export function groupOf(founders: readonly string[], digest: SnapshotDigest): string {
   const name = digest(new TextEncoder().encode(founders.join('\n')));

@@ -1,6 +1,6 @@
 /**
- * The gatekeeper decides with whom this host has links, and whether it may vote. It is no actor, because a link needs
- * the verdict before it passes on the peer's first message.
+ * Decides which peers this host may link with, and whether it may vote. This is not a real actor,
+ * because a link needs the decision synchronously, before it delivers the peer's first message.
  */
 import {
   areTwoClusters,
@@ -31,7 +31,7 @@ export const INTRODUCTION_PATH = 'introduction';
 export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
   readonly start: OwnStart;
-  /** What this host knew when it last ran. Its log may need a quorum before it says as much again. */
+  /** The introduction stored by the last run. Rebuilding it from the log may need a quorum. */
   readonly known: Introduction;
   readonly keep: (known: Introduction) => void;
   /** Null while this host has no replica. */
@@ -45,19 +45,19 @@ interface Peer {
   readonly refusal: DwcpError | null;
 }
 
-/** As many as a cluster can have. The peer that was met longest ago makes room. */
+/** The maximum cluster size. Beyond it, the least recently seen peer is evicted. */
 const PEERS_MAX = 4096;
 
 export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   readonly path = '/gatekeeper';
   readonly incarnation = 0;
   readonly #options: GatekeeperOptions;
-  /** A peer stays here when its link goes down: what it said remains true. */
+  /** Entries outlive the link, because a peer's introduction stays valid after it disconnects. */
   readonly #peers = new Map<string, Peer>();
   readonly #linked = new Set<string>();
   #log: AppliedLog | null = null;
   #known: Introduction;
-  /** The hosts whose starts are kept. */
+  /** The hosts whose latest starts go into our introduction. */
   #watched: readonly string[] = [];
   #era = 0;
   #mayVote = true;
@@ -82,18 +82,19 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     return this.#mayVote;
   }
 
-  /** The host has said hello with this release or a later one. */
+  /** Whether the peer sent an introduction, which older releases do not. */
   isUpgraded(peer: string): boolean {
     return (this.#peers.get(peer)?.introduction ?? null) !== null;
   }
 
   /**
-   * A peer of an earlier cluster knows this host, or one of its initial voters, from before this log began. A host that
-   * this log knows is never such a peer, so neither a liar nor the hosts of a later bootstrap can stop this cluster.
+   * Refuses to start VMs if a peer belongs to an earlier cluster, meaning that it knows this host
+   * or one of our initial voters from before our log began. Hosts that our log knows are exempt, so
+   * neither a faulty member nor the hosts of a later bootstrap can block this cluster.
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
-    // A log that has not accepted this start may only be behind. It answers no command before it has.
+    // Until the log accepts this start it may just be lagging, and no command completes anyway.
     if (this.#log?.hasCaughtUp !== true) return null;
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
@@ -128,7 +129,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     else if (news.type === 'linkDown') this.#linked.delete(news.peer);
     else {
       this.#linked.add(news.peer);
-      // This host may have learned its identity since the hello.
+      // This host may have learned the cluster's identity since the handshake.
       this.#introduce(news.peer);
     }
     return 'accepted';
@@ -151,7 +152,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const before = this.#known;
     this.#known = withNews(before, machine.upgrade.identity, starts);
     if (this.#known !== before) this.#options.keep(this.#known);
-    // Between hosts that have an identity, nothing else counts.
+    // Once we have an identity only identities are compared, so later changes need no recheck.
     if (this.#known !== before && before.identity === null) {
       for (const [peer, { introduction }] of [...this.#peers]) this.#judge(peer, introduction);
       for (const peer of this.#linked) this.#introduce(peer);

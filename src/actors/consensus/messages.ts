@@ -8,19 +8,23 @@ import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 
 /**
- * On `full` the sender treats a proposal or a read as `ERR_DWCP_LIMIT` and an envelope as lost. A
- * stopped replica's unread messages are dead letters, so the sender also watches the replica.
+ * If `tell` returns `full`, the sender treats a proposal or a read as `ERR_DWCP_LIMIT`, and an
+ * envelope as lost. A stopped replica drops its unread messages, so the sender must also watch it
+ * for termination.
  */
 export type ReplicaCommand =
   /**
-   * Answered with the application's answer when this host has applied the command, which happens once,
-   * however often it was sent. Proposals that wait together may be applied in any order.
+   * Completes with the application's result once this host has applied the command. A command is
+   * applied once, however often it is retransmitted. Concurrent proposals may be applied in any
+   * order. Errors:
    *
-   * `ERR_DWCP_NO_QUORUM`: patience is over (null: never); it may still be applied later.
-   * `ERR_DWCP_LIMIT`: too many wait here, or the command is too large; it was not proposed.
-   * `ERR_DWCP_OUTCOME_UNKNOWN`: the group forgot this host's session while a snapshot went past; it was
-   * applied once or never, and will not be applied any more.
-   * `ERR_DWCP_STORAGE`, `ERR_DWCP_CLOSED`: this replica's life is over; it may still be applied later.
+   * - `ERR_DWCP_NO_QUORUM`: timed out (null means no timeout). It may still be applied later.
+   * - `ERR_DWCP_LIMIT`: too many pending proposals, or the command is too large. It was not
+   *   proposed.
+   * - `ERR_DWCP_OUTCOME_UNKNOWN`: this host's session was evicted within entries that it only
+   *   received as a snapshot. The command was applied once or never, and will not be applied later.
+   * - `ERR_DWCP_STORAGE`, `ERR_DWCP_CLOSED`: this replica has stopped. It may still be applied
+   *   later.
    */
   | {
       readonly type: 'propose';
@@ -28,25 +32,25 @@ export type ReplicaCommand =
       readonly patienceMs: number | null;
       readonly done: Completion<Uint8Array>;
     }
-  /** Answered when the application, as it is on this host, may be read under this guarantee. */
+  /** Completes once the local state machine can be read with the requested guarantee. */
   | {
       readonly type: 'read';
       readonly guarantee: ReadGuarantee;
       readonly patienceMs: number | null;
       readonly done: Completion<ReadPoint>;
     }
-  /** Only the leader can; `to` must be a voter. Answered when it leads, or with why it does not. */
+  /** Leader only, and `to` must be a voter. Completes when `to` leads, or fails with the reason. */
   | { readonly type: 'transferLeadership'; readonly to: string; readonly done: Completion<void> }
   | { readonly type: 'status'; readonly done: Completion<ReplicaStatus> }
   | { readonly type: 'linkUp'; readonly peer: string }
   | { readonly type: 'linkDown'; readonly peer: string }
-  /** `peer` is who the link says it is. */
+  /** `peer` is the sender's identity according to the link. */
   | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
 
 /** The application has applied at least `index`. */
 export interface ReadPoint {
   readonly index: number;
-  /** The guarantee that the read got: without a valid lease the read is linearizable. */
+  /** The guarantee actually provided. A lease read without a valid lease is `linearizable`. */
   readonly guarantee: ReadGuarantee['kind'];
 }
 
@@ -57,20 +61,22 @@ export interface ReplicaStatus {
   readonly phase: 'loading' | 'running' | 'halted';
   readonly role: Role;
   readonly term: number;
-  /** Null while none is known. */
+  /** Null while no leader is known. */
   readonly leader: string | null;
   readonly voters: readonly string[];
-  /** Whether the core still counts on this host. Absent where the table of hosts alone says who votes. */
+  /**
+   * Whether the core still needs this host's vote. Absent if only the host table defines voters.
+   */
   readonly vote?: DepartureFacts['vote'];
-  /** `voters` is not committed yet, so the voters before them may still be needed. */
+  /** `voters` is not committed yet, so the previous voters may still be needed. */
   readonly isReconfiguring?: boolean;
-  /** Voters that were not heard lately; only told while there is no leader, or by the leader. */
+  /** Voters not heard from recently. Filled in only on the leader, or while there is no leader. */
   readonly missing: readonly string[];
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly waitingProposals: number;
   readonly waitingBytes: number;
-  /** Null while a leader is known; else what is missing, for people. */
+  /** A human-readable reason why there is no leader, or null if there is one. */
   readonly problem: string | null;
 }
 

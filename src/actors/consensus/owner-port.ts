@@ -1,4 +1,6 @@
-/** The ownership port of a host: what it reads comes from the applied log, and what it proposes goes to the owner. */
+/**
+ * Implements the ownership port. Reads use the applied log, and proposals go to the owner actor.
+ */
 import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
 import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type {
@@ -39,7 +41,7 @@ export class OwnerPort implements Ownership {
   ): void {
     const refusal = this.#refusalOf(command);
     if (refusal !== null) return done(failed(refusal));
-    // The reason may have come up while the command was under way. An error lets no VM run.
+    // Check again, as the reason may have arisen in the meantime. Failing is safe: it starts no VM.
     const answered: Completion<OwnershipAnswer> = (outcome) => {
       const late = this.#distrustOf(command);
       done(late === null ? outcome : failed(late));

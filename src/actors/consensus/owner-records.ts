@@ -1,6 +1,6 @@
 /**
- * A host's records of its place in the group: the founders, whether the host joined later and has a
- * seat, and the present life of its data directory.
+ * Stored records of this host's cluster membership: the initial voters, whether the host joined
+ * later and has a replica, and the boot count of its data directory.
  */
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -21,15 +21,18 @@ export interface OwnerLife {
 }
 
 export interface OwnerPlace {
-  /** Null from a host that has not heard of its group yet. */
+  /** The initial voters. Null until this host has learned about its cluster. */
   readonly founders: readonly string[] | null;
-  /** This directory took part in the bootstrap. A host that joined later may bear an initial voter's name. */
+  /**
+   * This data directory took part in the bootstrap. The name alone does not tell, because a host
+   * that joined later may reuse an initial voter's name.
+   */
   readonly isFounder: boolean;
-  /** A founder, or the log has it as a host of the group. */
+  /** This host is an initial voter, or the log has accepted its join. */
   readonly isJoined: boolean;
-  /** Where the log stood when this directory joined. Null for a founder, and where an earlier release joined. */
+  /** The log position of the join. Null for an initial voter, or if an older release joined. */
   readonly joinedAt: LogPosition | null;
-  /** The seat of a host that got its vote later. The replica's log is kept under its number. */
+  /** Set if this host became a voter after the bootstrap. Its log is stored under this number. */
   readonly seat: OwnerSeat | null;
   readonly cluster: ClusterMemory;
 }
@@ -40,10 +43,10 @@ export interface LogPosition {
 }
 
 export interface OwnerSeat {
-  /** The seat holds in this era only; absent: the first. */
+  /** The era for which this record is valid. Absent means the first era. */
   readonly era?: number;
   readonly number: number;
-  /** Whose the other numbers were when it got its own: the log that says so may still be on its way. */
+  /** The other hosts' numbers at that time, needed until this replica has received the log. */
   readonly hosts: readonly { readonly host: string; readonly number: number }[];
 }
 
@@ -52,18 +55,20 @@ const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
 const LIFE_KEY = 'owner/life';
-/** Stands where older releases expect the initial voters. */
+/** Written in place of the initial voters, so that older releases fail to parse the record. */
 const FORMAT_3 = 'data format 3';
 
 export interface OwnerRecordsOptions {
   readonly storage: Storage;
   readonly random: Random;
   readonly host: string;
-  /** The sorted founders of a new group, unless this host remembers a group; null joins a group. */
+  /**
+   * The sorted initial voters to bootstrap with, or null to join. Ignored if a cluster is stored.
+   */
   readonly voters: readonly string[] | null;
 }
 
-/** Begins the next life, durably; refuses one of a host that was dismissed. */
+/** Durably increments the boot count. Fails if this host was removed from its cluster. */
 export function beginLife(
   options: OwnerRecordsOptions,
   done: Completion<OwnerLife & OwnerPlace>,
@@ -94,8 +99,8 @@ export function beginLife(
 }
 
 /**
- * A life that the log refused did not take place: otherwise a copy that is started often enough
- * would count past the original.
+ * Undoes the boot count increment of a start that the log rejected. Otherwise a copied data
+ * directory that is started often enough would overtake the original's count.
  */
 export function takeBackLife(
   storage: Storage,
@@ -105,7 +110,7 @@ export function takeBackLife(
   keepLife(storage, { life: life - 1, nonce }, done);
 }
 
-/** For a host that joins, and hears who the initial voters were. */
+/** Stores the initial voters that a joining host has learned from the cluster. */
 export function keepFounders(
   storage: Storage,
   voters: readonly string[],
@@ -118,7 +123,7 @@ export function keepFounders(
 export function barOlderReleases(storage: Storage, done: Completion<void>): void {
   storage.list(FOUNDERS_KEY, (listed) => {
     if (!listed.ok) return done(listed);
-    // The record was read at the start, or written since.
+    // The record cannot be corrupt: it was parsed at startup, or we have written it since.
     const { voters, ...rest } = new Records(listed.value).fields(FOUNDERS_KEY) ?? {};
     if (voters === FORMAT_3) return done(succeeded(undefined));
     storage.put(FOUNDERS_KEY, encode({ ...rest, voters: FORMAT_3, founders: voters }), done);

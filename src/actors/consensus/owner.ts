@@ -1,6 +1,7 @@
 /**
- * The owner: this host's word in the replicated log of who may run which VM. Begins its life there
- * before it proposes anything else, so that a copy of its data directory is found out first.
+ * The owner actor submits this host's commands to the ownership log, which records who may run each
+ * VM. It registers this start of the agent (`begin`) before any other proposal, so that a copied
+ * data directory is detected first.
  *
  *   beginning -> (awaitingUpgrade) -> begun        any -> over
  */
@@ -19,21 +20,24 @@ export interface OwnerOptions {
   readonly dataDir: string;
   readonly life: OwnerLife;
   readonly isJoined: boolean;
-  /** The log has taken this host in. Stores that. */
+  /** Persists that the log has accepted this host's join. */
   readonly keepJoined: (done: Completion<void>) => void;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
-  /** The log has accepted this life. Called before any other proposal of this life is sent. */
+  /** Called when the log has accepted this start, before any other proposal is sent. */
   readonly onBegun: () => void;
-  /** The upgrade entry is about to be written. Proposals wait for it, so that a new cluster's VMs get its rules. */
+  /**
+   * Whether the upgrade entry is imminent. Proposals then wait for it, so that a new cluster's
+   * first VMs are already subject to the new rules.
+   */
   readonly expectsUpgrade: () => boolean;
-  /** The log refuses this life, because the host was removed. Its vote may still be needed. */
+  /** The log rejected this start because the host was removed. Its vote may still be needed. */
   readonly onDismissed: () => void;
   /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
 }
 
-/** On `full` or `dead` the sender answers `done` itself. */
+/** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
 export type OwnerMessage =
   | {
       readonly type: 'propose';
@@ -46,17 +50,17 @@ export type OwnerMessage =
       readonly proposal: Proposal;
       readonly outcome: Outcome<Uint8Array>;
     }
-  /** The log could not take the proposal yet. */
+  /** Retries a proposal that the log could not accept yet. */
   | { readonly type: 'again'; readonly proposal: Proposal }
   /** The proposal timed out while it waited for `begin`. */
   | { readonly type: 'expired'; readonly proposal: Proposal }
-  /** The log has a later life of this host than this one. */
+  /** The log contains a later start of this host than the current one. */
   | { readonly type: 'superseded' }
-  /** A peer knows of a start that this data directory does not. */
+  /** A peer knows of a start of this host that did not happen on this data directory. */
   | { readonly type: 'outdated'; readonly error: DwcpError }
   /** Every host has started with this release. */
   | { readonly type: 'upgradeDue'; readonly done: () => void }
-  /** The upgrade entry was applied, or was waited for long enough. */
+  /** The upgrade entry was applied, or waiting for it timed out. */
   | { readonly type: 'upgradeOver' }
   | { readonly type: 'keptJoined'; readonly outcome: Outcome<void> }
   | { readonly type: 'tookBack'; readonly error: DwcpError };
@@ -74,7 +78,7 @@ const NEXT_ERA_US = 50_000;
 const UPGRADE_US = 500_000;
 const AWAIT_UPGRADE_US = 2_000_000;
 const MAILBOX_LIMIT = 4096;
-/** Proposals of this host that nobody answered yet. */
+/** The limit on this host's pending proposals. */
 const PROPOSALS_MAX = 1024;
 
 export function ownerActor(options: OwnerOptions): SpawnOptions<Owner, OwnerMessage> {
@@ -92,10 +96,10 @@ export function ownerActor(options: OwnerOptions): SpawnOptions<Owner, OwnerMess
 class Owner {
   readonly #options: OwnerOptions;
   readonly #begin: Proposal;
-  /** Goes before it when the log does not know this host yet. */
+  /** Proposed before `begin` if the log does not know this host yet. */
   readonly #join: Proposal;
   #phase: 'beginning' | 'awaitingUpgrade' | 'begun' | 'over' = 'beginning';
-  /** Why it is over. */
+  /** The reason for the phase `over`. */
   #error: DwcpError | null = null;
   readonly #waiting = new Map<number, Proposal>();
   #sent = 0;
@@ -180,7 +184,7 @@ class Owner {
 
   #answered(proposal: Proposal, outcome: Outcome<Uint8Array>, context: Context): void {
     this.#sent -= 1;
-    // Whether it ran nobody knows any more, but it may run twice: every command is idempotent.
+    // The command may or may not have run. Retrying is safe, because all commands are idempotent.
     if (!outcome.ok && outcome.error.code === 'ERR_DWCP_OUTCOME_UNKNOWN') {
       return this.#send(proposal, context);
     }
@@ -188,7 +192,7 @@ class Owner {
     const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
     if (refusal === 'eraOver')
       return this.#retry(proposal, NEXT_ERA_US, failed(betweenEras()), context);
-    // A founder that is just starting has not yet told the log of its version.
+    // An initial voter that is still starting has not recorded its version in the log yet. Retry.
     if (
       refusal === 'unknownVm' &&
       (proposal.command.type === 'barrier' || proposal === this.#join)
@@ -200,7 +204,7 @@ class Owner {
     context.effect(() => proposal.done(answer));
   }
 
-  /** `last` is the answer once too little patience is left for another try. */
+  /** Retries after `afterUs`, or completes with `last` if the deadline is too close. */
   #retry(
     proposal: Proposal,
     afterUs: number,
@@ -215,7 +219,9 @@ class Owner {
     context.setTimer(`again-${proposal.id}`, againUs, { type: 'again', proposal });
   }
 
-  /** Remembered first: a host that is dismissed later may not come back by itself. */
+  /**
+   * Persists the join before `begin`, so that a host that is later removed cannot rejoin itself.
+   */
   #joined(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
     if (!answer.value.ok) return this.#refused(answer.value.code, context);

@@ -1,4 +1,4 @@
-/** A shelf: the documents of one kind in the group's log, as checked values by name. */
+/** A shelf gives typed, validated access by name to one kind of document in the replicated log. */
 import type { z } from 'zod';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { LoggedDocument } from '../../protocols/ownership/documents.ts';
@@ -15,11 +15,14 @@ export interface ShelfParts {
 }
 
 export interface DocumentKind<T> {
-  /** Begins the keys in the log, and has at most 15 bytes. */
+  /** The prefix of this kind's keys in the log. At most 15 bytes. */
   readonly prefix: string;
-  /** A document that does not fit counts as absent. */
+  /** A document that fails validation is treated as absent. */
   readonly schema: z.ZodType<T>;
-  /** Whether the draft of `voter` means the same as `own`. Voters need equal texts, so this host then repeats that draft. */
+  /**
+   * Whether the draft that `voter` proposed is equivalent to `own`. If so, this host proposes that
+   * draft instead, because under PBFT the voters must submit identical text.
+   */
   readonly seconds?: (own: T, draft: T, voter: string) => boolean;
 }
 
@@ -60,12 +63,12 @@ export class Shelf<T> {
     return all;
   }
 
-  /** Completes once this host has applied all that the group had decided before the call. */
+  /** Completes once this host has applied everything that was committed before the call. */
   catchUp(done: Completion<void>): void {
     this.#propose({ type: 'barrier', host: this.#parts.self }, done);
   }
 
-  /** Catches up, and puts what `next` answers then. */
+  /** Catches up with the log, then stores the value that `next` returns. */
   change(name: string, next: () => Outcome<T | null>, done: Completion<void>): void {
     this.catchUp((caughtUp) => {
       const value = caughtUp.ok ? next() : caughtUp;

@@ -1,4 +1,4 @@
-/** The ownership log of one host: its machine, the replica that feeds it, and the owner before both. */
+/** Wires up one host's ownership log: the state machine, its replica, and the owner actor. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
@@ -15,22 +15,28 @@ import { UpgradeWatch } from './upgrade-watch.ts';
 
 export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly host: string;
-  /** The founders of the group; empty on a host that has not heard of its group yet. */
+  /** The initial voters. Empty until this host has learned about its cluster. */
   readonly voters: readonly string[];
   readonly dataDir: string;
   readonly life: OwnerLife;
-  /** False: the log does not know this host yet, and hears of it before its life begins. */
+  /** False if the log does not know this host yet. It then proposes `join` before `begin`. */
   readonly isJoined?: boolean;
   readonly joinedAt?: LogPosition | null;
-  /** Absent: the first era, under Raft. */
+  /** Defaults to the first era, under Raft. */
   readonly beginning?: Beginning;
-  /** An old log tells of a namesake, too: this host before it left and came back with an empty data directory. */
+  /**
+   * Whether this host's name in `machine` refers to the host as it was before it left and rejoined
+   * with an empty data directory.
+   */
   readonly isOfNamesake?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
-  /** Absent where hosts have no links. */
+  /** Absent in setups without links between hosts. */
   readonly gate?: ClusterGate;
   readonly spawnReplica: (hooks: ReplicaHooks, log: AppliedLog) => ActorRef<ReplicaCommand>;
-  /** This host must not go on: see the owner, and its log can not be written any more. */
+  /**
+   * This host must stop, because its data directory is outdated, it was removed, or its log cannot
+   * be written.
+   */
   readonly onHalt: (error: DwcpError) => void;
 }
 
@@ -54,7 +60,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const position = (): LogPosition => {
     return { era: log.machine.charter.era.number, index: log.group().appliedIndex };
   };
-  // A host that was removed and came back reads of its earlier self, and of that removal, when it replays the log.
+  // A host that was removed and rejoined sees its own earlier removal when it replays the log.
   const isAboutThisHost = (): boolean =>
     isJoined &&
     (joinedAt === null || !isBefore(position(), joinedAt)) &&
@@ -74,7 +80,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
     const known = machine.lifeOf(host);
-    // Asked again after the next entry, should the owner be too busy to hear it.
+    // If the owner's mailbox is full, this is repeated after the next entry.
     if (known !== null && known.life > life.life) owner?.tell({ type: 'superseded' });
     lookForDeparture();
     upgrade.look();
@@ -86,7 +92,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     log.hasCaughtUp = true;
     upgrade.look();
   };
-  // A log that does not remember the removal may be another cluster's, so nothing is killed or stored on its word.
+  // A log with no record of the removal may be another cluster's, so just halt, without killing VMs
+  // or persisting the removal.
   const onDismissed = (): void =>
     facts().isDismissed ? lookForDeparture() : onHalt(dismissed(host));
   const joined = (done: Completion<void>): void => {
@@ -106,7 +113,9 @@ function isBefore(one: LogPosition, other: LogPosition): boolean {
   return one.era === other.era ? one.index < other.index : one.era < other.era;
 }
 
-/** A host without its log settles nothing any more: a guest that it fenced would stand for ever. */
+/**
+ * Fatal, because without its log a host cannot finish migrations: a frozen VM would stay frozen.
+ */
 function diskFailed(dataDir: string, problem: string | null): DwcpError {
   const what = `the log of the group in ${dataDir} cannot go on: ${problem ?? 'its disk failed'}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {

@@ -1,4 +1,7 @@
-/** Has the owner propose the upgrade entry when it is due, and bars older releases from the data directory after it. */
+/**
+ * Tells the owner actor to propose the upgrade entry when it is due. Once the entry is applied,
+ * marks the data directory so that older releases refuse to use it.
+ */
 import type { Storage } from '../../ports/storage.ts';
 import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
@@ -22,7 +25,7 @@ export class UpgradeWatch {
     this.#parts = parts;
   }
 
-  /** Every host that the entry waits for is up with this release, and only has to tell the log. */
+  /** All hosts that the entry waits for are running this release, and only have to record that. */
   get isExpected(): boolean {
     const { log, gate } = this.#parts;
     if (log.machine.isUpgraded || gate === undefined) return false;
@@ -37,12 +40,12 @@ export class UpgradeWatch {
       this.#phase = 'done';
       tell({ type: 'upgradeOver' });
       return barOlderReleases(storage, (barred) => {
-        // The next entry tries again.
+        // Retry after the next entry.
         if (!barred.ok) this.#phase = 'waiting';
       });
     }
     if (this.#phase === 'proposed' || !this.#isDue()) return;
-    // If the entry comes too early after all, a later entry makes it due again.
+    // If the log rejects the entry as premature, a later entry triggers another proposal.
     const done = (): void => {
       if (this.#phase === 'proposed') this.#phase = 'waiting';
     };

@@ -1,10 +1,12 @@
-/** With whom a host founds its group, unless its data directory remembers one. */
+/**
+ * Determines the initial voters for a bootstrap. A cluster in the data directory overrides them.
+ */
 import type { StartNodeOptions } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /**
- * Sorted; this host and all its peers when the options name none. A host that is not among them joins their group, and
- * has no vote. Throws `ERR_DWCP_CONFIG`.
+ * Returns the sorted initial voters, by default this host and all its peers. A host that is not in
+ * the list joins the cluster as a non-voter. Throws `ERR_DWCP_CONFIG`.
  */
 export function votersOf({
   id,

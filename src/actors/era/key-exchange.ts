@@ -1,6 +1,6 @@
 /**
- * The key exchange collects a motion's cards and shows this host's card to others. The exchange is
- * the dry run of a change: a host that answers runs, is connected, and knows eras.
+ * Collects the hosts' certified voting keys for a motion, and sends this host's key on request.
+ * This doubles as a dry run of the change: a host that replies is up, connected, and supports eras.
  */
 import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';
@@ -17,7 +17,10 @@ export const KEYS_PATH = 'keys';
 type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
-/** One at a time. Under PBFT only `newcomer` is asked: the era has the other cards, of dead hosts too. */
+/**
+ * One request at a time. Under PBFT only `newcomer` is asked, because the era already records the
+ * other hosts' keys, including those of dead hosts.
+ */
 interface Collect {
   readonly type: 'collect';
   readonly hosts: readonly string[];
@@ -35,7 +38,7 @@ type Context = ActorContext<KeyExchangeMessage>;
 
 const AGAIN_US = 500_000;
 const PATIENCE_US = 5_000_000;
-/** The body that asks for a card; any other body is a card. */
+/** An empty body requests the peer's key. Any other body carries a key. */
 const QUESTION = new Uint8Array();
 
 export function keyExchangeActor(
