@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import fc from 'fast-check';
 import { ReturnLog, ReturnReader } from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -129,5 +130,26 @@ describe('a destination that gives up', () => {
     while (world.advance(0));
     assert.equal(world.settledBy, 'stayed');
     assert.equal(world.source.failure?.message, error.message);
+  });
+});
+
+describe('a cut after fenced was sent', () => {
+  it('keeps the frozen copy for seconds at most, although the destination may have stopped comparing', () => {
+    let unanswered = 0;
+    const orders = fc.array(fc.nat(6), { minLength: 60, maxLength: 60 });
+    const property = fc.property(fc.nat(12), orders, (cutAfter, order) => {
+      const world = new MigrationWorld({ verify: 'after', pageCount: 1000 });
+      while (!world.fencedWasSent) world.advance(0);
+      for (let step = 0; step < cutAfter; step += 1) world.advance(order[step] ?? 0);
+      world.linkDown();
+      world.linkUp();
+      for (let step = cutAfter; world.advance(order[step] ?? 0); step += 1);
+      if (world.source.phase !== 'verifying') return;
+      unanswered += 1;
+      const waitsUs = (world.agenda.dueAtUs('source verify') ?? Infinity) - world.nowUs;
+      assert.ok(waitsUs <= 5_000_000, world.trace.join('\n'));
+    });
+    fc.assert(property, { seed: 1, numRuns: 1000 });
+    assert.ok(unanswered > 0, 'the destination always answered');
   });
 });

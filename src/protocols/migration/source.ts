@@ -287,6 +287,7 @@ function linkUp(state: SourceState, peerRestarted: boolean): void {
 
 function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
   state.linkIsUp = false;
+  state.wasCutAfterFence ||= state.isPastNoReturn;
   if (state.phase === 'fenced') return doubt(state, error);
   if (state.phase === 'committed') return unconfirmed(state, error.message);
   if (state.phase === 'verifying') return verificationFailed(state, error);

@@ -62,7 +62,13 @@ async function isRefused(options: MigrateOptions, code: string, message: RegExp)
   });
   await assert.rejects(migration, { code, message });
   assert.equal(sentBytes, 0);
-  assert.deepEqual(qemuFolders(cluster, HOSTS.indexOf(options.to as Host)), []);
+  await isCleanedUp(options.to as Host);
+}
+
+/** The helper QEMU of a qcow2 image ends in the background, after the answer. */
+function isCleanedUp(host: Host): Promise<unknown> {
+  const isEmpty = () => qemuFolders(cluster, HOSTS.indexOf(host)).length === 0;
+  return comesTo(isEmpty, `${host} has no QEMU left`);
 }
 
 async function refusalsOf(host: Host): Promise<string> {
@@ -149,7 +155,8 @@ test('a check with disks starts the destination QEMU too, and makes no image', a
   ]);
   const options = { to: 'c', disks: 'copy' } as const;
   assert.equal((await client('a').checkMove(vm, options)).disks.length, 2);
-  assert.deepEqual([qemuFolders(cluster, 2), existsSync(join(dirOf('c'), 'disks'))], [[], false]);
+  assert.equal(existsSync(join(dirOf('c'), 'disks')), false);
+  await isCleanedUp('c');
   const addr = { type: 'unix', data: { path: join(folder, 'backup') } };
   await tell(dirOf('a'), 'nbd-server-start', { addr });
   await isRefused(options, 'ERR_DWCP_QMP', /NBD server already running/);

@@ -9,7 +9,7 @@ export interface Happening {
 
 export class Agenda {
   #pending: readonly Happening[] = [];
-  readonly #timers = new Map<string, () => void>();
+  readonly #timers = new Map<string, { readonly atUs: number; readonly fire: () => void }>();
 
   later(lane: string, what: string, run: () => void): void {
     this.#pending = [...this.#pending, { lane, what, run }];
@@ -32,8 +32,12 @@ export class Agenda {
     this.#pending = this.#pending.filter(({ lane }) => !isLost(lane));
   }
 
-  setTimer(key: string, fire: () => void): void {
-    this.#timers.set(key, fire);
+  dueAtUs(key: string): number | null {
+    return this.#timers.get(key)?.atUs ?? null;
+  }
+
+  setTimer(key: string, atUs: number, fire: () => void): void {
+    this.#timers.set(key, { atUs, fire });
   }
 
   cancelTimer(key: string): void {
@@ -48,7 +52,7 @@ export class Agenda {
 
   /** All timers that wait; they wait no more. */
   takeTimers(): readonly (() => void)[] {
-    const due = [...this.#timers.values()];
+    const due = [...this.#timers.values()].map(({ fire }) => fire);
     this.#timers.clear();
     return due;
   }

@@ -296,7 +296,9 @@ export class MigrationWorld {
       case 'insist':
         return this.insist(host, effect.command);
       case 'setTimer':
-        this.agenda.setTimer(`${host} ${effect.id}`, () => step({ type: 'timer', id: effect.id }));
+        this.agenda.setTimer(`${host} ${effect.id}`, effect.atUs, () =>
+          step({ type: 'timer', id: effect.id }),
+        );
         return;
       case 'cancelTimer':
         this.agenda.cancelTimer(`${host} ${effect.id}`);

@@ -63,6 +63,8 @@ export class SourceState {
   cutShortBy: string | null = null;
   /** The destination restarted after the fence, and lost the digests of the pages that landed. */
   hasPeerForgotten = false;
+  /** The link broke after the fence, so the destination may have given up on the comparison. */
+  wasCutAfterFence = false;
 
   // a broken link
   /** The break being waited out; null if the link is up or is not awaited. */

@@ -19,6 +19,11 @@ type VerifyResult = MigrationMessage & { type: 'verifyResult' };
 
 /** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
 const VERIFY_TIMEOUT_US = 120_000_000;
+/**
+ * A destination that saw the link break ends its session, and digests that arrive just then get no
+ * answer. The frozen copy blocks the VM's way back, so it is not kept long for that answer.
+ */
+const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
 
 /** Both hosts read all memory at about this rate, pages that are touched for the first time included. */
 const COMPARED_BYTES_PER_MS = 500_000;
@@ -34,7 +39,7 @@ export function mayCompareBefore({ terms, asked }: SourceMove): boolean {
 
 export function startStrictVerification(state: SourceState): void {
   state.enter('strictVerify', 'comparing memory before the guest resumes');
-  state.setTimer('verify', VERIFY_TIMEOUT_US);
+  awaitResult(state);
   nextDigests(state);
 }
 
@@ -44,8 +49,13 @@ export function startVerification(state: SourceState): void {
     return verificationFailed(state, unreachablePeer(state.options.to));
   }
   state.enter('verifying', 'the guest runs at the destination, comparing what arrived');
-  state.setTimer('verify', VERIFY_TIMEOUT_US);
+  awaitResult(state);
   nextDigests(state);
+}
+
+function awaitResult(state: SourceState): void {
+  const timeoutUs = state.wasCutAfterFence ? VERIFY_AFTER_CUT_TIMEOUT_US : VERIFY_TIMEOUT_US;
+  state.setTimer('verify', timeoutUs);
 }
 
 export function isComparing(state: SourceState): boolean {
@@ -110,7 +120,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
   state.differentPages = differentPages;
   if (comparedPages < endOf(state)) {
     // Every result restarts the time-out, because a large disk takes long.
-    state.setTimer('verify', VERIFY_TIMEOUT_US);
+    awaitResult(state);
     return nextDigests(state);
   }
   if (state.phase === 'verifying') return release(state);
