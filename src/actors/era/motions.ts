@@ -1,4 +1,7 @@
-/** Motions for operators: a change's terms for the next era, its obstacles, and its name. */
+/**
+ * A motion proposes the engine and voters of the next era. This file builds one from an operator's
+ * change, checks it, and formats it as a command.
+ */
 import type { GroupChange } from '../../ports/group/group.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { quorumOf } from '../../protocols/consensus/quorum.ts';
@@ -17,7 +20,7 @@ export type Draft = Omit<Motion, 'cards'>;
 
 export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;
 
-/** Throws `ERR_DWCP_USAGE` for a name that no log can hold. */
+/** Validates a change. Throws `ERR_DWCP_USAGE` for an invalid host, VM or engine name. */
 export function acceptChange(change: GroupChange): GroupChange {
   if ('host' in change) accept(nodeId, 'the host', change.host);
   if ('by' in change) accept(nodeId, 'the new host', change.by);
@@ -33,7 +36,7 @@ export function draftOf(change: EraChange): Draft {
   return { engine: 'pbft', adds: change.type === 'replace' ? change.by : null, removes };
 }
 
-/** The words after `dwcp group` with which an operator consents. */
+/** The arguments of the `dwcp group` command that consents to this motion. */
 export function wordsOf({ engine, adds, removes }: Draft): string {
   if (removes === null) return adds === null ? `consensus ${engine}` : `add ${adds}`;
   const words = adds === null ? `remove ${removes.host}` : `replace ${removes.host} ${adds}`;
@@ -58,7 +61,10 @@ export function isInForce(
   return charter.era.engine === engine && isAdded && (removes === null || !hosts.has(removes.host));
 }
 
-/** As far as this host knows; the log looks again. An era that has ended cannot be taken up again, so much is refused. */
+/**
+ * Checks a motion against this host's view, and the log checks it again. The checks are strict
+ * because an era cannot be resumed once it has ended.
+ */
 export function refusalOf(
   draft: Draft,
   machine: OwnershipMachine,
@@ -94,7 +100,7 @@ export function refusalOf(
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: `Bring back ${silent.join(' or ')}.` });
 }
 
-/** Null unless the motion of `self` waits for other voters. */
+/** An error if the motion that `self` consented to still needs other voters' consent, else null. */
 export function consentMissing(
   self: string,
   { charter, hosts }: OwnershipMachine,

@@ -1,4 +1,7 @@
-/** Opens what a host remembers of its group: its life, its era, and the log of that era's engine. */
+/**
+ * Loads this host's stored cluster state: its boot count, its era, and the log of that era's
+ * engine.
+ */
 import type { Regime } from '../../protocols/consensus/hand-over.ts';
 import { founderNumbers } from '../../protocols/ownership/hosts.ts';
 import type { EngineName } from '../../protocols/ownership/types.ts';
@@ -17,7 +20,7 @@ import { tooFewVoters } from '../pbft/status.ts';
 import { type RaftParts, raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
-/** A host has the parts of both engines, because any era may be the next. */
+/** A host needs the dependencies of both engines, because the next era may use either. */
 export interface EraParts extends RaftParts {
   readonly pbft: PbftParts;
 }
@@ -39,7 +42,10 @@ export interface OpenedGroup {
   readonly era: OpenedEra;
 }
 
-/** `voters` and `engine` are the configuration's, and count in the first era only. A host that is no voter joins. */
+/**
+ * `voters` and `engine` come from the configuration and apply only to the first era. A host that is
+ * not among `voters` joins the cluster instead of bootstrapping it.
+ */
 export function openGroup(
   parts: EraParts,
   voters: readonly string[],
@@ -61,7 +67,8 @@ export function openGroup(
         founders: founders ?? [],
         voters: founders ?? voters,
       };
-      // A host that joined under the name of a removed initial voter must not take that voter's seat.
+      // A host that joined under a removed initial voter's name must not take over that voter's
+      // number.
       const isNamesake = regime.era === 1 && !life.value.isFounder;
       const namesake = isNamesake ? founderNumbers(regime.founders).get(parts.host) : undefined;
       const own = { ...record.value, namesake: namesake ?? record.value.namesake };

@@ -1,4 +1,7 @@
-/** A host's record of each era after the first. The record is durable before the engine sends. */
+/**
+ * The stored starting point of the current era, unless it is the first. It is made durable before
+ * the era's engine sends anything.
+ */
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
 import { chainFromWire, chainToWire } from '../../protocols/consensus/hand-over.ts';
@@ -6,7 +9,7 @@ import type { Heritage } from '../../protocols/consensus/succession.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export interface EraRecord extends Heritage {
-  /** The number of an earlier host of this name, if the state tells of one. */
+  /** The number of an earlier host with the same name, if the state contains one. */
   readonly namesake: number | null;
 }
 

@@ -1,6 +1,7 @@
 /**
- * The destination's signed word that a VM runs there. Under PBFT the source lets its frozen copy go on nothing less, and
- * logs the word, so that the destination cannot deny it later. Under Raft the authenticated link is enough.
+ * The destination's signed confirmation that it runs a migrated VM. Under PBFT the source destroys
+ * its frozen copy only after receiving this, and logs it so that the destination cannot deny it
+ * later. Under Raft the authenticated link is enough.
  */
 import { dwcp } from '#wire';
 import type { RunWords } from '../../ports/group/ownership.ts';
@@ -22,12 +23,13 @@ const DOMAIN = 'dwcp-runs-1';
 
 export class SignedRunWords implements RunWords {
   readonly #options: RunWordsOptions;
-  /** Null until an era of PBFT has opened the keys. */
+  /** Null until the voting keys have been loaded, which happens in the first PBFT era. */
   #signer: Signer | null = null;
 
   constructor(options: RunWordsOptions) {
     this.#options = options;
-    // A migration's entries are applied before its word is needed.
+    // A migration's log entries are applied before its confirmation is needed, so load the keys
+    // here.
     options.log.entryListeners.push(() => {
       if (this.#signer !== null || !this.#isWary) return;
       options.pbft.openKeys(this.#group, (keys) => {
@@ -64,7 +66,10 @@ export class SignedRunWords implements RunWords {
     return groupOf(this.#options.log.machine.hosts.founders, this.#options.digest);
   }
 
-  /** The same before and after the commit, since the word may reach the source first. */
+  /**
+   * The statement to sign. It is the same before and after the commit is applied, because the
+   * confirmation may reach the source first.
+   */
   #claimOf(migrationId: string): { readonly host: string; readonly text: string } | null {
     for (const { vm, owner, epoch, by, migration } of this.#options.log.machine.list()) {
       const isOpen = migration?.migrationId === migrationId;

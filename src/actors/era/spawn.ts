@@ -1,4 +1,7 @@
-/** This host in its group: the owner before the engine of the present era, and the actors that change eras. */
+/**
+ * Spawns this host's consensus actors: the owner, the current era's engine, and those that change
+ * eras.
+ */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { auditorActor, DIGEST_PATH } from '../consensus/auditor.ts';
@@ -31,7 +34,7 @@ export interface SpawnedGroup {
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
   readonly guard: LinkGuard;
-  /** For the router, by prefix. Each of these protocols sends again what is lost. */
+  /** Message routes by path prefix. Each of these protocols retransmits lost messages itself. */
   readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
 }
 

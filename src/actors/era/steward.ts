@@ -1,8 +1,8 @@
 /**
- * The steward gives this host's consent to a new era when an operator asks, or when the rule over
- * trust and evidence wants PBFT. The steward also keeps the reputation of the other hosts.
+ * Proposes this host's consent to a new era, when an operator asks for one or when the trust
+ * setting or evidence of a faulty host calls for PBFT. Also tracks the other hosts' reputation.
  *
- *   idle -> collects keys -> proposes its consent -> (enough consents) watches the new era begin -> idle
+ *   idle -> collects keys -> proposes consent -> (enough consents) waits for the new era -> idle
  */
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterCard } from '../../ports/group/signatures.ts';
@@ -52,7 +52,10 @@ export interface StewardOptions
 
 type Convictions = readonly Conviction[];
 
-/** On `full` or `dead` the sender answers `done` itself; a suspicion is lost. */
+/**
+ * If `tell` returns `full` or `dead`, the sender must complete `done` itself. A suspicion is
+ * dropped.
+ */
 export type StewardMessage =
   | { readonly type: 'change'; readonly change: GroupChange; readonly done: Completion<void> }
   | { readonly type: 'suspected'; readonly host: string; readonly reason: string }
@@ -72,7 +75,7 @@ interface UnderWay {
 
 type Context = ActorContext<StewardMessage>;
 
-/** Long enough for a silent primary to be replaced. */
+/** Long enough for a view change to replace an unresponsive primary. */
 const PATIENCE_MS = 15_000;
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 20_000;
@@ -94,7 +97,7 @@ class Steward {
   readonly #options: StewardOptions;
   readonly #reputation: Reputation;
   #underWay: UnderWay | null = null;
-  /** The last obstacle to the rule's change, kept so that it is reported only once. */
+  /** Why the last automatic switch to PBFT failed, kept so that each reason is logged only once. */
   #obstacle = '';
 
   constructor(options: StewardOptions, context: Context) {
@@ -205,8 +208,9 @@ class Steward {
   }
 
   /**
-   * A host that removes itself has no part in the next era. It never sees that era's leader, and its consent is never
-   * answered if the era ends before this host has applied it.
+   * Polls for this host's own removal. A host that removes itself is not part of the next era. It
+   * never sees that era's leader, and its consent gets no reply if the era ends before this host
+   * has applied it.
    */
   #lookForOwnEnd(context: Context): void {
     const { host, log } = this.#options;
@@ -242,7 +246,9 @@ class Steward {
     this.#underWay = null;
   }
 
-  /** The rule only ever leads to PBFT: the way back is the operators' decision. */
+  /**
+   * Updates reputations and switches to PBFT if needed. Only an operator can switch back to Raft.
+   */
   #review(context: Context): void {
     const { host, trust, log, ownership, report } = this.#options;
     const { hosts, charter } = log.machine;

@@ -1,4 +1,6 @@
-/** The successor, the shell of `protocols/consensus/succession.ts`: takes this host from each era into the next. */
+/**
+ * The actor around `protocols/consensus/succession.ts`. Moves this host from one era to the next.
+ */
 import { dwcp } from '#wire';
 import {
   type Heritage,
@@ -52,10 +54,12 @@ export function successorActor(
 
 class Successor {
   readonly #options: SuccessorOptions;
-  /** Null until keys are needed, which a group that stays in its first era never does. */
+  /**
+   * Null until the voting keys are needed. A cluster that stays in its first era never needs them.
+   */
   #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
-  /** Each peer's last message while the keys are opened. */
+  /** Buffers each peer's latest message while the keys are loading. */
   readonly #early = new Map<string, SuccessionInput>();
 
   constructor(options: SuccessorOptions, context: Context) {
@@ -65,7 +69,8 @@ class Successor {
       const { era, carried } = options.log.machine.charter;
       if (carried === null || era.number === endedEra) return;
       endedEra = era.number;
-      // A completion is never refused.
+      // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
+      // mailbox.
       context.completion<void>(() => ({ type: 'ended' }))(succeeded(undefined));
     };
     options.log.entryListeners.push(look);
@@ -160,7 +165,10 @@ class Successor {
     });
   }
 
-  /** A host that never got into the group is not the host of its name that lived there. */
+  /**
+   * The number of an earlier host with our name, or null. If this host has never joined, any record
+   * of its name in the state must belong to an earlier host.
+   */
   #namesakeIn(founders: readonly string[], lastState: Uint8Array): number | null {
     const { host, life, log } = this.#options;
     const first = firstState({ founders, lastState });
@@ -174,7 +182,10 @@ class Successor {
     return hasPast && !hasBegun && !life.isJoined ? first.hosts.numberOf(host) : null;
   }
 
-  /** The log has no start of a host that got its vote under PBFT and has not restarted since. Only its key tells. */
+  /**
+   * The log records no start for a host that became a voter under PBFT and has not restarted since.
+   * Such a host can be recognized only by its key.
+   */
   #hadOtherKey(founders: readonly string[], lastState: Uint8Array): boolean {
     const ended = new OwnershipMachine({ founders });
     ended.restore(lastState);

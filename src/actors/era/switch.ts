@@ -1,6 +1,6 @@
 /**
- * The switch stands where the owner and the router expect a replica, and passes everything to the
- * engine of the present era. The switch is no actor, so a commit pays for no further hop.
+ * Looks like a replica to the owner and the router, and forwards everything to the current era's
+ * engine. It is not a real actor, which saves one mailbox hop per commit.
  */
 import type { dwcp } from '#wire';
 import type { OwnSeat } from '../../protocols/consensus/start-verdict.ts';
@@ -13,11 +13,11 @@ import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { OpenedEra } from './open.ts';
 
-/** The owner proposes such a command again. The command may have run, but every command is idempotent. */
+/** Makes the owner retry the command. It may already have run, but all commands are idempotent. */
 const ERA_OVER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
 
 export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
-  /** False cuts the engine off from its peers. */
+  /** While this returns false, the engine's messages are dropped in both directions. */
   readonly mayVote: () => boolean;
 }
 
@@ -58,7 +58,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       actors: this.#actorsOf(era),
       send: (peer, envelope) => {
         if (!mayVote() || (log.outvotedAt !== null && carriesState(envelope))) return;
-        // Paths of the first era name none, as hosts that know no eras write them.
+        // First-era paths have no era suffix, for compatibility with releases that predate eras.
         send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
       },
     });
@@ -114,7 +114,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
   }
 }
 
-/** Under Raft a host takes a peer's state on trust, so a state that is known to be wrong must not travel. */
+/** Under Raft a host accepts a peer's snapshot unverified, so a diverged host must not send one. */
 function carriesState({ raftMessage, raftFollowed }: dwcp.IEnvelope): boolean {
   return Boolean(raftMessage?.snapshotOffer ?? raftMessage?.snapshotChunk ?? raftFollowed);
 }

@@ -1,6 +1,7 @@
 /**
- * The ownership port with what distrust adds to it, so that a migration is the same under both engines: the source's fence
- * goes into the log, the destination's commit waits for that fence, and no VM is sent to a host in quarantine.
+ * Wraps the ownership port with the extra steps that PBFT needs, so that migration code is the same
+ * under both engines. The source logs that its VM is frozen (`fence`), the destination's commit
+ * waits for that entry, and no VM may migrate to a quarantined host.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunWords } from '../../ports/group/ownership.ts';
@@ -14,7 +15,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
 import { wordsOf } from './motions.ts';
 
-/** Far more than the moves of a host at one time. */
+/** Far more than a host's concurrent migrations. */
 const FENCES_MAX = 1024;
 
 interface WaitingCommit {
@@ -24,13 +25,16 @@ interface WaitingCommit {
 }
 
 export class WaryOwnership implements Ownership {
-  /** The steward keeps them current. */
+  /** The other hosts' reputations, kept up to date by the actor in `steward.ts`. */
   reputes: readonly HostRepute[] = [];
   readonly runWords: RunWords | undefined;
   readonly #self: string;
   readonly #inner: Ownership;
   readonly #log: AppliedLog;
-  /** Migrations whose fence is not proposed. Raft needs none, but the engine may change before the commit. */
+  /**
+   * Migrations whose VM is frozen but whose `fence` entry has not been proposed. Raft needs no such
+   * entry, but the engine may change before the commit.
+   */
   #fences: readonly string[] = [];
   /** The set holds at most one commit for each migration that this host receives. */
   readonly #commits = new Set<WaitingCommit>();
@@ -40,7 +44,7 @@ export class WaryOwnership implements Ownership {
     this.#self = self;
     this.#inner = inner;
     this.#log = log;
-    // A new era tells of every VM.
+    // This also fires for every VM when a new era begins.
     inner.onChange((_, now) => now !== null && this.#testify(now));
     log.entryListeners.push(() => this.#releaseCommits());
   }
@@ -116,7 +120,10 @@ export class WaryOwnership implements Ownership {
     return this.#log.machine.charter.era.engine === 'pbft';
   }
 
-  /** A fence that does not reach the log costs the move: the source aborts when no commit comes. */
+  /**
+   * Proposes the `fence` entry. If it never reaches the log, no commit follows and the source
+   * aborts.
+   */
   #testify({ vm, epoch, owner, migration }: VmOwnership): void {
     if (!this.#isWary || owner !== this.#self || migration === null) return;
     const inFavourOf = migration.migrationId;

@@ -3,7 +3,9 @@ import type { RandomStream } from '../../ports/random.ts';
 const FIRST_MS = 100;
 const LONGEST_MS = 5000;
 
-/** An exponential delay. Half is random, so that a restarted host's peers do not all dial at once. */
+/**
+ * Exponential backoff with 50% jitter, so that a restarted host's peers do not all dial at once.
+ */
 export function backoffUs(attempt: number, random: RandomStream): number {
   const fullMs = Math.min(LONGEST_MS, FIRST_MS * 2 ** Math.min(attempt, 16));
   const halfMs = Math.floor(fullMs / 2);

@@ -1,8 +1,9 @@
 import type { BulkStream, BulkStreamEvent } from '../../ports/transport.ts';
 
 /**
- * A stream has one subscription, but an accepted stream changes hands: from the transport, which
- * reads the caller's name, to that peer's link. A close in between is not lost.
+ * A stream allows only one subscriber, but an accepted stream passes from the transport, which
+ * reads the peer's name, to that peer's link. This adapter keeps a close event from being lost in
+ * between.
  */
 export class BulkInbox {
   readonly stream: BulkStream;

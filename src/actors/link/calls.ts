@@ -1,6 +1,6 @@
 /**
- * Calls introduce two hosts that are not peers yet. The caller sends its own listening address in a single frame.
- * The callee opens a link to that address, which proves the identity of the host there.
+ * A call introduces two hosts that are not peers yet. The caller sends its listening address in a
+ * single frame. The callee then opens a link to that address, which verifies the host's identity.
  */
 import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';
@@ -8,19 +8,21 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { address as addressForm } from '../../util/input/address.ts';
 import type { LinksOptions } from './spawn.ts';
 
-/** Callers that have not said anything yet. */
+/** The limit on accepted connections that have not sent a frame yet. */
 const CALLERS_MAX = 64;
 
 export class LinkCalls {
   readonly #options: LinksOptions;
-  /** The oldest caller is first, and makes room for the next. */
+  /** Oldest first. At the limit, the oldest connection is closed. */
   readonly #callers: ControlChannel[] = [];
 
   constructor(options: LinksOptions) {
     this.#options = options;
   }
 
-  /** Only a host that joins does not know the `peer` that will answer. */
+  /**
+   * `peer` is the expected name. It is null only for a joining host, which does not know it yet.
+   */
   call(address: HostPort, peer: string | null, own: HostPort, done: Completion<string>): void {
     const { control, nodeId } = this.#options;
     control.dial(address, peer, (outcome) => {
@@ -30,7 +32,7 @@ export class LinkCalls {
       let isRefused = false;
       channel.subscribe((event) => {
         if (isRefused) return;
-        // The other side hangs up when it has heard.
+        // The callee acknowledges the call by closing the connection.
         if (event.type === 'closed') return done(succeeded(channel.peer));
         if (!callIn(event.frame)?.isNameTaken) return;
         isRefused = true;
@@ -59,7 +61,10 @@ export class LinkCalls {
   }
 }
 
-/** Tells a newcomer that its name is taken, if so. The newcomer hangs up: closing here could lose the answer. */
+/**
+ * If a joining host's name is taken, tells it so and returns true. The joining host closes the
+ * connection, because closing it here could lose the reply.
+ */
 export function refusesName(
   call: dwcp.ILinkCall | null | undefined,
   channel: ControlChannel,

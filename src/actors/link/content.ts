@@ -1,4 +1,6 @@
-/** A handshake feature tells two hosts that both have a content cache. */
+/**
+ * The handshake feature that advertises a content cache. It is used only if both hosts have one.
+ */
 import type { BulkTransport } from '../../ports/transport.ts';
 
 export const CONTENT_CACHE = 'content-cache';

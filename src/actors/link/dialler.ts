@@ -1,4 +1,4 @@
-/** The dialler redials a peer, with growing delays, until the peer answers. */
+/** Redials a peer with exponential backoff until it answers. */
 import type { RandomStream } from '../../ports/random.ts';
 import type { ControlChannel } from '../../ports/transport.ts';
 import { backoffUs } from './backoff.ts';
@@ -30,7 +30,7 @@ export class LinkDialler {
     this.#isDialling = false;
   }
 
-  /** The link came up: the next loss is dialled at once again. */
+  /** Resets the backoff after the link has come up. */
   succeeded(): void {
     this.#failures = 0;
   }

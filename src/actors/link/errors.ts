@@ -1,7 +1,7 @@
-/** The errors of a link that is down or carries no memory, with their remedies. */
+/** Errors for a link that is down or has no bulk streams, each with its remedy. */
 import { DwcpError } from '../../util/errors.ts';
 
-/** This side dials the streams, and no stream connects. */
+/** This host dials the bulk streams, and none connects. */
 export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
   const what = `${peer} answers, but no bulk stream to its port ${port} stands: ${reason}`;
@@ -10,7 +10,7 @@ export function unreachedBulk(peer: string, port: number, why: DwcpError | null)
   });
 }
 
-/** The peer dials the streams and none arrives. */
+/** The peer dials the bulk streams, and none arrives. */
 export function unreachedByPeer(peer: string, port: number): DwcpError {
   const what = `${peer} is connected, but no bulk stream of it arrived at our port ${port}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {

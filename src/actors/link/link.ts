@@ -1,12 +1,12 @@
 /**
- * Everything between this node and one peer. The node with the lower id dials the control channel
- * and every bulk stream. The other node accepts, so that dials never cross.
+ * Manages all connections between this host and one peer. The host with the lower id dials the
+ * control channel and every bulk stream, and the other accepts, so dials never cross.
  *
- *   waiting -> greeting (channel is open, hellos travel) -> joining (no bulk stream yet) -> up
+ *   waiting -> greeting (channel open, exchanging hellos) -> joining (no bulk stream yet) -> up
  *
- * A failure in any state leads back to waiting, and closes all of the session except the bulk link.
- * Transfers stall without streams, and continue in the next session with the same peer process.
- * Only a transfer's owner may give up earlier.
+ * A failure in any state closes the session and returns to waiting, but keeps the bulk link.
+ * Transfers stall while there are no streams, and continue in the next session if the peer's
+ * process is the same. Only a transfer's owner may cancel it earlier.
  *
  * The file is long because these states share one session, which each of them may end.
  */
@@ -46,12 +46,14 @@ export interface LinkOptions {
 }
 
 const TICK_US = 1_000_000;
-/** The interval is short, so that the stream count can climb within a transfer of a few seconds. */
+/**
+ * How often the stream count is tuned. Short, so that it can grow within a few seconds' transfer.
+ */
 const CLIMB_US = 200_000;
 /** Streams join within a few round trips, so a longer wait is reported as trouble. */
 const STREAMS_WITHIN_US = 2_000_000;
 const MAILBOX_LIMIT = 4096;
-/** The limit on envelopes that the node has not taken yet. Beyond the limit the link counts as lost. */
+/** The most envelopes that may wait for the node actor. Beyond this, the link is dropped. */
 const MAX_WAITING_REPORTS = 1024;
 
 export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage> {
@@ -86,7 +88,7 @@ class Link {
   #reportedTrouble: string | null = null;
   #loggedObjection: string | null = null;
   #maxBandwidth = 0;
-  /** Migrations that encode harder than the mode would have them. */
+  /** Migrations that have forced stronger compression than the link mode would use. */
   readonly #pressing = new Set<string>();
 
   constructor(options: LinkOptions) {
@@ -210,7 +212,8 @@ class Link {
 
   #dial(context: LinkContext): void {
     if (this.#session !== null) return;
-    // A node that does not take our reports would only be flooded with more of them.
+    // If the node actor is not draining our reports, a new connection would only add to the
+    // backlog.
     if (this.#reports.waiting > 0) this.#dialler.later(context);
     else this.#dialler.dial(context);
   }
@@ -220,7 +223,7 @@ class Link {
       channel.close();
       return;
     }
-    // A peer that dials again knows that the old channel is dead.
+    // If the peer dials again, the old channel must be dead.
     if (this.#session !== null) this.#fail(lost(this.#peer, 'it connected anew'), context);
     this.#open(channel, context);
   }
@@ -254,7 +257,7 @@ class Link {
       return { type: 'control', session: number, event };
     });
     channel.subscribe((event) => {
-      // A frame that cannot be queued would be a hole in the conversation.
+      // Close the channel rather than drop a frame from the middle of an ordered stream.
       if (tell(event) === 'full') channel.close();
     });
     this.#shakeHands(session, handshake.step({ type: 'start' }), context);
@@ -273,7 +276,9 @@ class Link {
     }
   }
 
-  /** Logged once, however often the peer dials. */
+  /**
+   * The guard's reason to reject this peer, if any. Logged only once, however often the peer dials.
+   */
   #objection(): DwcpError | null {
     const { guard, log } = this.#options.links;
     const error = guard?.refusalOf(this.#peer) ?? null;
@@ -312,7 +317,7 @@ class Link {
     this.#modes.begin({ bulk, streams, takePingUs }, context);
   }
 
-  /** The earlier bulk link is reused while the peer's process is the same, so that transfers continue. */
+  /** Reuses the previous bulk link if the peer has not restarted, so that transfers continue. */
   #bulkWith({ channel }: LinkSession, agreement: LinkAgreement): BulkLink {
     const { nodeId } = this.#options.links;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret: channel.secret }, agreement);
@@ -357,7 +362,10 @@ class Link {
     context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
   }
 
-  /** The peer speaks and no stream stands: a blocked port, most likely. Told once per reason. */
+  /**
+   * Reports a working control channel without bulk streams, usually a blocked port. Once per
+   * reason.
+   */
   #lookForStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
     this.#lookLater(session, context);
@@ -476,7 +484,9 @@ class Link {
 
   // ---- ending -------------------------------------------------------------------------------------
 
-  /** Back to waiting. A failure that only repeats itself is told once. */
+  /**
+   * Closes the session and returns to waiting. Repeats of the same failure are reported only once.
+   */
   #fail(error: DwcpError, context: LinkContext): void {
     const session = this.#session;
     this.#session = null;
@@ -486,7 +496,8 @@ class Link {
     const wasUp = session?.isUp === true;
     if (wasUp || this.#reportedFailure !== error.code) {
       const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
-      // A channel with an invalid certificate ends. The next handshake shows whether the peer has a new certificate.
+      // A channel is closed when its certificate becomes invalid. Report the next handshake's
+      // failure too, since it shows whether the peer has a new certificate.
       this.#reportedFailure = wasUp && isIdentity ? null : error.code;
       const isRefusal = !wasUp && isIdentity;
       this.#reports.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);

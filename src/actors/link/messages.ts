@@ -13,7 +13,10 @@ export type LinkMessage =
   | { readonly type: 'accepted'; readonly channel: ControlChannel }
   | { readonly type: 'control'; readonly session: number; readonly event: ControlEvent }
   | StreamJoin
-  /** A stream of ours carries chunks from now on: `lane` is its number, `stream` the transport's id. */
+  /**
+   * One of our streams has joined the link. `lane` is its slot in the link, `stream` its transport
+   * id.
+   */
   | {
       readonly type: 'joined';
       readonly session: number;

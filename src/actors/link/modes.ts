@@ -34,11 +34,11 @@ export const MODES_FEATURE = 'modes';
 export interface LinkModesOptions {
   readonly links: LinksOptions;
   readonly peer: string;
-  /** This side leads. */
+  /** Whether this host dials. The dialling side decides mode changes. */
   readonly dials: boolean;
   readonly send: (envelope: dwcp.IEnvelope, context: LinkContext) => void;
   readonly report: (status: LinkModeStatus, context: LinkContext) => void;
-  /** The link is to begin anew. */
+  /** The link must be closed and reconnected. */
   readonly onBroken: (error: DwcpError, context: LinkContext) => void;
 }
 
@@ -49,14 +49,17 @@ interface Carrying {
   readonly takePingUs: () => number | null;
 }
 
-/** Ten samples make a judgement, in less than 2 s of traffic. */
+/** A verdict needs ten samples, which this interval provides in under 2 s of traffic. */
 const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
 const PATIENCE_US = 10_000_000;
 /** The interval and the time limit for polling the effect of a change. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
-/** The deadline for reporting the stall, because a side that sends nothing never sees the change take effect. */
+/**
+ * The stall is reported after this time at the latest, because a side that sends nothing never sees
+ * the change take effect.
+ */
 const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
@@ -101,7 +104,7 @@ export class LinkModes {
     this.#limit = bytesPerSec;
   }
 
-  /** A fresh bulk link is tuned as its mode says. */
+  /** Applies the current mode's settings to a new bulk link. */
   prepare(bulk: BulkLink): void {
     this.#tune(bulk, this.#settings);
     bulk.setCodecPolicy(this.#settings.codec);
@@ -177,7 +180,8 @@ export class LinkModes {
     const facts = bulk.pathFacts();
     const pingUs = takePingUs();
     const sample = this.#meter.sample({ nowUs, facts, pingUs, limitBytesPerSec: this.#limit });
-    // On a slow way an interval may end without an acknowledgement, though all streams are full.
+    // On a slow path an interval may pass without an acknowledgement even though all streams are
+    // busy.
     const isIdle =
       sample !== null && sample.bytesPerSec.least === null && sample.lossShare === null;
     const nextUs = isIdle ? nextBeatUs(nowUs, IDLE_SAMPLE_US) : nowUs + BUSY_SAMPLE_US;
@@ -329,7 +333,8 @@ export class LinkModes {
     const goesOn = !isEffective && passedUs < LOOKS_END_US;
     this.#isLooked = !goesOn;
     if (goesOn) {
-      // An overloaded host changes the modes of all its idle links, and quick looks would add to the load.
+      // An overloaded host changes mode on all its idle links at once, and fast polling would add
+      // load.
       context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : LOOK_US), {
         type: 'mode',
         what: 'look',
@@ -366,7 +371,10 @@ export class LinkModes {
     }
   }
 
-  /** A refused congestion control falls back to `cubic`, which every kernel has. */
+  /**
+   * If the kernel rejects the congestion control algorithm, falls back to `cubic`, which it always
+   * has.
+   */
   #tune(bulk: BulkLink, settings: LinkSettings): string | null {
     const { congestionControl, unreadTimeoutMs } = settings;
     const { chunkBytes } = this.#chunks;

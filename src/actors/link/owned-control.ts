@@ -9,8 +9,8 @@ import type {
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 
 /**
- * A transport that tracks its channels and listeners, so that stopping leaves none behind:
- * a channel may be in a completion or in the queue of an actor that has just ended.
+ * A transport that tracks its channels and listeners, so that it can close them all on shutdown.
+ * Otherwise a channel would leak if it sat in a pending completion or in a stopped actor's mailbox.
  */
 export class OwnedControl implements ControlTransport {
   readonly #inner: ControlTransport;

@@ -1,11 +1,13 @@
-/** A link's use of RDMA, from the operator's setting, this host's devices and the peer's offer. */
+/**
+ * Decides whether a link uses RDMA, from the configuration, the local devices and the peer's offer.
+ */
 import type { RdmaWish } from '../../ports/rdma.ts';
 import type { BulkLinkCounters } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const RDMA_FEATURE = 'rdma';
-/** The handshake feature for region-to-region writes. */
+/** The handshake feature for zero-copy RDMA writes from one memory region into the other. */
 const RDMA_DIRECT_FEATURE = 'rdma-direct';
 
 export interface RdmaPlan {

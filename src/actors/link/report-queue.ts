@@ -1,4 +1,4 @@
-/** A link's reports to its node, in order. A busy node gets the reports later. */
+/** Queues a link's reports to the node actor in order, and retries while its mailbox is full. */
 
 import type { ActorRef } from '../host/system.ts';
 import type { LinkContext } from './messages.ts';
@@ -14,7 +14,7 @@ export class LinkReports {
     this.#node = node;
   }
 
-  /** Reports that the node has not taken yet. The caller must bound their number. */
+  /** The number of undelivered reports. The caller must bound it. */
   get waiting(): number {
     return this.#waiting.length;
   }

@@ -8,7 +8,10 @@ import type { BulkLink } from '../../ports/transport.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
-/** Link to node. On `full` the link stops reading from its peer until the node drained. */
+/**
+ * From a link to the node actor. On `full` the link queues its reports, and drops the connection if
+ * too many pile up.
+ */
 export type LinkReport =
   | {
       readonly type: 'linkUp';
@@ -30,16 +33,21 @@ export type LinkReport =
   | { readonly type: 'linkMode'; readonly peer: string; readonly status: LinkModeStatus }
   | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
 
-/** Anybody to a link. On `full` or while the link is down the sender treats the message as lost. */
+/** From any actor to a link. On `full`, or while the link is down, the message counts as lost. */
 export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | { readonly type: 'setMaxBandwidth'; readonly bytesPerSec: number }
-  /** Pings the peer. `onHeard` runs at its next frame, and never when the link goes down first. */
+  /**
+   * Pings the peer. `onHeard` runs when the next frame arrives, or never if the link drops first.
+   */
   | { readonly type: 'probe'; readonly onHeard: () => void }
-  /** A transfer of so many bytes begins. */
+  /** Announces a transfer of `bytes` bytes, so that the link can choose a codec. */
   | { readonly type: 'willSend'; readonly bytes: number }
   | { readonly type: 'setMode'; readonly policy: LinkMode | 'auto' }
-  /** A migration does not converge. Answered with an error where the link does all it can already. */
+  /**
+   * Asks for more compression or more streams because a migration is not converging. Fails if the
+   * link is already at its limit.
+   */
   | {
       readonly type: 'press';
       readonly migrationId: string;

@@ -1,6 +1,6 @@
 /**
- * The sealing of bulk frames. The operator's trust in the network decides the wish, and the handshake decides a
- * session's keys. The measured mode affects neither.
+ * Encryption and authentication of bulk frames. The configuration decides whether this host asks
+ * for it, and the handshake derives each session's keys. The link mode affects neither.
  */
 import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys } from '../../ports/transport.ts';
@@ -28,7 +28,7 @@ interface Ends {
   readonly secret: Uint8Array;
 }
 
-/** Null when neither side wants sealed frames. The caller wipes the keys after installing them. */
+/** Null if neither side wants encryption. The caller wipes the keys after installing them. */
 export function sessionKeys(ends: Ends, { sealing }: LinkAgreement): BulkKeys | null {
   if (sealing === null) return null;
   const { keyBits } = sealing;

@@ -21,14 +21,14 @@ export class LinkSession {
   readonly channel: ControlChannel;
   readonly handshake: LinkHandshake;
   established: Established | null = null;
-  /** At least one bulk stream carried our join: the node knows of the link. */
+  /** At least one bulk stream has joined, and the link has been reported as up. */
   isUp = false;
   /** The error of the last bulk stream that failed to join. */
   trouble: DwcpError | null = null;
-  /** Envelopes that came before our own side was up. */
+  /** Envelopes that arrived before this side was up. */
   early: dwcp.IEnvelope[] = [];
   heardUs: number;
-  /** Called once, at the peer's next frame. */
+  /** Each is called once, when the peer's next frame arrives. */
   readonly probes: (() => void)[] = [];
   rttUs: number | null = null;
   #freshUs: number | null = null;
@@ -46,12 +46,14 @@ export class LinkSession {
     this.heardUs = nowUs;
   }
 
-  /** False when the peer does not read: the link is then lost. */
+  /**
+   * Returns false if the send buffer is full. The peer is not reading, so the link counts as lost.
+   */
   send(envelope: dwcp.IEnvelope): boolean {
     return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
   }
 
-  /** An idle link leaves out every other ping, once the first pings have chosen the link's mode. */
+  /** An idle link skips every other ping, once the first pings have determined its mode. */
   isPingDue(nowUs: number): boolean {
     const rests = this.#pings >= EAGER_PINGS && this.established?.streams.isIdle === true;
     return !rests || nowUs - this.#pingedUs >= RESTING_GAP_US;
@@ -75,7 +77,7 @@ export class LinkSession {
     return fresh;
   }
 
-  /** Null for a frame that is no envelope. */
+  /** Returns null for a frame that cannot be decoded. */
   decode(frame: Uint8Array): dwcp.IEnvelope | null {
     try {
       return dwcp.Envelope.decode(frame);
@@ -88,7 +90,7 @@ export class LinkSession {
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
     this.channel.close();
-    // No stream joins a session that is over, and no key is derived from it any more.
+    // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);
   }
 }

@@ -34,23 +34,32 @@ export interface LinksOptions {
   readonly rdma?: RdmaPlan | null;
   readonly report: ActorRef<LinkReport>;
   readonly random: Random;
-  /** Decisions of the links that nobody asked for. */
+  /** Logs the decisions that links make on their own, such as mode changes. */
   readonly log?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
-  /** A host of our authority that is no peer says where it listens; absent: such hosts are not heard. */
+  /**
+   * Called when a host certified by our CA, but not yet a peer, announces its address. If absent,
+   * such calls are refused.
+   */
   readonly onCall?: (peer: string, address: HostPort) => void;
-  /** Whether a host of the group has lived under the name `peer`, so that no newcomer may have that name. */
+  /**
+   * Whether a cluster member has already run under the name `peer`, so a joining host may not use
+   * it.
+   */
   readonly isNameTaken?: (peer: string) => boolean;
-  /** A host without a link has dialled: the link that it is to get, or null. */
+  /**
+   * Called when a host without a link dials us. Returns the options for a new link, or null to
+   * refuse.
+   */
   readonly onDial?: (peer: string) => PeerOptions | null;
-  /** Absent: every peer of our CA gets a link. */
+  /** If absent, every peer certified by our CA gets a link. */
   readonly guard?: LinkGuard;
-  /** Called once: with the ports that were opened, or with why that failed. */
+  /** Called once, with the ports that were opened or with the error. */
   readonly onListening: (outcome: Outcome<ListeningPorts>) => void;
 }
 
 /** Keeps links within one cluster. */
 export interface LinkGuard {
-  /** This host's, for its hello. */
+  /** This host's encoded introduction, which is sent in its hello. */
   introduction(): Uint8Array;
   met(peer: string, introduction: Uint8Array): void;
   /** Asked for every message, because either host may learn its cluster's identity while the link is up. */
@@ -64,7 +73,7 @@ export interface PeerOptions {
   readonly id: string;
   /** The address of the peer's control listener. */
   readonly address: HostPort;
-  /** This side's wish for sealing frames to and from the peer; default `aes-128-gcm`. */
+  /** The cipher that this host wants for bulk frames with this peer. Defaults to `aes-128-gcm`. */
   readonly sealing?: SealingWish;
 }
 
@@ -74,11 +83,11 @@ export interface ListeningPorts {
 }
 
 /**
- * Starts the actors that connect this node to its peers: one `transport`, under it one `link` per
- * peer, under that one `stream` per bulk stream. Reports come to `options.report` as `LinkReport`.
+ * Starts the actors that connect this host to its peers: one `transport`, with one `link` child per
+ * peer, each with one `stream` child per bulk stream. Events go to `options.report`.
  *
- * Takes over the bulk transport: stopping the returned actor closes every channel, stream and
- * listener. When `onListening` says that it failed, the actor has stopped by itself.
+ * Takes ownership of the bulk transport: stopping the returned actor closes every channel, stream
+ * and listener. If `onListening` reports a failure, the actor has already stopped.
  */
 export function spawnLinks(spawner: Spawner, options: LinksOptions): ActorRef<TransportMessage> {
   return spawner.spawn(transportActor(options));
