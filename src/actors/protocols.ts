@@ -1,6 +1,6 @@
 /**
- * The protocols that hosts speak with each other beside links, migrations and the log of the group. A new protocol is a
- * pure core, an actor, a `.proto` file of its own, and a line in `PROTOCOLS`.
+ * The protocols between hosts other than links, migrations and consensus. To add one, write a pure
+ * core, an actor and a `.proto` file, and add a line to `PROTOCOLS`.
  */
 import type { HostFigures } from '../ports/group/host-record.ts';
 import type { Notary } from '../ports/group/notary.ts';
@@ -15,13 +15,13 @@ import type { PeerNews } from './router.ts';
 import { recordsProtocol } from './sync/records.ts';
 
 export interface Protocol {
-  /** The first part of the paths that its envelopes name. */
+  /** The first segment of the paths to which this protocol's envelopes are addressed. */
   readonly prefix: string;
-  /** An envelope that finds the actor full is lost: a protocol sends again. */
+  /** Envelopes are dropped while the actor's mailbox is full, so the protocol must retransmit. */
   readonly spawn: (host: ActorHost, parts: ProtocolParts) => ActorRef<PeerNews>;
 }
 
-/** What a host gives to a protocol. */
+/** The services that the node provides to a protocol. */
 export interface ProtocolParts {
   readonly self: string;
   readonly random: Random;
@@ -34,22 +34,25 @@ export interface ProtocolParts {
   readonly figures: () => HostFigures;
   readonly group: ProtocolGroup;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
-  /** `body` is a message of the protocol's own `.proto` file. Lost while no link to `peer` stands. */
+  /**
+   * Sends a message of the protocol's own `.proto` file. It is dropped if the link to `peer` is
+   * down.
+   */
   readonly send: (peer: string, body: Uint8Array) => void;
 }
 
-/** Of the hosts that the group's log has. */
+/** A protocol's view of the cluster's hosts, as recorded in the replicated log. */
 export interface ProtocolGroup {
-  /** How often this host has started, as it remembers durably. */
+  /** How often this host's agent has started. The count is stored durably. */
   readonly life: number;
-  /** Empty until this host knows its group. */
+  /** Empty until this host knows its cluster. */
   readonly hosts: () => readonly string[];
   readonly onHosts: (listener: () => void) => void;
-  /** Those that this host has to reach at all times. */
+  /** Names the hosts to which this host must always keep a link. */
   readonly neighboursAre: (hosts: readonly string[]) => void;
-  /** The link to `peer` is opened, or stays for some seconds longer. */
+  /** Opens the link to `peer`, or keeps it open for a few more seconds. */
   readonly needLink: (peer: string) => void;
-  /** Lowers the reputation of `host` here, and accuses nobody. */
+  /** Raises the local suspicion score of `host`, without reporting it to other hosts. */
   readonly suspect: (host: string, reason: string) => void;
 }
 

@@ -1,18 +1,21 @@
 /**
- * The router: the only place that knows which actor a peer's envelope is for. An envelope names a path, such as
- * `migration/7f3a`; the first part of the path names the protocol, and whoever registered that part hears the envelope.
+ * Routes a peer's envelope to its actor. An envelope is addressed to a path such as
+ * `migration/7f3a`. The first segment names the protocol, and the actor registered for that segment
+ * receives the envelope.
  */
 import type { dwcp } from '#wire';
 import { assert } from '../util/assert.ts';
 import type { ActorRef, TellResult } from './host/system.ts';
 import type { LinkCommand, LinkReport } from './link/reports.ts';
 
-/** A protocol's news of its peers: their envelopes, and links that come up or go down. */
+/**
+ * What a protocol's actor receives about its peers: their envelopes, and links going up or down.
+ */
 export type PeerNews = Extract<LinkReport, { type: 'envelope' | 'linkUp' | 'linkDown' }>;
 
 /**
- * The policy for a full mailbox. `lose` drops the envelope, since the protocol sends again. `wait`
- * stops the link from reading from that peer until the actor has room.
+ * The policy for a full mailbox. `lose` drops the envelope, for protocols that retransmit. `wait`
+ * stops the link from reading from that peer until the mailbox has space.
  */
 export type WhenFull = 'lose' | 'wait';
 
@@ -23,7 +26,7 @@ export class Router implements ActorRef<LinkReport> {
   readonly #links: PeerLinks;
   readonly #routes = new Map<string, { ref: ActorRef<PeerNews>; whenFull: WhenFull }>();
 
-  /** `node` hears everything of links that is no envelope. */
+  /** `node` receives every link report that is not an envelope. */
   constructor(node: ActorRef<LinkReport>, links: PeerLinks) {
     this.path = node.path;
     this.incarnation = node.incarnation;
@@ -31,7 +34,7 @@ export class Router implements ActorRef<LinkReport> {
     this.#links = links;
   }
 
-  /** `prefix` is the first part of a path; each has one actor. */
+  /** Routes paths whose first segment is `prefix` to `ref`. Each prefix has one actor. */
   register(prefix: string, ref: ActorRef<PeerNews>, whenFull: WhenFull): this {
     assert(!this.#routes.has(prefix), `two actors hear "${prefix}"`);
     this.#routes.set(prefix, { ref, whenFull });
@@ -48,7 +51,10 @@ export class Router implements ActorRef<LinkReport> {
     return this.#node.tell(report);
   }
 
-  /** An envelope for nobody is lost: a newer peer may speak protocols that this host does not know. */
+  /**
+   * Envelopes for an unknown prefix are dropped, because a newer peer may use protocols that this
+   * host lacks.
+   */
   #dispatch(news: PeerNews & { type: 'envelope' }): TellResult {
     const route = this.#routes.get(protocolOf(news.envelope));
     const told = route?.ref.tell(news) ?? 'accepted';
@@ -56,7 +62,10 @@ export class Router implements ActorRef<LinkReport> {
   }
 }
 
-/** Stands where a node would, for hosts whose links carry something else alone. */
+/**
+ * A stand-in for the node actor that discards all reports, for programs that use links without a
+ * node.
+ */
 export function nobody(): ActorRef<LinkReport> {
   return { path: '/nobody', incarnation: 0, tell: () => 'accepted' };
 }
@@ -79,7 +88,7 @@ export class PeerLinks {
     this.#links.delete(peer);
   }
 
-  /** An envelope to a peer without a link is lost. */
+  /** The envelope is dropped if the link to `peer` is down. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
     this.#links.get(peer)?.tell({ type: 'send', envelope });
   }

@@ -1,6 +1,6 @@
 /**
- * A member of a consensus group without guests around it, under either engine: real links, a data directory of its own,
- * and whatever application the embedder replicates.
+ * A Raft or PBFT replica without any VM management. It uses real links and its own data directory,
+ * and replicates an application that the embedder supplies.
  */
 import { mkdir } from 'node:fs/promises';
 import { NODE_DEFAULTS } from '../api.ts';
@@ -27,9 +27,9 @@ export interface StandaloneOptions {
   readonly identity: NodeIdentity;
   /** The other members. */
   readonly peers: readonly PeerOptions[];
-  /** Port 0 for any. */
+  /** Port 0 lets the kernel choose. */
   readonly listen: HostPort;
-  /** Made when missing; one process at a time. */
+  /** Created if missing. Only one process may use it at a time. */
   readonly dataDir: string;
   readonly onFatal?: (error: Error) => void;
 }
@@ -43,7 +43,7 @@ export interface StandaloneParts {
   readonly members: readonly string[];
 }
 
-/** `ReplicaCommand` says what each call is refused with. */
+/** See `ReplicaCommand` for the errors of each call. */
 export interface StandaloneMember {
   readonly ports: ListeningPorts;
   propose(command: Uint8Array, patienceMs: number | null): Promise<Uint8Array>;

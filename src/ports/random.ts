@@ -1,4 +1,7 @@
-/** Chance as a port: one labelled stream per use, so that a new draw shifts no other. */
+/**
+ * The source of randomness. Each use has its own labelled stream, so adding a draw to one does not
+ * change the others.
+ */
 export interface Random {
   stream(label: string): RandomStream;
   /** Unpredictable bytes for nonces and identifiers. */

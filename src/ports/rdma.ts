@@ -8,25 +8,26 @@ export interface BulkRdmaCounters {
   /** Streams that queue pairs carry right now. */
   readonly streams: number;
   /**
-   * One-sided writes and credits. `doorbells` counts their posts, `completions` the card's reports.
+   * `workRequests` counts one-sided writes and credits, `doorbells` the calls that post them, and
+   * `completions` the NIC's completion entries.
    */
   readonly workRequests: number;
   readonly doorbells: number;
   readonly completions: number;
-  /** Doorbells and credits of the peer. */
+  /** Doorbells and credits received from the peer. */
   readonly arrivals: number;
   readonly writtenBytes: number;
   /** Written bytes that were copied first: acknowledgements, and chunks that cannot be pinned. */
   readonly copiedBytes: number;
-  /** Streams that fell back to their connection. `fallback` is the last reason, or empty. */
+  /** Streams that fell back to TCP. `fallback` is the last reason, or empty. */
   readonly fallbacks: number;
   readonly fallback: string;
-  /** Streams that can now write directly from one host's region into the other's. */
+  /** Streams that can currently do zero-copy writes from one host's region into the other's. */
   readonly directStreams: number;
-  /** Direct writes and their bytes. `workRequests` does not include them. */
+  /** Zero-copy writes and their bytes. `workRequests` does not include them. */
   readonly directRequests: number;
   readonly directBytes: number;
-  /** Chunks sent directly, bytes that landed directly, and pages resent after a failed check. */
+  /** Chunks sent zero-copy, bytes received zero-copy, and pages resent after a failed check. */
   readonly directChunks: number;
   readonly directLandedBytes: number;
   readonly directRefusedPages: number;
@@ -37,7 +38,7 @@ export interface BulkRdmaCounters {
    */
   readonly pathsHeld: number;
   readonly pathsGone: number;
-  /** The last reason why pages went through the rings instead, or empty. */
+  /** The last reason why pages went through the ring buffers instead of zero-copy, or empty. */
   readonly directFallback: string;
 }
 

@@ -1,16 +1,23 @@
-/** Feature flags, and roll-outs that turn a flag on host by host. */
+/** Feature flags, and rollouts that turn a flag on host by host. */
 
 /**
- * A move takes its source's flags when it begins. All flags are on by default.
- * `encoding-v3` off: pages travel by profile `v1`. `direct-memory` off: a QEMU guest's RAM travels in QEMU's stream.
- * `prediction` off: plans and checks count on earlier moves instead of forecasts. `pbft` off: the host begins no change to PBFT.
+ * A migration uses the flags that its source has when it starts. All flags are on by default.
+ * Turning one off has this effect:
+ * - `encoding-v3`: pages are sent with profile `v1`.
+ * - `direct-memory`: a QEMU VM's RAM is sent in QEMU's migration stream.
+ * - `prediction`: plans and dry runs estimate bandwidth from earlier migrations, not from
+ *   forecasts.
+ * - `pbft`: the host does not initiate a switch to PBFT.
  */
 export const FLAGS = ['encoding-v3', 'direct-memory', 'prediction', 'pbft'] as const;
 export type Flag = (typeof FLAGS)[number];
 
-/** One host's own rule for a flag. The first field that applies decides; a roll-out ranks just before `percent`. */
+/**
+ * One host's own rule for a flag. The first field that applies decides; a rollout takes precedence
+ * only over `percent`.
+ */
 export interface FlagRule {
-  /** False turns the flag off, whatever else is said. */
+  /** False turns the flag off, regardless of the other fields and any rollout. */
   readonly enabled?: boolean | undefined;
   /** Node ids. */
   readonly deny?: readonly string[] | undefined;
@@ -23,24 +30,33 @@ export type FlagRules = Readonly<Partial<Record<Flag, FlagRule>>>;
 
 export interface FlagValue {
   readonly value: boolean;
-  /** In OpenFeature's words: `enabled: false`, a list, a percentage or roll-out, nothing said. */
+  /**
+   * OpenFeature's reason codes. In order: `enabled: false`, an allow or deny list, a percentage or
+   * rollout, no rule.
+   */
   readonly reason: 'DISABLED' | 'TARGETING_MATCH' | 'SPLIT' | 'DEFAULT';
 }
 
 export interface RolloutTerms {
   /** Percentages of hosts, rising to 100. Default 10, 50, 100. */
   readonly steps: readonly number[];
-  /** How long each step gathers moves. Default an hour. */
+  /** How long each step collects migration results. Default an hour. */
   readonly soakMs: number;
-  /** Moves that a verdict needs with the flag, and as many without; 5 to 250. Default 20. */
+  /**
+   * The migrations needed to judge a step: this many with the flag, and as many without. 5 to 250;
+   * default 20.
+   */
   readonly minMoves: number;
-  /** How much longer moves with the flag may take. Default 10. */
+  /** How much longer migrations with the flag may take, in percent. Default 10. */
   readonly tolerancePercent: number;
 }
 
 export const ROLLOUT_ORDERS = ['pause', 'resume', 'promote', 'abort', 'clear'] as const;
 
-/** `promote` takes the next step without a verdict. `abort` turns the flag off. `clear` leaves the flag to the rules again. */
+/**
+ * `promote` advances to the next step without waiting for a verdict. `abort` turns the flag off.
+ * `clear` removes the rollout, so that the hosts' rules decide again.
+ */
 export type RolloutOrder =
   | { readonly type: 'start'; readonly flag: Flag; readonly terms?: Partial<RolloutTerms> }
   | { readonly type: (typeof ROLLOUT_ORDERS)[number]; readonly flag: Flag };
@@ -49,12 +65,12 @@ export const ROLLOUT_PHASES = ['soaking', 'completed', 'paused', 'rolledBack', '
 export type RolloutPhase = (typeof ROLLOUT_PHASES)[number];
 
 export interface RolloutDecision {
-  /** The operator, or the host that led the group. */
+  /** The operator who decided, or the host that was leader. */
   readonly by: string;
   readonly phase: RolloutPhase;
-  /** The percentage of hosts after the decision; 0 once the roll-out was taken back. */
+  /** The percentage of hosts after the decision; 0 after a rollback. */
   readonly percent: number;
-  /** The order or the evidence, for people. */
+  /** The operator's order or the evidence, as human-readable text. */
   readonly reason: string;
 }
 
@@ -63,7 +79,7 @@ export interface RolloutStatus extends RolloutTerms {
   readonly percent: number;
   /** The hosts that the step includes. */
   readonly hosts: readonly string[];
-  /** The evidence from this step's moves so far; null once the roll-out has ended. */
+  /** The evidence from this step's migrations so far; null once the rollout has ended. */
   readonly evidence: string | null;
   /** The last 32 decisions, oldest first. */
   readonly decisions: readonly RolloutDecision[];
@@ -77,12 +93,16 @@ export interface FlagStatus extends FlagValue {
 
 export interface Flags {
   list(): readonly FlagStatus[];
-  /** Replaces this host's rules until the node stops. Throws `ERR_DWCP_CONFIG`, and changes nothing, for wrong rules. */
+  /**
+   * Replaces this host's rules until the node stops. Invalid rules throw `ERR_DWCP_CONFIG` and
+   * change nothing.
+   */
   setRules(rules: FlagRules): void;
   /**
-   * Resolves when the order is in the group's log. Rejects with `ERR_DWCP_USAGE` for wrong terms or a wrong moment,
-   * `ERR_DWCP_NO_QUORUM`, `ERR_DWCP_UNSUPPORTED` until all hosts are upgraded, and `ERR_DWCP_CONSENT` until enough voters of a
-   * `pbft` group were given the same order.
+   * Resolves when the order is in the replicated log. Rejects with `ERR_DWCP_USAGE` if the terms
+   * are invalid or the rollout's phase does not allow the order, `ERR_DWCP_NO_QUORUM`,
+   * `ERR_DWCP_UNSUPPORTED` until all hosts are upgraded, and `ERR_DWCP_CONSENT` until enough voters
+   * of a `pbft` cluster were given the same order.
    */
   order(order: RolloutOrder, operator: string): Promise<void>;
 }

@@ -4,7 +4,10 @@ import type { Completion } from '../util/errors.ts';
 export type Solver = (model: string, done: Completion<Solution | null>) => void;
 
 export interface Solution {
-  /** No solution costs less by 0.5 or more. False where time ran out first. */
+  /**
+   * True if the solver proved that no solution is cheaper by 0.5 or more. False if it timed out
+   * first.
+   */
   readonly isProven: boolean;
   readonly cost: number;
   /** The variables that are 1. */

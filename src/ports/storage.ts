@@ -1,9 +1,8 @@
 import type { Completion } from '../util/errors.ts';
 
 /**
- * Small durable records of one host, such as "this guest is fenced for migration 7". A completed
- * `put` or `remove` survives a crash and a power loss. Keys are `kind/id`; any guest name is a
- * valid id.
+ * Small durable records of one host, such as "this VM is frozen for migration 7". A completed `put`
+ * or `remove` survives a crash and a power loss. Keys are `kind/id`; any VM name is a valid id.
  */
 export interface Storage {
   put(key: string, value: Uint8Array, done: Completion<void>): void;

@@ -1,10 +1,10 @@
 /**
- * The Transport port: a tiny control channel per peer, and bulk streams that native threads drive.
- * The real twins are `src/transports/`; the simulator has its own.
+ * The Transport port: a small control channel per peer, and bulk streams that native threads drive.
+ * `src/transports/` has the real implementations; the simulator has its own.
  *
- * Identity: a control channel is mutual TLS 1.3, so its peer is a node of our certificate authority.
- * A bulk stream joins a link by a keyed exchange (see {@link BulkStreamEvent}), so that a stranger's
- * socket never reaches the chunk parser.
+ * A control channel uses mutual TLS 1.3, so its peer has a certificate from our CA. A bulk stream
+ * joins a link through a keyed challenge and response (see {@link BulkStreamEvent}), so that an
+ * unauthenticated connection never reaches the chunk parser.
  */
 import type { DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
@@ -29,7 +29,10 @@ export type * from './transport/control.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
-  /** `onRefused` hears of connections that ended before they joined: strangers, scanners, floods. */
+  /**
+   * `onRefused` reports connections that ended before they joined a link, such as port scans and
+   * floods.
+   */
   listen(
     address: HostPort,
     onStream: (stream: BulkStream) => void,
@@ -53,16 +56,20 @@ export interface BulkDialOptions {
 }
 
 /**
- * One TCP connection. It carries nothing but its join until {@link BulkStream.attach}.
- * Join, three opaque messages of at most 256 bytes that the link handshake core makes and checks:
- * listener sends `challenge`, dialler answers with `request`, listener answers with `accept`.
+ * One TCP connection. Until {@link BulkStream.attach} it carries only the join handshake: the
+ * listener sends `challenge`, the dialler answers with `request`, and the listener answers with
+ * `accept`. These are opaque messages of at most 256 bytes, which the link's handshake core creates
+ * and verifies.
  */
 export interface BulkStream {
   readonly id: number;
   /** Remote address as text, for logs. */
   readonly remote: string;
   subscribe(listener: (event: BulkStreamEvent) => void): void;
-  /** Listener: `accept`, then attach. Dialler: `request`. */
+  /**
+   * Sends a join message: `request` from the dialler, or `accept` from the listener, which then
+   * attaches.
+   */
   sendJoin(message: Uint8Array): void;
   /** For accepted streams, since a dialler chooses in `dial`. An algorithm that the kernel lacks is ignored. */
   setCongestionControl(name: CongestionControl): void;
@@ -99,7 +106,10 @@ export interface TcpInfo {
 
 export interface BulkLinkOptions {
   readonly peer: string;
-  /** Staging that unacknowledged chunks may occupy on this side, and the credit we grant the peer. */
+  /**
+   * The buffer space for this side's unacknowledged chunks, and also the credit that the peer is
+   * granted.
+   */
   readonly windowBytes: number;
   /** Page bytes per chunk, 4 KiB to 16 MiB. */
   readonly chunkBytes: number;
@@ -107,24 +117,31 @@ export interface BulkLinkOptions {
   readonly keys?: BulkKeys | null;
 }
 
-/** The keys that seal one session's frames. The link copies the secrets, so the caller should wipe them afterwards. */
+/**
+ * The keys that encrypt and authenticate one session's frames. The link copies the secrets, so the
+ * caller should wipe them afterwards.
+ */
 export interface BulkKeys {
   readonly keyBits: 128 | 256;
   /** The secrets have 32 bytes each. This side's `sendSecret` is the peer's `receiveSecret`. */
   readonly sendSecret: Uint8Array;
   readonly receiveSecret: Uint8Array;
-  /** The bytes sealed under a key before the next key is derived. Must exceed the window. Default 1 TiB. */
+  /**
+   * The bytes encrypted under one key before the next key is derived. Must exceed the window.
+   * Default 1 TiB.
+   */
   readonly bytesPerKey?: number;
 }
 
-/** Everything between us and one peer, over any number of attached streams. */
+/** All bulk transfers to and from one peer, over any number of attached streams. */
 export interface BulkLink {
   readonly peer: string;
   /**
-   * Chooses whether queue pairs carry the streams attached from now on. Both sides must pass the same `wish`. A stream
-   * without a queue pair falls back to TCP and is counted, or ends under `require`. `why` is the reason for `off` when
-   * RDMA was requested. `isDirect` says that both sides support region-to-region writes. Such writes also need a link
-   * without keys and a transfer that allows them at both ends.
+   * Chooses whether RDMA queue pairs carry the streams attached from now on. Both sides must pass
+   * the same `wish`. A stream without a queue pair falls back to TCP and is counted, or is closed
+   * under `require`. `why` is the reason for `off` when RDMA was requested. The last argument says
+   * that both sides support zero-copy writes from region to region. Such writes also need an
+   * unencrypted link and a transfer that allows them at both ends.
    */
   setRdma(wish: RdmaWish, why: string, isDirect?: boolean): void;
   /** One token bucket for all that this link sends; 0 is unlimited. Takes effect at once. */
@@ -137,11 +154,15 @@ export interface BulkLink {
    * lists its cached pages, and a sender that encodes sends only their hashes.
    */
   shareContent(): void;
-  /** Pages that lie on this disk go by name until `contents`, a native handle, is closed. Absent where none do. */
+  /**
+   * Sends pages that equal a block of this disk as references, until the native handle `contents`
+   * is closed. Absent if unsupported.
+   */
   shareDisk?(contents: object): void;
   /**
-   * Installs the keys of a new session and ends the old session's streams. Their chunks are resealed on the streams
-   * attached later. Returns false for a switch between sealed and unsealed while transfers are open.
+   * Installs the keys of a new session and closes the old session's streams. Their chunks are
+   * re-encrypted for the streams attached later. Returns false for a switch between encrypted and
+   * unencrypted while transfers are open.
    */
   setKeys(keys: BulkKeys | null): boolean;
   /**
@@ -165,9 +186,11 @@ export interface BulkLink {
 }
 
 /**
- * `raw`: pages as they are, zero pages by name, at the least cost per byte. `fixed`: this codec and level, no
- * deltas. `adaptive`: chosen chunk by chunk, from the cost and gain of encoding and from the wire's rate.
- * Pages that changed little then go as deltas against the version that the peer acknowledged.
+ * How pages are encoded.
+ * - `raw`: unencoded, except that zero pages are sent as an index. Uses the least CPU per byte.
+ * - `fixed`: always this codec and level, without deltas.
+ * - `adaptive`: chosen per chunk, from the cost and gain of encoding and from the link's bandwidth.
+ *   Pages that changed little are sent as deltas against the version that the peer acknowledged.
  */
 export type CodecPolicy =
   | { readonly kind: 'raw' }
@@ -193,7 +216,10 @@ export interface BulkTuning {
   /** Streams with an acknowledged chunk from after the change. `effectiveUs` is the time that took. */
   readonly effectiveStreams: number;
   readonly effectiveUs: number;
-  /** The longest gap between two landed chunks since the change, including the gap that spans the change. */
+  /**
+   * The longest gap between two received chunks since the change, including the gap that spans the
+   * change.
+   */
   readonly stallUs: number;
 }
 
@@ -231,9 +257,12 @@ export interface BulkLinkCounters {
   readonly keyBits: 0 | 128 | 256;
   /** Frames that failed authentication. Each ended its stream. */
   readonly framesForged: number;
-  /** Frames that were here before and are no re-injection; each ended its stream. */
+  /**
+   * Frames that repeated an earlier frame without being a retransmission. Each one closed its
+   * stream.
+   */
   readonly framesReplayed: number;
-  /** Chunks sealed a second time, under new keys or a fresh nonce. */
+  /** Chunks encrypted a second time, under new keys or a fresh nonce. */
   readonly chunksResealed: number;
   readonly stagingBytes: number;
   readonly rdma: BulkRdmaCounters;

@@ -4,17 +4,19 @@ import type { Guest } from './hypervisor.ts';
 
 export interface Vms {
   /**
-   * Resolves once the group's log has the definition; null removes the definition. A running VM is not
-   * touched. Rejects with `ERR_DWCP_USAGE`, `ERR_DWCP_LOCAL_DISK` for an undeclared writable disk, or `ERR_DWCP_NO_QUORUM`,
-   * after which the definition may still come to count. `ERR_DWCP_UNSUPPORTED` names hosts that need an upgrade first, and
-   * `ERR_DWCP_CONSENT` says how many more voters of a `pbft` group must define the same.
+   * Resolves once the definition is in the replicated log; null removes the definition. A running
+   * VM is not affected. Rejects with `ERR_DWCP_USAGE`, `ERR_DWCP_LOCAL_DISK` for an undeclared
+   * writable disk, or `ERR_DWCP_NO_QUORUM`, after which the definition may still be committed.
+   * `ERR_DWCP_UNSUPPORTED` names hosts that need an upgrade first, and `ERR_DWCP_CONSENT` says how
+   * many more voters of a `pbft` cluster must submit the same definition.
    */
   define(vm: string, definition: VmSpec | null): Promise<void>;
   /** The definitions in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedVm[]>;
   /**
-   * Starts `vm` on `host`, by default where placement says. Rejects with `ERR_DWCP_GUEST_STATE` while the VM runs,
-   * `ERR_DWCP_NOT_OWNER` while a silent host owns the VM, and `ERR_DWCP_PLACEMENT` where the rules leave no host.
+   * Starts `vm` on `host`, by default on the host that placement chooses. Rejects with
+   * `ERR_DWCP_GUEST_STATE` if the VM is running, `ERR_DWCP_NOT_OWNER` if an unreachable host owns
+   * it, and `ERR_DWCP_PLACEMENT` if the rules exclude every host.
    */
   start(vm: string, options?: { readonly host?: string }): Promise<VmPlace>;
   /**
@@ -27,8 +29,8 @@ export interface Vms {
 export interface StopOptions {
   readonly force?: boolean;
   /**
-   * The operator's word that no process of the VM lives on its owner, whose agent has no record of one. Ends nothing, and
-   * frees the name.
+   * The operator asserts that the VM has no process on its owner, whose agent has no record of one.
+   * This kills nothing, and frees the VM's name.
    */
   readonly alreadyOff?: boolean;
 }
@@ -37,15 +39,16 @@ export type VmSpec =
   | { readonly kind: 'memory'; readonly memoryBytes: number; readonly dirtyBytesPerSec: number }
   | {
       readonly kind: 'qemu';
-      /** QEMU's arguments, `@RUN@` standing for the guest's own folder. */
+      /** QEMU's arguments. `@RUN@` is replaced by the VM's run directory. */
       readonly args: readonly string[];
       /** Writable disks that every host sees. */
       readonly sharedDisks: readonly string[];
       /** Writable disks whose current images are on the host that defines the VM. */
       readonly localDisks: readonly string[];
       /**
-       * The operator's word that the named files are the ones to boot, although the log may know of later writes elsewhere.
-       * It counts until the VM runs again, and is not part of the stored definition.
+       * The operator asserts that the named files are the ones to boot, even if the log records
+       * later writes on another host. This applies until the VM runs again, and is not part of the
+       * stored definition.
        */
       readonly disksAreCurrent?: boolean | undefined;
     };
@@ -66,21 +69,28 @@ export interface DefinedVm {
 /** How this host makes sure that a dead host is off, before this host restarts a VM of that host. */
 export interface Fencing {
   /**
-   * A program and its arguments, run without a shell; `@HOST@` stands for the dead host. Exit status 0 must mean that no guest
-   * runs there any more. Empty: this host restarts nothing.
+   * A program and its arguments, run without a shell; `@HOST@` is replaced by the dead host's name.
+   * Exit status 0 must mean that no VM runs there any more. If empty, this host performs no
+   * failover.
    */
   readonly command: readonly string[];
-  /** How long the host must have been dead, and the pause after a failed command. */
+  /**
+   * How long a host must have been dead before it is fenced, and the delay before a failed command
+   * is retried.
+   */
   readonly afterMs: number;
   /** A command that takes longer is killed, and has failed. */
   readonly timeoutMs: number;
 }
 
-/** What starts and failovers need of their host. */
+/** The host services that starting a VM and failover need. */
 export interface VmPorts {
   /** Why this host could not open `spec`, or null. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
-  /** Starts the VM's process. The log has registered the VM, and a failure leaves no process behind. */
+  /**
+   * Starts the VM's process, after the VM was registered in the log. A failure leaves no process
+   * behind.
+   */
   readonly open: (vm: string, spec: VmSpec, done: Completion<Guest>) => void;
   /** The highest epoch in this host's records of the VM's images; 0 without any. Throws a coded error if they are unreadable. */
   readonly lastImageEpoch: (vm: string) => number;

@@ -1,4 +1,4 @@
-/** From this length on, two views cost less than they save. */
+/** From this length on, comparing four bytes at a time pays for creating two DataViews. */
 const LONG_BYTES = 512;
 
 export function isEqual(a: Uint8Array, b: Uint8Array): boolean {

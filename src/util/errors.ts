@@ -12,10 +12,10 @@ export type ErrorCode =
   | 'ERR_DWCP_CORRUPT' // a checksum did not match
   | 'ERR_DWCP_PEER_UNREACHABLE' // the peer cannot be reached, or the link was lost
   | 'ERR_DWCP_PEER_UNKNOWN' // no such node in the configuration
-  | 'ERR_DWCP_LISTEN' // an address is taken or not ours
+  | 'ERR_DWCP_LISTEN' // the address is in use or does not belong to this host
   | 'ERR_DWCP_NATIVE' // the native addon refused; carries errno
-  | 'ERR_DWCP_UNSUPPORTED' // this machine or guest cannot do that; says what would
-  | 'ERR_DWCP_LIMIT' // a configured bound was reached: full is an answer
+  | 'ERR_DWCP_UNSUPPORTED' // this host or VM cannot do that; the hint names an alternative
+  | 'ERR_DWCP_LIMIT' // a configured limit was reached
   | 'ERR_DWCP_GUEST_UNKNOWN' // no such guest on this host
   | 'ERR_DWCP_GUEST_STATE' // the guest is in a state that does not allow this
   | 'ERR_DWCP_GUEST_FAILED' // the guest's process died or its control socket failed
@@ -24,14 +24,14 @@ export type ErrorCode =
   | 'ERR_DWCP_INCOMPATIBLE' // preflight: machine type, CPU model, RAM blocks, page size differ
   | 'ERR_DWCP_NO_ROOM' // preflight: the destination lacks memory
   | 'ERR_DWCP_LOCAL_DISK' // preflight: a writable local disk not declared shared
-  | 'ERR_DWCP_NOT_CONVERGING' // the guest dirties faster than the link carries, and policy says abort
+  | 'ERR_DWCP_NOT_CONVERGING' // the VM dirties memory faster than the link can carry it
   | 'ERR_DWCP_CANCELLED' // the operator cancelled
   | 'ERR_DWCP_MIGRATION_UNKNOWN' // no such migration
-  | 'ERR_DWCP_OUTCOME_UNKNOWN' // fenced was sent, and this host has not applied whose the guest is, or not heard that it runs
-  | 'ERR_DWCP_NO_QUORUM' // the group has no majority here: what runs goes on, nothing starts or moves
-  | 'ERR_DWCP_CONSENT' // hosts that do not trust each other: more voters have to ask for the same
-  | 'ERR_DWCP_STUCK' // every voter was primary in turn, and nothing ran
-  | 'ERR_DWCP_QUARANTINE' // the destination is convicted, or under too much suspicion
+  | 'ERR_DWCP_OUTCOME_UNKNOWN' // the source VM is frozen, and this host does not know yet who owns or runs it
+  | 'ERR_DWCP_NO_QUORUM' // no quorum: running VMs continue, but none starts or migrates
+  | 'ERR_DWCP_CONSENT' // under PBFT: more voters must request the same change
+  | 'ERR_DWCP_STUCK' // under PBFT: every voter was primary in turn, and no request was executed
+  | 'ERR_DWCP_QUARANTINE' // the destination has provably misbehaved, or its suspicion score is too high
   | 'ERR_DWCP_NOT_OWNER' // the replicated log says that another host owns the VM
   | 'ERR_DWCP_VERIFY_FAILED' // pages differed before the switchover, so the VM stayed
   | 'ERR_DWCP_ARRIVED_DIFFERENT' // pages differed after the switchover; the VM runs at its destination
@@ -85,5 +85,8 @@ export function outcomeOf<T>(work: () => T): Outcome<T> {
   }
 }
 
-/** The callback that a port calls exactly once when work is done, never inside the asking call. */
+/**
+ * The callback that a port calls exactly once when the work is done, never inside the call that
+ * requested it.
+ */
 export type Completion<T> = (outcome: Outcome<T>) => void;

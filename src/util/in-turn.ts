@@ -1,8 +1,8 @@
 import { type Completion, succeeded } from './errors.ts';
 
 /**
- * Calls `ask` for one item after another, and completes with all answers or the first failure.
- * Without items `done` runs inside this call.
+ * Calls `ask` for each item in sequence, and completes with all results or the first failure. If
+ * there are no items, `done` is called synchronously.
  */
 export function inTurn<T, R>(
   items: Iterable<T>,

@@ -23,14 +23,14 @@ export type AnyCell = Cell<any, any>;
 
 const cells = new WeakMap<object, AnyCell>();
 
-/** The cell behind a reference of ours. */
+/** Returns the cell behind an actor reference that this runtime created. */
 export function cellOf(ref: object): AnyCell {
   const cell = cells.get(ref);
   assert(cell !== undefined, 'a reference made by this kind of host');
   return cell;
 }
 
-/** One actor: its queue, state, children, timers and watchers. The runtime decides when it turns. */
+/** One actor: its queue, state, children, timers and watchers. The runtime decides when it runs. */
 export class Cell<S, M> implements ActorContext<M> {
   readonly self: ActorRef<M>;
   readonly parent: AnyCell | null;
@@ -38,7 +38,7 @@ export class Cell<S, M> implements ActorContext<M> {
   readonly children: Map<string, AnyCell> = new Map();
   readonly bell: Bell;
   readonly mailbox: Mailbox<M>;
-  /** From here on a `tell` answers `dead`; the actor itself may still be finishing its turn. */
+  /** Once set, `tell` returns `dead`. The actor itself may still be finishing its turn. */
   stopping = false;
   crashed = false;
   terminated: Terminated | null = null;
@@ -91,7 +91,7 @@ export class Cell<S, M> implements ActorContext<M> {
     return letter;
   }
 
-  /** Delivers at most `limit` messages; true when more wait. */
+  /** Delivers at most `limit` messages. Returns true if more are queued. */
   turn(limit: number): boolean {
     for (let count = 0; count < limit && !this.stopping; count += 1) {
       if (this.#state === null) {
@@ -209,7 +209,7 @@ export class Cell<S, M> implements ActorContext<M> {
   #store(state: S): void {
     const returned = state as { then?: unknown } | null | undefined;
     const isPromise = typeof returned === 'object' && typeof returned?.then === 'function';
-    // The texts of assertions are built only on failure, because every message passes here.
+    // The assertion's text is built only on failure, because this runs for every message.
     if (isPromise) {
       assert(
         false,

@@ -2,7 +2,7 @@
 export interface Letter<M> {
   readonly message: M;
   readonly reserved: boolean;
-  /** The timer whose expiry this is. */
+  /** The id of the timer that sent this message, if any. */
   readonly timerId: string | null;
   cancelled: boolean;
 }

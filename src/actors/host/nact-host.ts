@@ -1,7 +1,7 @@
 /**
- * Actors on nact. nact gives each actor its turns and its place in the tree; queue, bounds, timers
- * and supervision are ours, because nact's mailbox is unbounded, its stop drops messages silently
- * and its default crash handler prints to stdout.
+ * Runs actors on nact. nact provides scheduling and the actor tree. Queues, bounds, timers and
+ * supervision are implemented here, because nact's mailbox is unbounded, its stop drops messages
+ * silently and its default crash handler prints to stdout.
  */
 import { dispatch, spawn, type spawnStateless, start, stop } from 'nact';
 import type { Clock } from '../../ports/clock.ts';
@@ -38,7 +38,8 @@ export function createNactHost(options: NactHostOptions): ActorHost {
     settle: (done) => {
       if (!stopped) stop(system);
       stopped = true;
-      // `done` runs after the immediates that nact's actors armed before they stopped.
+      // `done` runs after the `setImmediate` callbacks that nact's actors scheduled before they
+      // stopped.
       setImmediate(done);
     },
   });
@@ -53,7 +54,8 @@ class NactBell implements Bell {
 
   constructor(system: SystemRef, cell: AnyCell) {
     const parent = cell.parent === null ? system : (cell.parent.bell as NactBell).#door;
-    // nact resolves by path: the incarnation in the name keeps a late ring away from a namesake.
+    // nact looks actors up by path. The incarnation in the name keeps a late wake-up from reaching
+    // a newer actor of the same name.
     const name = `${cell.name}!${cell.self.incarnation}`;
     const turn = (): void => {
       // `#rung` stays set during the turn, so messages that arrive meanwhile cause no empty turn.

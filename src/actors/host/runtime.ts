@@ -3,9 +3,11 @@ import { AssertionError, assert } from '../../util/assert.ts';
 import { type AnyCell, Cell, cellOf } from './cell.ts';
 import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions } from './system.ts';
 
-/** The source of an actor's turns: the only part in which two hosts differ. */
+/**
+ * Schedules an actor's turns. This is the only part that differs between nact and the simulator.
+ */
 export interface Bell {
-  /** There is something to do: call `turn` of the cell soon, never inside this call. */
+  /** Requests a call of the cell's `turn` soon, but never inside this call. */
   ring(): void;
   /** The actor is gone. */
   remove(): void;
@@ -14,10 +16,10 @@ export interface Bell {
 export interface RuntimeOptions {
   readonly clock: Clock;
   readonly makeBell: (cell: AnyCell) => Bell;
-  /** An assertion failed: a bug of ours, after which nothing can be trusted. */
+  /** Called when an assertion fails. That is a bug in dwcp, after which no state can be trusted. */
   readonly onFatal: (error: Error) => void;
   readonly onDeadLetter: (letter: DeadLetter) => void;
-  /** Any other throw; the actor is being stopped. */
+  /** Called when an actor throws any other error. The actor is then stopped. */
   readonly onCrash: (crash: ActorCrash) => void;
   /** Calls back when nothing runs any more. */
   readonly settle: (done: () => void) => void;
@@ -28,7 +30,7 @@ export interface ActorCrash {
   readonly error: unknown;
 }
 
-/** The tree of actors and the rules of `system.ts`, for any scheduler. */
+/** Maintains the actor tree and enforces the contract of `system.ts`, for any scheduler. */
 export class ActorRuntime implements ActorHost {
   readonly clock: Clock;
   readonly #options: RuntimeOptions;
@@ -108,7 +110,9 @@ export class ActorRuntime implements ActorHost {
     return cell.self;
   }
 
-  /** One delivery: the behaviour, its effects, then the stops that were asked for meanwhile. */
+  /**
+   * Delivers one message: runs the behaviour, then its effects, then any stops that they requested.
+   */
   run(cell: AnyCell, deliver: () => void): void {
     assert(this.#running === null, 'no behaviour runs inside another');
     this.#running = cell;

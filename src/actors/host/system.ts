@@ -10,13 +10,15 @@ import type { Completion, Outcome } from '../../util/errors.ts';
  */
 export type Behavior<S, M> = (state: S, message: M, context: ActorContext<M>) => S;
 
-/** `full` and `dead` are answers: the sender of each message type states what it does with them. */
+/** The sender must handle `full` and `dead`; each message type documents how. */
 export type TellResult = 'accepted' | 'full' | 'dead';
 
 export interface ActorRef<M> {
   /** `/node/link-b/stream-3` */
   readonly path: string;
-  /** Tells namesakes apart: a message to an earlier incarnation is a dead letter. */
+  /**
+   * Distinguishes actors with the same path. A message to an earlier incarnation is a dead letter.
+   */
   readonly incarnation: number;
   tell(message: M): TellResult;
 }
@@ -39,7 +41,9 @@ export interface ActorContext<M> {
   stop(ref: ActorRef<never> | ActorRef<M>): void;
   /** Queues one message when `ref` has terminated. A full mailbox never refuses that message. */
   watch<M2>(ref: ActorRef<M2>, toMessage: (terminated: Terminated) => M): void;
-  /** Reserves a slot now, so that the answer of a port is never refused. */
+  /**
+   * Returns a callback for a port's result. Its message is accepted even when the mailbox is full.
+   */
   completion<T>(toMessage: (outcome: Outcome<T>) => M): Completion<T>;
   /** A callback for repeated reports. Each is an ordinary message, which a full mailbox refuses. */
   listener<T>(toMessage: (event: T) => M): (event: T) => TellResult;
@@ -79,7 +83,7 @@ export interface ActorHostCounters {
   readonly queued: number;
 }
 
-/** A parent of new actors: a host, at its root, or an actor's context. */
+/** Something that can spawn actors: an actor host (at the root) or an actor's context. */
 export interface Spawner {
   spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M>;
 }

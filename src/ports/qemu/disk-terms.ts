@@ -3,7 +3,10 @@ import type { DiskDescription } from '../hypervisor.ts';
 
 export interface DiskTerms {
   readonly copied: readonly CopiedDisk[];
-  /** Shared for this migration, without having been declared so for the VM. */
+  /**
+   * Disks that are treated as shared for this migration only, although the VM does not declare them
+   * shared.
+   */
   readonly shared: readonly SharedDisk[];
 }
 
@@ -16,11 +19,14 @@ export interface CopiedDisk extends DiskDescription {
   readonly topBytes: number;
   /** Null for a raw image. */
   readonly clusterBytes: number | null;
-  /** The `likenessOf` a read-only medium, which the destination may already have. Null for a writable disk. */
+  /**
+   * A hash of samples of a read-only medium, by which the destination can find its own copy. Null
+   * for a writable disk.
+   */
   readonly likeness: string | null;
   /** The backing files, nearest first. */
   readonly bases: readonly Base[];
-  /** The epoch since whose first instruction QEMU has recorded every write, if any. */
+  /** The epoch from whose start QEMU's dirty bitmap has recorded every write, or null. */
   readonly recordedEpoch: number | null;
   /** Where the operator wants the image; null leaves that to the destination. */
   readonly target: string | null;
@@ -41,30 +47,36 @@ export interface SharedDisk {
 }
 
 /**
- * The contents of a target before the first block arrives.
+ * The contents of a target image before the first block arrives.
  * - `zeros`: nothing.
- * - `departure`: the disk as the VM left it, one epoch ago.
- * - `unknown`: any data, so a survey is needed.
- * - `medium`: the destination's own copy of a read-only medium, surveyed and never written.
+ * - `departure`: the disk as it was when the VM left this host, one epoch ago.
+ * - `unknown`: any data, so the destination must send the hashes of its blocks (a survey).
+ * - `medium`: the destination's own copy of a read-only medium, which is hashed but never written.
  */
 export type Holding = 'zeros' | 'departure' | 'unknown' | 'medium';
 
 export interface DiskOffer {
   readonly file: string;
   readonly holds: Holding;
-  /** The destination reads the target through, and the first block waits for that. */
+  /**
+   * The destination first hashes the whole target, and the source sends no block until it has those
+   * hashes.
+   */
   readonly isSurveyed: boolean;
-  /** `DISK_SECRET_BYTES` in hex, for hashes that no guest can foresee. */
+  /** The hash key (`DISK_SECRET_BYTES`, in hex), which keeps a guest from crafting collisions. */
   readonly secret: string;
 }
 
-/** A disk that goes along, with the destination's answer. */
+/** A disk to copy, with the destination's offer for it. */
 export interface OutgoingDisk {
   readonly disk: CopiedDisk;
   readonly offer: DiskOffer;
 }
 
-/** A disk, with the parts of it that the destination has under the source's own paths. */
+/**
+ * A disk to receive, with the base image or medium that the destination already has at the source's
+ * path.
+ */
 export interface IncomingDisk {
   readonly disk: CopiedDisk;
   readonly base: Base | null;

@@ -28,13 +28,13 @@ export interface GuestFiles {
   forgetSettings(): void;
   /** Puts the operator's monitor sockets where they were declared. */
   placeMonitors(): void;
-  /** No later agent takes the VM for an orphan. */
+  /** Marks the VM as released, so that no later agent kills it as an orphan. */
   release(): void;
 }
 
 /** Reads the VM and its host. Nothing here changes whether the VM runs. */
 export interface QemuInspector {
-  /** Keeps what is `known` and cannot change. */
+  /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
   readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
   describeLaunch(wishes: DiskWishes, done: Completion<DescribedLaunch>): void;
@@ -47,14 +47,14 @@ export interface QemuInspector {
 }
 
 export interface RamProbe {
-  /** What keeps the RAM off the direct path, with the remedy if there is any. Null when nothing does. */
+  /** Why the RAM cannot use the direct path, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
   /** The size of the shared RAM files, memory modules included. */
   readonly sharedBytes: number;
 }
 
 export interface DescribedLaunch {
-  /** The launch terms without `memory` and `settings`. */
+  /** The description's `launch` without `memory` and `settings`. */
   readonly launch: GuestDescription['launch'];
   /** The disks to copy. */
   readonly disks: readonly DiskDescription[];
@@ -65,17 +65,23 @@ export interface SourceMemory {
   readonly host: PageHost;
   /** Maps the shared RAM, and starts to track QEMU's writes to it. */
   trackRam(done: Completion<TrackedRam>): void;
-  /** Asks QEMU now, because it is frozen when the digests are read. */
+  /**
+   * Queries QEMU for the memory layout now, because QEMU will be frozen when the digests are read.
+   */
   openDigests(key: DigestKey, done: Completion<MemoryDigests>): void;
   /** The host has free memory for a second copy of the VM's RAM. */
   hasRoomToStage(): boolean;
-  /** Holds that memory until the page carrier takes it. Returns the idempotent function that frees it. */
+  /**
+   * Reserves that memory until the page carrier allocates it. Returns an idempotent function that
+   * cancels the reservation.
+   */
   reserveStaging(): () => void;
   /** Throws when the link is closed. */
   openPageCarrier(options: CarrierOptions, key: DigestKey): Carrier;
   /**
-   * Checks that the destination sees the disks that stay, and indexes them so that pages which lie in them travel by
-   * name. Completes with the idempotent function that ends the naming.
+   * Checks that the destination sees the disks that are not copied, and indexes them, so that
+   * memory pages that equal a disk block are sent as references. Completes with an idempotent
+   * function that stops this.
    */
   shareKeptDisks(options: OutgoingOptions, done: Completion<() => void>): void;
 }
@@ -83,7 +89,7 @@ export interface SourceMemory {
 export interface TrackedRam {
   readonly region: RamRegion;
   readonly tracker: DirtyTracker;
-  /** Lists the pages that nobody has touched so far. */
+  /** Lists the pages that have never been touched. */
   readonly holes: () => PageSet;
   /** Fails when QEMU's running migration is about to send this RAM in its own stream. */
   readonly checkLeftOut: (done: Completion<void>) => void;
@@ -97,7 +103,9 @@ export interface MemoryDigests {
 }
 
 export interface SourceDisks {
-  /** Opens a migration that copies `options.disks`, around the one of the memory. */
+  /**
+   * Opens a migration that copies `options.disks` and wraps the memory migration from `openMemory`.
+   */
   openOutgoing(
     options: OutgoingOptions,
     openMemory: (done: Completion<OutgoingMigration>) => void,
@@ -105,7 +113,10 @@ export interface SourceDisks {
   ): void;
   /** Stops dwcp's NBD server, if there is one, and removes its dirty bitmaps. */
   stopServer(done: Completion<void>): void;
-  /** Starts and stops the server. QEMU has only one, and only a trial tells whether another program has started it. */
+  /**
+   * Starts and stops the NBD server as a test. QEMU has only one, and there is no other way to
+   * learn whether another program uses it.
+   */
   tryServer(done: Completion<void>): void;
   /** Removes the server and the dirty bitmaps of an agent that died during a migration. */
   removeLeftovers(done: Completion<void>): void;

@@ -1,4 +1,4 @@
-/** A host's QEMU: which one it is, how it may be used, and what it can give a VM. */
+/** A host's QEMU: its binary, its settings, and the features that it supports. */
 import type { Completion } from '../../util/errors.ts';
 
 /** The QEMU of a host. */
@@ -19,7 +19,7 @@ export interface QemuSettings {
   readonly directUnderKvm?: boolean | undefined;
 }
 
-/** What a host's QEMU can give a guest. An absent key means unknown. */
+/** The machine types and CPU features that a host's QEMU supports. An absent key means unknown. */
 export interface QemuOffer {
   /** The keys are those of `GuestDescription.machine`. */
   readonly machine: Readonly<Record<string, readonly string[]>>;

@@ -1,6 +1,6 @@
 /**
- * What a host does for the QEMU driver apart from talking to one process: it starts destination QEMUs, finds the QEMUs
- * that an earlier agent left, and reaches the memory that a migration fills.
+ * Host services for the QEMU driver: starting destination QEMUs, finding the QEMUs that an earlier
+ * agent left, and mapping the memory that a migration fills.
  */
 import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
@@ -13,11 +13,15 @@ export interface QemuLauncher {
   /** As `Hypervisor.adopt`. The process is not touched. */
   attach(reference: GuestReference, done: Completion<Guest>): void;
   /**
-   * Checks the launch terms, and sets RAM and a run directory aside. The RAM is taken over from `former` if that QEMU
-   * still lives. Throws a preflight error when the host cannot take the VM.
+   * Validates the description's `launch`, and reserves RAM and a run directory. The RAM is taken
+   * over from `former` if that QEMU is still alive. Throws a preflight error when the host cannot
+   * accept the VM.
    */
   reserve(options: IncomingOptions): DestinationSlot;
-  /** Marks the QEMU's run directory, as far as the disk allows. */
+  /**
+   * Marks the QEMU's run directory so that the QEMU is never killed as an orphan. Write errors are
+   * ignored.
+   */
   protect(reference: GuestReference): void;
   /** One entry for each QEMU that an agent of this data directory has started or adopted. */
   runDirectories(): readonly RunDirectory[];
@@ -28,7 +32,10 @@ export interface QemuLauncher {
 export interface RunDirectory {
   /** The QMP socket of the VM's `GuestReference`. Null when the QEMU never became a VM, or was released. */
   readonly socketPath: string | null;
-  /** The QEMU lives, and was once recorded as a VM: it was released since, or its record may have been lost. */
+  /**
+   * The QEMU is alive and was once a managed VM, so it is no orphan: it may have been released, or
+   * its record lost.
+   */
   readonly isProtected: boolean;
   /**
    * Kills the QEMUs that dwcp started here, and removes the directory. Completes with their socket path, or with null
@@ -37,17 +44,21 @@ export interface RunDirectory {
   destroy(done: Completion<string | null>): void;
 }
 
-/** The place of one incoming VM. It holds one QEMU at a time: the first, or a replacement. */
+/**
+ * The resources reserved for one incoming VM. A slot holds one QEMU at a time: the first, or a
+ * replacement.
+ */
 export interface DestinationSlot {
-  /** The source's launch terms ask for the direct path. */
+  /** The source's `launch` asks for the direct path. */
   readonly isDirectOffered: boolean;
   /** The RAM outlives a QEMU, so that a replacement finds the same pages. */
   readonly keepsRam: boolean;
-  /** The RAM is that of the former attempt. */
+  /** The RAM was taken over from the previous attempt. */
   readonly hasFormerRam: boolean;
   /**
-   * Starts a QEMU with `-S -incoming defer` and the pause cause `stopped`, checks that it is the source's VM, and saves
-   * the migration settings that it is to be left with. A failure may leave a process for `killAll`.
+   * Starts a QEMU with `-S -incoming defer` and the pause cause `stopped`, checks that it matches
+   * the source VM, and saves the migration settings to restore afterwards. A failure may leave a
+   * process that `killAll` must kill.
    */
   launch(done: Completion<LaunchedQemu>): void;
   /** Completes when no process of this slot is left. The RAM stays. */
@@ -56,19 +67,22 @@ export interface DestinationSlot {
   mapRam(): DestinationRam;
   /** Throws when the link is closed, or when no QEMU listens. */
   openFeeder(options: FeederOptions): Feeder;
-  /** Offers the disks that both hosts see, so that pages which lie in them can travel by name. */
+  /**
+   * Offers the disks that both hosts see, so that memory pages that equal a disk block can be sent
+   * as references.
+   */
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer;
   /** Digests of the current QEMU's own memory. Throws `ERR_DWCP_UNSUPPORTED` when it cannot be read. */
   readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
-  /** Drops the agent's hold on the RAM. A QEMU that lives keeps its own. Idempotent. */
+  /** Closes the agent's handles to the RAM. A live QEMU keeps its own. Idempotent. */
   close(): void;
-  /** `close` and `killAll`, and the run directory goes too. */
+  /** Does `close` and `killAll`, and removes the run directory. */
   destroy(done: Completion<void>): void;
 }
 
 export interface LaunchedQemu {
   readonly guest: ArrivingGuest;
-  /** The socket at which this QEMU is to wait for its stream. */
+  /** The socket on which this QEMU will listen for its migration stream. */
   readonly streamPath: string;
   /** All RAM is in shared files that `mapRam` can map. */
   readonly hasSharedRam: boolean;
@@ -80,7 +94,10 @@ export interface LaunchedQemu {
 
 export interface ArrivingGuest extends Guest {
   readonly process: QemuProcess;
-  /** Records that the VM lives here now. Throws when that cannot be written. */
+  /**
+   * Records that the VM's current images are now on this host. Throws when the record cannot be
+   * written.
+   */
   settle(): void;
   arriveHeld(done: Completion<Guest>): void;
 }
@@ -101,7 +118,7 @@ export interface RamRegion extends Region {
 /** The RAM of a destination QEMU, mapped into the agent. */
 export interface DestinationRam {
   readonly host: PageHost;
-  /** Lists the pages that nobody has touched so far. */
+  /** Lists the pages that have never been touched. */
   readonly holes: () => PageSet;
   /** Whether QEMU itself has read or written the page. Absent where loading the devices never writes to RAM. */
   readonly isTouchedByQemu?: (page: number) => boolean;
@@ -110,9 +127,12 @@ export interface DestinationRam {
 
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
-  /** Staging was offered to the source. Otherwise the stream must come whole. */
+  /**
+   * The source was told that it may send pages separately, for staging. Otherwise it must send the
+   * stream unchanged.
+   */
   readonly mayStage: boolean;
-  /** Where QEMU waits. */
+  /** The socket on which QEMU listens for the stream. */
   readonly qemuPath: string;
   readonly onEvent: (event: ByteReceiveEvent) => void;
   /** Called when QEMU drops its stream. A fresh QEMU may then take over through `replace`. */
@@ -121,15 +141,18 @@ export interface FeederOptions {
 
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
 export interface Feeder {
-  /** True while a fresh QEMU could be given all that has come. Device state is never kept. */
+  /**
+   * True while everything received so far could be replayed to a new QEMU. Device state is never
+   * kept.
+   */
   readonly isRepeatable: boolean;
   /** Sends return-path bytes to the source. */
   say(bytes: Uint8Array): void;
   /** Feeds a fresh QEMU from the beginning. Throws when no QEMU listens at `qemuPath`, or the link is closed. */
   replace(qemuPath: string): void;
   /**
-   * A snapshot of the digests of the RAM as QEMU was fed, which outlives `close`. Null before QEMU has all of its RAM,
-   * and when the stream was not understood.
+   * Returns a snapshot of the digests of the RAM that was fed to QEMU, which stays valid after
+   * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.
    */
   fedDigests(): ((firstPage: number, pageCount: number) => Uint8Array) | null;
   close(): void;

@@ -17,7 +17,7 @@ export interface QmpEvent {
  * restarted agent reads them.
  */
 export type PauseCause =
-  /** No migration controls the VM. A pause is its operator's or its guest's. */
+  /** No migration controls the VM. If it is paused, its operator or its guest paused it. */
   | 'own'
   /** The VM was running during its migration, and QEMU may pause it at the end. */
   | 'moving'
@@ -31,11 +31,16 @@ export interface QemuProcess {
    * QEMU refused the command. After any other error the command may still run.
    */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void;
-  /** Returns the function that unsubscribes. Events that happen while nobody is connected are lost. */
+  /**
+   * Returns the function that unsubscribes. Events that occur while QMP is disconnected are lost.
+   */
   onEvent(listener: (event: QmpEvent) => void): () => void;
   /** The listener is called once, when the process is known to be gone. Returns the function that unsubscribes. */
   onExit(listener: (error: DwcpError) => void): () => void;
-  /** Null while the process lives. Finding it gone also tells the exit listeners. */
+  /**
+   * Null while the process is alive. If this call finds that it has exited, it also calls the exit
+   * listeners.
+   */
   exitError(): DwcpError | null;
   isFrozen(): boolean;
   /** Completes when every thread is stopped. A frozen QEMU answers no command. */
@@ -43,12 +48,15 @@ export interface QemuProcess {
   thaw(): void;
   /** Completes when the process has exited and its run directory is gone. Idempotent. */
   kill(done: Completion<void>): void;
-  /** Closes the connection for good, so that another manager can connect. Commands then fail with `ERR_DWCP_CLOSED`. */
+  /**
+   * Closes the connection permanently, so that another manager can connect. Commands then fail with
+   * `ERR_DWCP_CLOSED`.
+   */
   detach(): void;
   /** The end of QEMU's log, for error messages. Empty when QEMU has printed nothing. */
   lastOutput(): string;
-  /** `stopped` when nothing was noted. */
+  /** Returns `stopped` when no cause was recorded. */
   pauseCause(): PauseCause;
-  /** Throws when the note cannot be written. */
+  /** Records the cause on disk. Throws when it cannot be written. */
   notePauseCause(cause: PauseCause): void;
 }

@@ -12,7 +12,10 @@ export interface ControlTransport {
     done: Completion<ControlListener>,
     onRefused?: (refused: RefusedConnections) => void,
   ): void;
-  /** `expectedPeer` is the node id the certificate must carry; null for any node of our authority. */
+  /**
+   * `expectedPeer` is the node id that the certificate must carry; null accepts any node that our
+   * CA signed.
+   */
   dial(address: HostPort, expectedPeer: string | null, done: Completion<ControlChannel>): void;
 }
 
@@ -29,7 +32,10 @@ export interface ControlListener {
 export interface ControlChannel {
   /** Node id from the peer's verified certificate. */
   readonly peer: string;
-  /** 32 bytes from the TLS exporter, equal on both sides, new for every channel. Its owner wipes them in the end. */
+  /**
+   * 32 bytes from the TLS exporter, equal on both sides and unique to the channel. The channel's
+   * owner must wipe them when done.
+   */
   readonly secret: Uint8Array;
   /** Frames arrive whole, in order. Must be called once, before any frame can arrive. */
   subscribe(listener: (event: ControlEvent) => void): void;
@@ -42,7 +48,10 @@ export type ControlEvent =
   | { readonly type: 'frame'; readonly frame: Uint8Array }
   | { readonly type: 'closed'; readonly error: DwcpError | null };
 
-/** At most one report per code and second, so that a flood of connections is no flood of reports. */
+/**
+ * Refused connections are reported at most once per error code and second, so that a flood cannot
+ * flood the log.
+ */
 export interface RefusedConnections {
   /** The number of connections in this report. `error` belongs to the last connection. */
   readonly count: number;

@@ -11,7 +11,10 @@ export interface TransferName {
 
 export interface PageSendOptions extends TransferName {
   readonly region: Region;
-  /** RDMA cards may read the region in place. `sendPages` pins the region, so write protection must come later. */
+  /**
+   * RDMA NICs may read the region without a copy. `sendPages` pins the region, so it must be
+   * write-protected only afterwards.
+   */
   readonly isDirect?: boolean;
   readonly profile?: TransferProfile;
   /** Must be the receiver's. Without a key, no page goes as a delta or as a copy of another page. */
@@ -20,11 +23,15 @@ export interface PageSendOptions extends TransferName {
 
 export interface PageSender {
   /**
-   * Queues the set's pages as they are read from now on; the set may be reused when this returns.
-   * Answered by one `batchAcked` once every one of them was verified and landed by the peer.
+   * Queues the pages of the set; their contents are read when they are sent. The set may be reused
+   * when this returns. One `batchAcked` event follows once the peer has verified and written all of
+   * them.
    */
   send(pages: PageSet): void;
-  /** The chunk up to which every queued page is on its way, for {@link PageReceiver.hasLanded}. Null while pages wait. */
+  /**
+   * The sequence number of the chunk with the last queued page, for {@link PageReceiver.hasLanded}.
+   * Null while some pages are not in a chunk yet.
+   */
   lastSequence?(): number | null;
   counters(): PageSendCounters;
   close(): void;
@@ -61,18 +68,27 @@ export type SendEvent =
 
 export interface PageReceiveOptions extends TransferName {
   readonly region: Region;
-  /** The peer's RDMA cards may write into the region, which is pinned. No page may be read before `revoke`. */
+  /**
+   * The peer's RDMA NICs may write into the region, which is pinned. No page may be read before
+   * `revoke`.
+   */
   readonly isDirect?: boolean;
   /** Must be the sender's. */
   readonly digestKey?: DigestKey;
 }
 
 export interface PageReceiver {
-  /** `PAGE_DIGEST_BYTES` per page as landed; all ones for a page that never landed. */
+  /** `PAGE_DIGEST_BYTES` per page as it was written; all ones for a page that never arrived. */
   digests(firstPage: number, pageCount: number): Uint8Array;
-  /** Adds the pages that landed since the last call. A page that is still landing appears in a later call. */
+  /**
+   * Adds the pages that were written since the last call. A page that is still being written
+   * appears in a later call.
+   */
   takeLanded(into: PageSet): void;
-  /** Whether every chunk up to `sequence` has landed, and every refused page has come again. Absent in models. */
+  /**
+   * Whether every chunk up to `sequence` is written, and every refused page was received again.
+   * Simulated links omit it.
+   */
   hasLanded?(sequence: number): boolean;
   /**
    * Ends the RDMA writes of the peer. Must precede running the guest or tracking its writes. Returns false when a
@@ -87,26 +103,29 @@ export interface PageReceiveCounters {
   readonly landedPages: number;
   readonly stalePages: number;
   readonly landedBytes: number;
-  /** Pages whose base or content was missing here: each came again, whole. */
+  /**
+   * Pages whose delta base or referenced content was missing on this host. Each was sent again in
+   * full.
+   */
   readonly refusedPages: number;
 }
 
 export type ReceiveEvent = { readonly type: 'failed'; readonly error: DwcpError };
 
 /**
- * The path of a unix socket, or the descriptor of a connection that stands. A descriptor is duplicated, and each transfer
- * carries one direction of its connection: nothing is written back.
+ * The path of a unix socket, or the descriptor of an open connection. A descriptor is duplicated,
+ * and each transfer carries only one direction of its connection: nothing is written back.
  */
 export type LocalEnd = string | number;
 
 export interface ByteSendOptions extends TransferName {
-  /** A path accepts exactly one connection. */
+  /** If this is a path, the sender listens on it and accepts exactly one connection. */
   readonly listenPath: LocalEnd;
   readonly windowBytes: number;
 }
 
 export interface ByteSender {
-  /** Bytes for the local connection, from the peer's side of the conversation (small). */
+  /** Writes a small reply from the peer's side back to the local connection. */
   writeReturn(bytes: Uint8Array): void;
   counters(): ByteCounters;
   close(): void;
@@ -119,7 +138,7 @@ export type ByteSendEvent =
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export interface ByteReceiveOptions extends TransferName {
-  /** A path is connected to. Bytes are written in order. */
+  /** If this is a path, the receiver connects to it. Bytes are written in order. */
   readonly connectPath: LocalEnd;
   readonly windowBytes: number;
 }

@@ -1,4 +1,4 @@
-/** The operator's per-disk choices for a move, keyed by disk name. */
+/** The operator's per-disk choices for a migration, keyed by disk name. */
 import { type Form, record } from './form.ts';
 import { path } from './name.ts';
 
