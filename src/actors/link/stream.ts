@@ -1,4 +1,4 @@
-/** The life of one bulk stream: connect, prove who we are, carry chunks, report health, come again. */
+/** The actor of one bulk stream: connects, authenticates, checks its health, and reconnects. */
 
 import type { RandomStream } from '../../ports/random.ts';
 import type {
@@ -26,7 +26,7 @@ export interface StreamOptions {
   readonly name: string;
   readonly peer: string;
   readonly link: BulkLink;
-  /** The stream carries chunks from now on; told again, with another id, when it came back. */
+  /** The stream has joined the link. Called again with a new id after each reconnect. */
   readonly onJoined: (stream: number) => void;
   /** The stream failed to join and will be dialled again. */
   readonly onTrouble: (error: DwcpError) => void;
@@ -51,12 +51,15 @@ export type StreamMessage =
   | { readonly type: 'sample' };
 
 const JOIN_TIMEOUT_US = 5_000_000;
-/** A lost stream tells so by an event. The look finds only a loss that the kernel kept quiet about. */
+/**
+ * Lost streams normally raise an event. This poll only catches losses that the kernel did not
+ * signal.
+ */
 const SAMPLE_US = 5_000_000;
-/** A stream has at most its join and its end to tell. */
+/** A stream produces few events: its join handshake and its close. */
 const MAILBOX_LIMIT = 16;
 
-/** Our side dials, and dials again whenever the stream is lost. */
+/** A stream that this host dials, and redials whenever it is lost. */
 export function dialledStream(
   options: DialledStreamOptions,
 ): SpawnOptions<DialledStream, StreamMessage> {
@@ -146,7 +149,8 @@ class DialledStream {
       }
       case 'closed':
         lost(event, this.#joined, this.#options, context);
-        // `lost` handles a joined stream. Only an unsupported transport also counts as trouble.
+        // `lost` reports the failure of a joined stream. It also goes to `onTrouble` only if the
+        // transport is unsupported.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
         return;
     }
@@ -207,7 +211,7 @@ function lost(
 ): void {
   if (!joined || event.type !== 'closed' || event.error === null) return;
   const { error } = event;
-  // A close by the peer is the peer's decision, and the peer's to report.
+  // If the peer closed the stream, it did so on purpose and logs the reason itself.
   if (error.errno === 'ECONNRESET') return;
   context.effect(() => options.onLost(error));
 }

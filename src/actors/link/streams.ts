@@ -1,8 +1,8 @@
 /**
- * The bulk streams of one session of a link. The side that dialled the control channel dials them;
- * the other side accepts streams that prove the session's key. With `streams: 'auto'` each side
- * steers the stream count by measuring its own sending. Only the dialler changes the count, so
- * the other side sends wishes.
+ * The bulk streams of one link session. The host that dialled the control channel dials them, and
+ * the other host accepts those that authenticate with the session key. With `streams: 'auto'` each
+ * side tunes the stream count from its own send throughput. Only the dialling side can change the
+ * count, so the other side sends it requests.
  */
 import type { dwcp } from '#wire';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -19,7 +19,7 @@ import { acceptedStream, dialledStream, type StreamMessage, type StreamOptions }
 export interface LinkStreamsOptions {
   readonly links: LinksOptions;
   readonly peer: PeerOptions;
-  /** The session's number, which tells current news from an earlier session's news. */
+  /** The session number, used to ignore events from earlier sessions. */
   readonly session: number;
   readonly key: JoinKey;
   readonly bulk: BulkLink;
@@ -31,14 +31,14 @@ export interface LinkStreamsOptions {
 
 interface Lane {
   readonly ref: ActorRef<StreamMessage>;
-  /** The stream's number on both sides. */
+  /** The stream's index, which is the same on both hosts. */
   readonly streamIndex: number;
   stream: number | null;
 }
 
 const CONNECT_TIMEOUT_MS = 5000;
 const STREAMS_MAX = 512;
-/** The time for which the stream count rests after an extra stream did not help. */
+/** How long to stop probing for more streams after an extra one did not help. */
 const AUTO_REST_US = 30_000_000;
 
 export class LinkStreams {
@@ -48,7 +48,7 @@ export class LinkStreams {
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
   #spawned = 0;
-  /** The warning that the kernel lacks the congestion control has been logged. */
+  /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
   #knowsKernel = false;
 
   constructor(options: LinkStreamsOptions, nowUs: number) {
@@ -64,7 +64,7 @@ export class LinkStreams {
       this.#dial(index, context);
   }
 
-  /** Another mode: streams that are missing are dialled, those beyond its bounds are dropped. */
+  /** Applies a new mode's settings: dials missing streams, and drops those above its maximum. */
   tune(settings: LinkSettings, context: LinkContext): void {
     this.#settings = settings;
     this.#climber = climberOf(settings);
@@ -112,7 +112,9 @@ export class LinkStreams {
     for (const { ref } of this.#lanes.values()) context.stop(ref as ActorRef<never>);
   }
 
-  /** Measures, and changes the number of streams; a wish is for the peer, which dials. */
+  /**
+   * Measures throughput and adjusts the stream count. If the peer dials, returns requests for it.
+   */
   climb(context: LinkContext): readonly dwcp.ILinkLaneWish[] {
     const nowUs = context.nowUs();
     const known = [...this.#lanes].map(([lane, { stream }]) => ({ lane, stream }));
@@ -131,7 +133,7 @@ export class LinkStreams {
     return this.#meter.isIdle;
   }
 
-  /** The peer wishes from measuring its own sending. This side's bounds limit any wish. */
+  /** Carries out the peer's request to add or drop a stream, within this host's limits. */
   grant(wish: dwcp.ILinkLaneWish, context: LinkContext): void {
     if (!this.#options.dials || this.#climber === null) return;
     const reason = `${this.#options.peer.id}: ${wish.reason ?? ''}`;
@@ -140,7 +142,7 @@ export class LinkStreams {
     if (lane !== undefined) this.#drop(lane[0], reason, context);
   }
 
-  /** Adds an extra stream, within the bounds. A side that does not dial returns a wish instead. */
+  /** Adds one stream if the limit allows. If the peer dials, returns a request for it instead. */
   press(context: LinkContext): { wish: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;
@@ -189,7 +191,7 @@ export class LinkStreams {
   #dial(streamIndex: number, context: LinkContext): void {
     const { links, peer, key, agreement } = this.#options;
     const { host, port } = agreement.peerBulk;
-    // A peer that listens on every address is reached where its control channel was.
+    // If the peer listens on a wildcard address, dial the address of its control channel.
     const anywhere = ['', '0.0.0.0', '::'].includes(host);
     const options = dialledStream({
       ...this.#common(context),

@@ -26,20 +26,22 @@ export type TransportMessage =
   /** A new peer, or a peer with a new address. */
   | { readonly type: 'meet'; readonly peer: PeerOptions }
   | { readonly type: 'part'; readonly peer: string }
-  /** As `part`, a moment later: the link may still have to bring the peer the news of its removal. */
+  /** Like `part`, but delayed, so that the link can still tell the peer that it was removed. */
   | { readonly type: 'dismiss'; readonly peer: string }
-  /** Sends this host's address to the host at `address`. The answer is that host's id. */
+  /** Announces this host's address to the host at `address`, and completes with that host's id. */
   | {
       readonly type: 'call';
       readonly address: HostPort;
-      /** The host that must answer; absent: any host of our authority. */
+      /** The expected host. If absent, any host certified by our CA may answer. */
       readonly peer?: string;
       readonly own: HostPort;
       readonly done: Completion<string>;
     };
 
 const JOIN_TIMEOUT_US = 5_000_000;
-/** Streams that have not said yet whose they are; a peer may dial all of its 512 at once. */
+/**
+ * The limit on accepted streams that have not identified themselves. A peer may dial 512 at once.
+ */
 const MAX_STRANGERS = 512;
 const FAREWELL_US = 2_000_000;
 const MAILBOX_LIMIT = 1024;
@@ -73,10 +75,10 @@ class Transport {
   readonly #calls: LinkCalls;
   #bulkPort = 0;
   #isListening = false;
-  /** Peers that were met before this host had a port to announce. */
+  /** Peers that were added before this host was listening and had a port to announce. */
   readonly #early: PeerOptions[] = [];
   #streams = 0;
-  /** Links whose peer has moved to another address. */
+  /** Counts the links that were replaced after an address change, to give each a unique name. */
   #replaced = 0;
 
   constructor(options: LinksOptions) {
@@ -158,7 +160,7 @@ class Transport {
 
   #onChannel(channel: ControlChannel, context: Context): void {
     const { nodeId, onDial } = this.#options;
-    // A peer that we dial does not dial us: it calls, as a stranger does.
+    // We dial this peer, so a connection from it is not a link but a call (see `calls.ts`).
     if (nodeId < channel.peer) return this.#calls.answer(channel);
     const woken = this.#links.has(channel.peer) ? null : (onDial?.(channel.peer) ?? null);
     if (woken !== null) this.#meetPeer(woken, context);
@@ -185,14 +187,14 @@ class Transport {
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
     if (this.#addresses.get(peer.id) === address) return;
-    // A stopped link keeps its name until this turn is over.
+    // A stopped actor's name stays taken until this message has been handled.
     const prefix = this.#links.has(peer.id) ? `${++this.#replaced}-` : '';
     this.#part(peer.id, context);
     this.#addresses.set(peer.id, address);
     const options = {
       links: this.#options,
       peer,
-      // A new link has none of the transfers that the peer may have kept of the last link.
+      // A new incarnation tells the peer to discard any transfers that it kept from the last link.
       incarnation: this.#options.random.bytes(INCARNATION_BYTES),
       bulkPort: this.#bulkPort,
     };
@@ -228,7 +230,7 @@ class Transport {
     context.setTimer(`join-${number}`, atUs, { type: 'joinTimeout', number });
   }
 
-  /** The name that the stream gives is only a claim: that peer's link checks it. */
+  /** Hands a stream to the link of the peer that it names. That link then authenticates it. */
   #introduce(number: number, event: BulkStreamEvent, context: Context): void {
     const inbox = this.#strangers.get(number);
     if (inbox === undefined || event.type === 'challenge') return;

@@ -1,4 +1,4 @@
-/** The actor that opens and closes the links of a host as `link-needs.ts` and the host's peers want them. */
+/** Opens and closes this host's links on demand, as `link-needs.ts` and the peers require. */
 import {
   type LeaseEffect,
   type LeaseInput,
@@ -16,7 +16,7 @@ export type KeeperNews =
   | PeerNews
   | HostsNews
   | { readonly type: 'look' }
-  /** `onLinked` is called when the links that a plan needs stand, or have had their time. */
+  /** `onLinked` is called when every link that a placement plan needs is up or has timed out. */
   | { readonly type: 'survey'; readonly onLinked: () => void };
 
 export interface KeeperParts extends LinkNeedsParts {
@@ -28,7 +28,7 @@ export interface KeeperParts extends LinkNeedsParts {
 
 type Context = ActorContext<KeeperNews>;
 
-/** An envelope under this path asks to keep the link. The body is empty or a referral. */
+/** An envelope on this path asks the peer to keep the link open. It may carry a referral. */
 export const KEEP = 'keep';
 const LOOK_EVERY_US = 1_000_000;
 const SURVEY_LOOK_US = 100_000;
@@ -38,7 +38,9 @@ export class LinkKeeper {
   readonly #leases = new LinkLeases();
   readonly #strangers: Strangers;
   readonly #surveys: (() => void)[] = [];
-  /** Chosen once for a plan: the ranking by room changes while the plan runs. */
+  /**
+   * The peers for the current plan. Chosen once, because free memory changes while the plan runs.
+   */
   #surveyed: readonly string[] | null = null;
 
   constructor(parts: KeeperParts) {
@@ -83,7 +85,7 @@ export class LinkKeeper {
     this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
     context.effect(onLooked);
     for (const peer of this.#strangers.overdue(nowUs)) context.effect(() => peers.forget(peer));
-    // The end that does not dial hears no error of its own.
+    // The side that does not dial gets no connection error, so record one for it.
     for (const peer of wanted) {
       const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
       if (isUnexplained && peers.isOnDemand(peer))
@@ -109,7 +111,8 @@ export class LinkKeeper {
       view.problems.delete(peer);
       return peers.open(peer);
     }
-    // A small group keeps all its links. A host that hears no log cannot know that its group is still small.
+    // A small cluster keeps all its links. A host that is cut off from the log cannot know whether
+    // its cluster is still small, so it still acts.
     if (!peers.isLarge && !needs.isAdrift) return;
     if (type === 'close') peers.close(peer);
     else if (type === 'knock') peers.knock(peer);

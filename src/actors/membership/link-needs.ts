@@ -1,4 +1,7 @@
-/** Which peers this host needs a link to, and what for. The answer matters in large groups alone. */
+/**
+ * Computes which peers this host needs links to. Small clusters are a full mesh, so this matters
+ * only in large ones.
+ */
 import type { MigrationPhase } from '../../api.ts';
 import { feedersOf } from '../../protocols/membership/feeders.ts';
 import { logSources } from '../../protocols/membership/log-sources.ts';
@@ -13,19 +16,21 @@ export interface LinkNeedsParts {
   readonly view: NodeView;
 }
 
-/** Links that a host opens for moves, plans and shared state together. */
+/** The limit on links that a host opens for migrations, plans and shared state combined. */
 const IN_USE_MAX = 256;
-/** A user that still needs a link asks again within this time. */
+/** A caller that still needs a link must call `use` again within this time. */
 const USE_LASTS_US = 2_000_000;
 const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 export class LinkNeeds {
   neighbours: readonly string[] = [];
-  /** Peers that were asked for, and until when each counts as in use; null until the next look. */
+  /** Requested peers and when each request expires. The time is null until `wanted` next runs. */
   readonly #used = new Map<string, number | null>();
   readonly #parts: LinkNeedsParts;
   #sources: readonly string[] = [];
-  /** Null after the table of hosts has changed. */
+  /**
+   * The cached hosts from which this host should fetch the log. Null after the host table changes.
+   */
   #feeders: readonly string[] | null = null;
   #ledUs: number | null = null;
 
@@ -36,7 +41,7 @@ export class LinkNeeds {
     });
   }
 
-  /** This host votes, is about to, or was removed and still has to. */
+  /** This host is a voter, a learner, or a removed voter whose vote is still needed. */
   get isSeated(): boolean {
     const { self, log } = this.#parts;
     return (
@@ -44,18 +49,18 @@ export class LinkNeeds {
     );
   }
 
-  /** This host has no vote and hears of no leader. */
+  /** This host is not a voter and knows no leader. */
   get isAdrift(): boolean {
     return !this.isSeated && this.#parts.log.group().leader === null;
   }
 
-  /** Hosts that do not trust each other rely on no single voter, and keep all links. */
+  /** Under PBFT no single voter is trusted as a source, so hosts keep all their links. */
   get #isWary(): boolean {
     const { era, carried } = this.#parts.log.machine.charter;
     return era.engine === 'pbft' || carried?.engine === 'pbft';
   }
 
-  /** True unless `peer` was in use already. */
+  /** Marks the link to `peer` as in use. Returns true if it was not in use before. */
   use(peer: string): boolean {
     const isNew = !this.#used.has(peer);
     this.#used.set(peer, null);
@@ -68,7 +73,7 @@ export class LinkNeeds {
     return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
   }
 
-  /** The living peers that a plan can be made with, those with most room first. */
+  /** The live peers that a plan may use, sorted by free memory, most first. */
   surveyed(): readonly string[] {
     const { peers, view } = this.#parts;
     return peers
@@ -121,7 +126,9 @@ export class LinkNeeds {
     return this.#feeders;
   }
 
-  /** A host that has just started knows the founders from the log, and later voters from its book of peers. */
+  /**
+   * Just after a start, the log lists only the initial voters, so use the voters in the peer book.
+   */
   #voters(): readonly string[] {
     const { log, peers } = this.#parts;
     const { hosts } = log.machine;
@@ -131,7 +138,7 @@ export class LinkNeeds {
     return [...seated, ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host))];
   }
 
-  /** Running moves come before waiting ones, which the bound may cut off. */
+  /** The peers of active migrations. Running ones sort first, so the limit drops queued ones. */
   #movingWith(): readonly string[] {
     return [...this.#parts.view.migrations.values()]
       .filter(({ phase }) => !ENDED.has(phase))

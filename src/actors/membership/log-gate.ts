@@ -1,6 +1,7 @@
 /**
- * Stands between the router and whoever speaks for this host in its group, and tells only of links that may bring the
- * log. A follower asks any peer that it was told of, and loses seconds on each peer that does not feed it.
+ * Filters `linkUp` events on their way to this host's replica or follower, passing only peers that
+ * may supply the log. A follower tries every peer that it knows, and would waste seconds on each
+ * one that does not serve it.
  */
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
@@ -10,7 +11,7 @@ export class LogGate implements ActorRef<PeerNews> {
   readonly incarnation: number;
   readonly #speaker: ActorRef<PeerNews>;
   readonly #mayPass: (peer: string) => boolean;
-  /** The `linkUp` of each link that the speaker does not know of. */
+  /** The `linkUp` events that have been withheld so far, by peer. */
   readonly #held = new Map<string, PeerNews>();
 
   constructor(speaker: ActorRef<PeerNews>, mayPass: (peer: string) => boolean) {

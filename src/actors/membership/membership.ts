@@ -1,4 +1,7 @@
-/** The membership actor tracks which hosts of the group are alive, as seen from this host. */
+/**
+ * Runs SWIM failure detection, which tracks the cluster's hosts that are alive from this host's
+ * view.
+ */
 import { INCARNATIONS_PER_LIFE } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';
 import { Rings } from '../../protocols/membership/rings.ts';

@@ -1,6 +1,7 @@
 /**
- * The peer book lists the configured peers and the group's hosts, at their addresses in the log.
- * Learnt addresses are stored, because a follower must find a voter before it can hear the log.
+ * The address book of this host's peers: the configured ones, and the cluster's hosts at their
+ * addresses in the log. Learned addresses are persisted, because a follower must reach a voter
+ * before it can receive the log.
  */
 import type { PeerAddress } from '../../api.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -13,20 +14,23 @@ import type { PeerOptions } from '../link/spawn.ts';
 import type { TransportMessage } from '../link/transport.ts';
 
 const KEY = 'peers/met';
-/** Up to this size every host of a group keeps a link to every other. In a larger group a host feeds as many. */
+/**
+ * Clusters up to this size are a full mesh. In larger ones, this is also the number of hosts that
+ * one host serves the log to.
+ */
 const MESH_HOSTS_MAX = 32;
 
 interface MetPeer extends PeerAddress {
-  /** The peer voted, or was about to, when this host last heard the log. */
+  /** The peer was a voter or a learner when this host last received the log. */
   readonly isSeated?: boolean;
 }
 
 export interface PeerBookOptions {
   readonly self: string;
   readonly configured: readonly PeerAddress[];
-  /** The peers that an earlier life of this host met; see {@link readPeers}. */
+  /** The peers that this host had learned before it restarted. See {@link readPeers}. */
   readonly met: readonly MetPeer[];
-  /** In the place of {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
+  /** Overrides {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
   readonly meshHostsMax?: number | undefined;
   readonly storage: Storage;
   readonly linkTo: (peer: PeerAddress) => PeerOptions;
@@ -35,7 +39,7 @@ export interface PeerBookOptions {
 export class PeerBook {
   readonly #options: PeerBookOptions;
   readonly #met: Map<string, MetPeer>;
-  /** Met peers to which no link stands or is being tried. */
+  /** Learned peers whose link is neither up nor being dialled. */
   readonly #closed: Set<string>;
   #links: { readonly transport: ActorRef<TransportMessage>; readonly own: HostPort } | null = null;
 
@@ -50,7 +54,7 @@ export class PeerBook {
     return this.#options.meshHostsMax ?? MESH_HOSTS_MAX;
   }
 
-  /** Links to met peers stand only where they are used. */
+  /** In a large cluster, links to learned peers are opened only on demand. */
   get isLarge(): boolean {
     const { configured } = this.#options;
     return this.#met.size > 0 && 1 + configured.length + this.#met.size > this.meshHostsMax;
@@ -68,7 +72,7 @@ export class PeerBook {
     return this.#closed.has(id);
   }
 
-  /** The peers to which a link stands or is being tried. */
+  /** The peers whose link is up or being dialled. */
   opened(): readonly PeerAddress[] {
     return this.list().filter(({ id }) => !this.#closed.has(id));
   }
@@ -77,12 +81,12 @@ export class PeerBook {
     return [...this.#met.values()].flatMap(({ id, isSeated }) => (isSeated === true ? [id] : []));
   }
 
-  /** The configured ones first. */
+  /** All peers, with the configured ones first. */
   list(): readonly PeerAddress[] {
     return [...this.#options.configured, ...this.#met.values()];
   }
 
-  /** Null until the links of this host are open. */
+  /** This host's listening address. Null until it is listening. */
   get own(): HostPort | null {
     return this.#links?.own ?? null;
   }
@@ -102,7 +106,9 @@ export class PeerBook {
     this.#links?.transport.tell({ type: 'part', peer: id });
   }
 
-  /** The host with the lower name dials. The other host asks for that by a call. */
+  /**
+   * Asks a peer to dial us. This is needed because only the host with the lower name dials a link.
+   */
   knock(id: string): void {
     const address = this.list().find((peer) => peer.id === id);
     const links = this.#links;
@@ -111,7 +117,10 @@ export class PeerBook {
     links.transport.tell({ type: 'call', address, peer: id, own: links.own, done: () => {} });
   }
 
-  /** A host without a link has dialled: the link that it gets, or null for a stranger. */
+  /**
+   * A host without a link has dialled us. Returns the options for its link, or null if it is
+   * unknown.
+   */
   dialledBy(id: string): PeerOptions | null {
     const peer = this.#met.get(id);
     this.#closed.delete(id);
@@ -128,7 +137,7 @@ export class PeerBook {
   /** Takes the group's hosts from the log. */
   hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
     const changed = hosts.filter(({ host: id, address, seat }) => {
-      // The address is empty where the host has not said.
+      // The log has an empty address for a host that has not announced one.
       const at = addressForm.read(address) ?? this.#met.get(id);
       return (
         at !== undefined &&
@@ -147,7 +156,7 @@ export class PeerBook {
     this.#keep();
   }
 
-  /** True when the book changed. A configured address stays as it is. */
+  /** Records a peer, and returns true if the book changed. Never overrides a configured address. */
   #note(peer: MetPeer): boolean {
     const { id, host, port, isSeated } = peer;
     const known = this.#met.get(id);
@@ -164,7 +173,9 @@ export class PeerBook {
     if (peer) this.#links?.transport.tell({ type: 'meet', peer: this.#options.linkTo(peer) });
   }
 
-  /** Answered when whoever listens there has heard where this host does, and both are peers. */
+  /**
+   * Announces this host to the host at `address`. Completes with its id, once the two are peers.
+   */
   call(address: HostPort, done: Completion<string>): void {
     const links = this.#links;
     if (links === null || isAnyAddress(links.own.host)) return done(failed(nowhere(links?.own)));
@@ -179,7 +190,8 @@ export class PeerBook {
 
   #keep(): void {
     const bytes = new TextEncoder().encode(JSON.stringify([...this.#met.values()]));
-    // A lost write costs a call at the next start, where the log does not tell it anyway.
+    // A lost write is harmless: after a restart the address is learned again from the log or a
+    // call.
     this.#options.storage.put(KEY, bytes, () => {});
   }
 }

@@ -1,4 +1,4 @@
-/** How the other parts of a node get the links that they need, where links stand only while they are used. */
+/** Lets the rest of the host request links, which large clusters open only on demand. */
 import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
@@ -11,7 +11,7 @@ type Routes = Readonly<Record<string, ActorRef<PeerNews>>>;
 
 export interface ReachParts extends LinkNeedsParts {
   readonly links: PeerLinks;
-  /** The routes of the group's log, by prefix. `replica` is this host's replica or follower. */
+  /** The consensus routes, by path prefix. `replica` is this host's replica or follower. */
   readonly routes: Routes;
 }
 
@@ -21,7 +21,7 @@ interface Planner<M> {
 }
 
 export class Reach {
-  /** For the router, in the place of the routes that were given. */
+  /** The routes that the router must use instead of `parts.routes`. */
   readonly routes: Routes;
   readonly #keeper: ActorRef<KeeperNews>;
   readonly #parts: ReachParts;
@@ -51,34 +51,43 @@ export class Reach {
     this.#keeper.tell({ type: 'look' });
   }
 
-  /** Under PBFT the voters themselves consent to each host, and may take a name anew. */
+  /** Always false under PBFT, where the voters consent to each host and may accept a name again. */
   isNameTaken(peer: string): boolean {
     const { machine } = this.#parts.log;
     return machine.charter.era.engine === 'raft' && machine.lifeOf(peer) !== null;
   }
 
-  /** No link to `peer` stands, and nothing says that none could. Never true in a small group. */
+  /**
+   * The link to `peer` is closed only because nothing needs it, not because of a known problem.
+   * Never true in a small cluster.
+   */
   isIdle(peer: string): boolean {
     const { peers, view } = this.#parts;
     if (!peers.isOnDemand(peer) || view.links.has(peer)) return false;
     return view.unwell.get(peer) !== 'dead' && (peers.isClosed(peer) || !view.problems.has(peer));
   }
 
-  /** The link to `peer` is opened, or stays for a while longer. True when the caller should wait for the link. */
+  /**
+   * Opens the link to `peer`, or keeps it open longer. Returns true if the caller should wait for
+   * it.
+   */
   use(peer: string): boolean {
     if (!this.#parts.peers.isOnDemand(peer)) return false;
-    // Also for a link that stands: the peer may be about to close it.
+    // Do this even if the link is up, because the peer may be about to close it.
     if (this.#needs.use(peer)) this.#keeper.tell({ type: 'look' });
     return this.isIdle(peer);
   }
 
-  /** A planner sees only hosts to which a link stands. In a large group its orders wait until those links do. */
+  /**
+   * Wraps the planner, which sees only linked hosts. In a large cluster, its requests are held
+   * until the links are up.
+   */
   serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
     const { actor, plans } = planner;
     this.#plans = plans;
     const tell: ActorRef<M>['tell'] = (order) => {
       if (!this.#parts.peers.isLarge) return actor.tell(order);
-      // An order that finds the planner full waits for another look.
+      // If the planner's mailbox is full, queue the request for the next check of the links.
       const onLinked = (): void => void (actor.tell(order) === 'full' && tell(order));
       return this.#keeper.tell({ type: 'survey', onLinked });
     };

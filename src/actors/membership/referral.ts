@@ -1,9 +1,12 @@
-/** A newcomer may call any host of the group, but only a voter can take it in. A host without a vote names a voter. */
+/**
+ * A joining host may contact any host, but only a voter can admit it. A non-voter therefore refers
+ * it to a voter.
+ */
 import type { dwcp } from '#wire';
 import { address as addressForm } from '../../util/input/address.ts';
 import type { LinkNeedsParts } from './link-needs.ts';
 
-/** The address of a voter that answers; null unless `peer` is a newcomer and this host has no vote. */
+/** The address of a reachable voter. Null unless `peer` is joining and this host is a non-voter. */
 export function referralFor(
   peer: string,
   { self, log, peers, view }: LinkNeedsParts,
@@ -17,7 +20,7 @@ export function referralFor(
   return voter === undefined ? null : { host: voter.host, port: voter.port };
 }
 
-/** Only a host that is in no group yet follows a referral. */
+/** Only a host that is not in a cluster yet follows a referral. */
 export function followReferral(referral: dwcp.ILinkCall, { log, peers }: LinkNeedsParts): void {
   const address = addressForm.read(referral);
   if (address !== null && log.machine.hosts.list().length === 0) peers.call(address, () => {});

@@ -1,4 +1,7 @@
-/** Keeps the log's word of where this host listens true, and the links where the log says that the others do. */
+/**
+ * Publishes this host's address in the log, and updates the peer book from the other hosts'
+ * addresses.
+ */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -22,8 +25,8 @@ export class Residence {
   }
 
   /**
-   * Nothing is said in a group that nobody joined: all of its hosts know each other by their configuration, and hosts
-   * of the first version could not read it.
+   * Proposes nothing while the cluster has only its initial hosts. They know each other from their
+   * configuration, and hosts of the first release could not decode the command.
    */
   look(): void {
     const { self, log, ownership, peers } = this.#parts;

@@ -1,8 +1,8 @@
-/** The actor of a protocol that keeps its state in a class and follows the hosts of the group. */
+/** A generic actor for a protocol that keeps its state in a class and watches the host table. */
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { ProtocolGroup } from '../protocols.ts';
 
-/** The log's table of hosts has changed. Also the first message of the actor. */
+/** The host table in the log has changed. This is also the actor's first message. */
 export interface HostsNews {
   readonly type: 'hosts';
 }
@@ -30,7 +30,7 @@ export function spawnRoom<M>(
     },
     onStop: (room) => room.close?.(),
   });
-  // A change that finds the mailbox full comes along with the next change.
+  // If the mailbox is full, the actor picks up this change together with the next one.
   group.onHosts(() => actor.tell({ type: 'hosts' }));
   actor.tell({ type: 'hosts' });
   return actor;

@@ -1,19 +1,25 @@
-/** A stranger has called this host and is not in the group. A stranger that died while it joined is forgotten. */
+/**
+ * Expires peers that contacted this host but never joined the cluster, such as a host that died
+ * while joining.
+ */
 import type { LinkNeedsParts } from './link-needs.ts';
 
-/** Well above the time for which `host join` waits. */
+/** Well above the timeout of `host join`. */
 const PATIENCE_US = 60_000_000;
 
 export class Strangers {
   readonly #parts: LinkNeedsParts;
-  /** The time since which each stranger has had no link. */
+  /** When each of these peers was first seen without a link. */
   #silentUs = new Map<string, number>();
 
   constructor(parts: LinkNeedsParts) {
     this.#parts = parts;
   }
 
-  /** The strangers to forget now. Only a host that hears the log can tell who is a stranger. */
+  /**
+   * The peers to forget now. Empty unless this host is receiving the log, which says who is a
+   * member.
+   */
   overdue(nowUs: number): readonly string[] {
     const { self, log, peers, view } = this.#parts;
     const { hosts } = log.machine;

@@ -1,4 +1,4 @@
-/** Membership messages as bytes. A peer's message is checked here, once. */
+/** Encodes and decodes SWIM messages. All validation of a peer's message happens here. */
 import { dwcp } from '#wire';
 import type { Health, MembershipMessage, Statement } from '../../protocols/membership/types.ts';
 import { nodeId } from '../../util/input/name.ts';
@@ -34,7 +34,7 @@ function whatToWire(message: MembershipMessage): Partial<dwcp.MembershipMessage.
   }
 }
 
-/** Null for what no host says, or only a newer one. */
+/** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeMembership(body: Uint8Array): MembershipMessage | null {
   const wire = decoded(dwcp.MembershipMessage, body);
   if (wire === null) return null;
@@ -79,7 +79,7 @@ function proofIn(bytes: Uint8Array | null | undefined): Uint8Array | null {
     : null;
 }
 
-/** Null for bytes that are no message of that type. */
+/** Returns null if the bytes cannot be decoded as that type. */
 export function decoded<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | null {
   try {
     return type.decode(bytes);
@@ -92,7 +92,7 @@ export function isName(text: string | null | undefined): text is string {
   return text !== null && text !== undefined && nodeId.read(text) !== null;
 }
 
-/** A count that another host still can count beyond. */
+/** Whether `value` is a counter that can still be incremented safely. */
 export function isCount(value: number): boolean {
   return Number.isSafeInteger(value + 1) && value >= 0;
 }

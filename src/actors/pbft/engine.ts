@@ -1,4 +1,6 @@
-/** PBFT as the engine of an era: the same ownership, among hosts that do not trust each other. */
+/**
+ * PBFT as an era's engine. It replicates the same ownership state among mutually distrusting hosts.
+ */
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import { OwnWord } from '../../protocols/consensus/own-word.ts';
 import { succeeded } from '../../util/errors.ts';
@@ -14,7 +16,9 @@ import type { OpenedKeys, PbftParts } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
 import { pbftStatus } from './status.ts';
 
-/** A primary may take so many times as long as a leader may be silent: it has much more to do. */
+/**
+ * PBFT's request timeout as a multiple of Raft's election timeout. A primary has much more to do.
+ */
 const REQUEST_PER_ELECTION = 8;
 const PATH = 'replica/pbft';
 
@@ -77,7 +81,7 @@ function inside(
   };
 }
 
-/** A new host, a host that lost its key, or a host that was removed. */
+/** The engine for a host that is not part of this era: it is new, lost its key, or was removed. */
 function outside(
   { host, digest }: EngineParts,
   { founders, first, namesake }: EraPlace,

@@ -1,4 +1,4 @@
-/** Why a member gives no answer, in the words for its operator. */
+/** Errors that tell an operator why a PBFT replica cannot answer. */
 
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';

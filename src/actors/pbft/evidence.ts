@@ -1,4 +1,6 @@
-/** Evidence as a document: kept by the host that found it, checked by anybody with the authority's certificate. */
+/**
+ * Stores proof of a faulty host as a JSON document that anyone with the CA certificate can verify.
+ */
 import { z } from 'zod';
 import { checkCard } from '../../identity/voter-card.ts';
 import type { VoterCard } from '../../ports/group/signatures.ts';
@@ -22,7 +24,7 @@ export interface EvidenceDocument {
   readonly accused: string;
   readonly offence: string;
   readonly genesis: Genesis;
-  /** Statements and signatures are base64. Only those bytes count; `says` is for people. */
+  /** Statements and signatures are base64. `says` is a summary for people, and is not verified. */
   readonly proof: readonly {
     readonly says: string;
     readonly statement: string;
@@ -70,7 +72,7 @@ export function evidenceDocument({ genesis, accused, offence, proof }: Evidence)
   };
 }
 
-/** One record for each host and what it did. */
+/** Stores one record per host and offence. */
 export function keepEvidence(storage: Storage, evidence: Evidence, done: Completion<void>): void {
   const { accused, offence } = evidence;
   const text = JSON.stringify(evidenceDocument(evidence));
@@ -78,7 +80,9 @@ export function keepEvidence(storage: Storage, evidence: Evidence, done: Complet
   storage.put(key, new TextEncoder().encode(text), done);
 }
 
-/** Convictions are read from the records' keys alone: the evidence was judged before storing. */
+/**
+ * Reads convictions from the record keys alone, because the evidence was verified before storing.
+ */
 export function readConvictions(
   storage: Storage,
   done: Completion<readonly Pick<Evidence, 'accused' | 'offence'>[]>,
@@ -100,7 +104,9 @@ export interface Verdict {
   readonly offence: string;
 }
 
-/** Throws `ERR_DWCP_CORRUPT` for what proves nothing, with the reason; trusts nothing but the authority. */
+/**
+ * Verifies evidence, trusting only the CA. Throws `ERR_DWCP_CORRUPT`, with the reason, if invalid.
+ */
 export function checkEvidence(text: string, authorityPem: string): Verdict {
   const { genesis, accused, offence, proof } = parseEvidence(text);
   const { group, founders } = genesis;

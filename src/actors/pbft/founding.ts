@@ -1,6 +1,7 @@
 /**
- * A group begins when everybody has everybody's key. Members tell each other all the cards that they have,
- * so that whoever shows two keys is found out before anything rests on one of them.
+ * The key exchange that bootstraps a PBFT cluster, which starts once every replica has every
+ * other's key. Replicas forward all keys that they have, so a host that presents two different keys
+ * is detected before either is used.
  */
 import { dwcp } from '#wire';
 import type { VoterCard } from '../../ports/group/signatures.ts';
@@ -18,7 +19,7 @@ export class Founding {
   readonly #options: FoundingOptions;
   readonly #cards = new Map<string, VoterCard>();
   readonly #self: string;
-  /** The group knows this host by a key that it has no longer. */
+  /** The other replicas know this host by a key that it no longer has. */
   isKeyLost = false;
 
   constructor(options: FoundingOptions, own: VoterCard) {
@@ -27,7 +28,7 @@ export class Founding {
     this.#cards.set(own.nodeId, own);
   }
 
-  /** All cards, by name, once there is one of everybody. */
+  /** The certified keys of all replicas, sorted by host name. Null while any is missing. */
   get founders(): readonly VoterCard[] | null {
     const cards = this.#options.members.flatMap((member) => this.#cards.get(member) ?? []);
     return !this.isKeyLost && cards.length === this.#options.members.length ? cards : null;
@@ -41,7 +42,7 @@ export class Founding {
     return encodeCards(this.#options.group, [...this.#cards.values()]);
   }
 
-  /** Returns the first problem with the cards, or null. */
+  /** Adds a peer's keys. Returns the first problem with them, or null. */
   take(cards: readonly VoterCard[]): string | null {
     for (const card of cards) {
       const { group, members, problemOf } = this.#options;
@@ -62,7 +63,7 @@ export function encodeCards(group: string, cards: readonly VoterCard[]): Uint8Ar
   return dwcp.PbftMessage.encode({ group, cards: { cards: [...cards] } }).finish();
 }
 
-/** Null when the message is another one. */
+/** Returns null for any other kind of message. */
 export function decodeCards(bytes: Uint8Array): readonly VoterCard[] | null {
   try {
     return dwcp.PbftMessage.decode(bytes).cards?.cards?.map(cardFromWire) ?? null;
@@ -71,7 +72,7 @@ export function decodeCards(bytes: Uint8Array): readonly VoterCard[] | null {
   }
 }
 
-/** Names the group that these keys and rules make; the name is in everything that is signed. */
+/** A digest of the cluster's name, keys and parameters. Every signed statement includes it. */
 export function genesisDigest(
   digest: (data: Uint8Array) => string,
   { group, founders, checkpointEvery, window }: Genesis,

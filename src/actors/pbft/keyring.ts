@@ -1,4 +1,7 @@
-/** The voting keys of one host: made when it first joins a group, kept in its data directory, never replaced. */
+/**
+ * This host's PBFT voting key. It is generated on first use, stored in the data directory, and
+ * never replaced.
+ */
 import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { checkCard, issueCard } from '../../identity/voter-card.ts';
@@ -13,13 +16,13 @@ const KEY = 'voter/key';
 const CARD = 'voter/card';
 const FOUNDERS = 'voter/founders';
 const LIFE = 'voter/life';
-/** Honest hosts pass cards on, many in one frame. */
+/** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
 const CARD_BYTES_MAX = 4096;
 
 export interface OpenedKeyring {
   readonly keyring: Keyring;
   readonly privateKey: KeyObject;
-  /** One more than at the last start on this data directory. */
+  /** The boot count: one more than at the previous start on this data directory. */
   readonly life: number;
 }
 
@@ -43,7 +46,8 @@ export async function openKeyring(
     await put(KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
   await put(LIFE, `${life}`);
-  // Motions are equal only where their cards are, and no two signatures of a certificate's key are the same.
+  // Reuse the stored certified key. Signing again would give different bytes, and motions match
+  // only if their keys are identical.
   const kept = JSON.parse(texts.get(CARD) ?? 'null') as VoterCard | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =
@@ -97,7 +101,10 @@ export function publicKeysOf(cards: readonly VoterCard[]): readonly Uint8Array[]
   return cards.map(({ publicKey }) => new Uint8Array(Buffer.from(publicKey, 'hex')));
 }
 
-/** Throws `ERR_DWCP_CONFIG` unless the data directory is new, or was founded in this group. `members` by name. */
+/**
+ * Throws `ERR_DWCP_CONFIG` unless the data directory is new or was bootstrapped in this cluster.
+ * `members` must be sorted by name.
+ */
 export function refuseOtherGroup(
   { founders: cards }: Keyring,
   group: string,

@@ -1,4 +1,4 @@
-/** The messages of a PBFT member. The commands are those of a Raft replica. */
+/** The messages of the PBFT replica actor. It accepts the same commands as a Raft replica. */
 import type { Input, TimerId } from '../../protocols/pbft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
@@ -8,7 +8,9 @@ export type PbftReplicaMessage =
   | { readonly type: 'timer'; readonly id: TimerId | 'introduce' | 'patience' }
   /** An effect of the core has succeeded or failed. */
   | { readonly type: 'input'; readonly input: Outcome<Input> }
-  /** All that was in the mailbox with the first new proposal has been taken. */
+  /**
+   * Queued behind the first new proposal, so that proposals already in the mailbox share a batch.
+   */
   | { readonly type: 'flush' }
-  /** The founders are written down. */
+  /** The initial voters' keys have been persisted. */
   | { readonly type: 'founded'; readonly outcome: Outcome<void> };

@@ -1,4 +1,4 @@
-/** The real parts of a member of a group without trust: keys and logs in its data directory. */
+/** The production dependencies of a PBFT replica: its keys and logs in the data directory. */
 import type { KeyObject } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import type { Disk } from '../../ports/disk.ts';
@@ -14,10 +14,10 @@ export interface PbftPlace {
   readonly identity: NodeIdentity;
 }
 
-/** Makes a liar out of the member's own key, which is all that a liar has. */
+/** Makes a replica Byzantine for demonstrations. Like a real attacker, it has only its own key. */
 export type Tamper = (privateKey: KeyObject) => OpenedKeys['tampered'];
 
-/** Nothing is read or written until a part is asked for: a group under Raft makes no keys. */
+/** Lazy: nothing is read or written until it is needed, so a Raft cluster generates no keys. */
 export function pbftParts({ disk, storage, identity }: PbftPlace, tamper?: Tamper): PbftParts {
   let keys: Promise<OpenedKeys> | null = null;
   const open = async (group: string): Promise<OpenedKeys> => {

@@ -8,71 +8,75 @@ import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
 export interface PbftReplicaOptions {
-  /** Tells groups apart: `[A-Za-z0-9._-]{1,64}`. */
+  /** The consensus group's name: `[A-Za-z0-9._-]{1,64}`. */
   readonly group: string;
   readonly self: string;
   /** The hosts that vote; the same set everywhere. */
   readonly members: readonly string[];
-  /** The log gives the keys after the first era. `cards` also covers hosts without a vote. */
+  /**
+   * Set after the first era, when the keys come from the log. `cards` includes non-voters' keys.
+   */
   readonly era?: Pick<Era, 'number' | 'cards'>;
-  /** Above that of every earlier start on this data directory. */
+  /** The boot count. Must be higher than at any earlier start on this data directory. */
   readonly life: number;
   readonly log: OpenedPbftLog;
   readonly keyring: Keyring;
   /** Lower-case hex of SHA-256. */
   readonly digest: (data: Uint8Array) => string;
-  /** Executed in this actor's turns, and empty when it is given. */
+  /** The state machine. It must be empty initially, and runs inside this actor. */
   readonly application: AuthoredApplication;
-  /** Sends to a peer of the group. The body is lost while there is no link. */
+  /** Sends to a peer. The message is dropped if the link is down. */
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;
   readonly onStatus?: (status: ReplicaStatus) => void;
   readonly onApplied?: (appliedIndex: number) => void;
   readonly onEvidence?: (evidence: Evidence) => void;
-  /** The data directory is an old copy, and the member has stopped. */
+  /** The replica has stopped because its data directory is an outdated copy. */
   readonly onHalt?: (error: DwcpError) => void;
   readonly onSuspicion?: (host: string, reason: string) => void;
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** The parts of a host that PBFT and the change to PBFT need. */
+/** The dependencies needed to run PBFT or to switch to it. */
 export interface PbftParts {
-  /** The same keys at every call. The first call on a data directory makes them, under the name `group`. */
+  /**
+   * Always returns the same keys. The first call on a data directory generates them for `group`.
+   */
   readonly openKeys: (group: string, done: Completion<OpenedKeys>) => void;
   readonly openLog: (era: number, done: Completion<OpenedPbftLog>) => void;
-  /** Unix time, for people: when an era began. */
+  /** Unix time, used only to display when an era began. */
   readonly dateMs: () => number;
 }
 
 export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'life'> {
-  /** The bodies that are sent to `peer`: `body` itself, unless a liar is demonstrated. */
+  /** The messages to send to `peer`: just `body`, except when demonstrating a Byzantine host. */
   readonly tampered: (peer: string, body: Uint8Array) => readonly Uint8Array[];
 }
 
-/** The keys of the group: this host's own, and what it knows of the others'. */
+/** This host's voting key, and the other hosts' keys that it knows. */
 export interface Keyring extends Signer {
-  /** This host's own card. */
+  /** This host's certified public key. */
   readonly own: VoterCard;
-  /** The founders, by name, once they are known; a group has the same ones for good. */
+  /** The initial voters' keys, sorted by name, or null until known. They never change. */
   readonly founders: readonly VoterCard[] | null;
-  /** Null when the card is one of that node for this group; else what is wrong. */
+  /** Why the key is not validly certified for its host, or null if it is. */
   problemOf(card: VoterCard): string | null;
   found(cards: readonly VoterCard[], done: Completion<void>): void;
   signatures(cards: readonly VoterCard[]): Signatures;
 }
 
-/** The fixed terms of an era: the group's name, all keys, and the rules that members enforce. */
+/** The fixed parameters of an era: the group's name, the voters' keys, and the protocol limits. */
 export interface Genesis {
   readonly group: string;
   readonly era: number;
-  /** The voters of the era, by name. */
+  /** The keys of the era's voters, sorted by name. */
   readonly founders: readonly VoterCard[];
   readonly checkpointEvery: number;
   readonly window: number;
 }
 
-/** Enough for anybody with the authority's certificate to see who lied. */
+/** Lets anyone with the CA certificate verify that the accused host is faulty. */
 export interface Evidence {
   readonly genesis: Genesis;
   readonly accused: string;

@@ -10,7 +10,7 @@ interface Proposal {
 }
 
 const WAITING_MAX = 4096;
-/** More than a request's statement holds beside its commands. */
+/** An upper bound on a signed request's size, excluding its commands. */
 const STATEMENT_BYTES = 256;
 
 export class PbftProposals {
@@ -32,7 +32,10 @@ export class PbftProposals {
     return [...this.#proposals.values()].some(({ deadlineUs }) => deadlineUs !== null);
   }
 
-  /** False when the proposal was refused, and told so. `queued` counts the core's commands, expired ones included. */
+  /**
+   * Returns false if the proposal was rejected, after failing its completion. `queued` is the
+   * number of commands in the core, including those that have timed out here.
+   */
   add(proposal: Proposal, queued: number): boolean {
     const error = this.#refusal(proposal.command, Math.max(queued, this.count));
     if (error !== null) {
@@ -45,7 +48,7 @@ export class PbftProposals {
     return true;
   }
 
-  /** The commands that came since the last call, and still wait. */
+  /** The commands that were added since the last call and are still pending. */
   takeNew(): readonly Command[] {
     const commands: Command[] = [];
     for (let requestId = this.#takenId + 1; requestId <= this.#id; requestId += 1) {
@@ -71,7 +74,7 @@ export class PbftProposals {
   }
 
   #refusal({ length }: Uint8Array, waiting: number): DwcpError | null {
-    // No member would take the request, and all later commands of this host would wait behind it.
+    // Every replica would reject the request, and all later commands of this host would be stuck.
     if (length > this.#commandBytesMax) {
       return new DwcpError(
         'ERR_DWCP_LIMIT',

@@ -1,10 +1,9 @@
 /**
- * One host's member of a group whose hosts do not trust each other. The member carries inputs to
- * the core and the core's effects to the ports.
+ * The actor of a PBFT replica. It feeds inputs to the core and performs the core's effects.
  *
- *   founding (not everybody's key is known) -> running -> halted (the disk failed)
+ *   bootstrapping (some keys still unknown) -> running -> halted (the disk failed)
  *
- * The file is long because one class holds the running core, and answers every message and effect.
+ * The file is long because one class holds the running core, and handles every message and effect.
  */
 
 import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';
@@ -27,7 +26,10 @@ type Context = ActorContext<PbftReplicaMessage>;
 type Told<T extends PbftReplicaMessage['type']> = Extract<PbftReplicaMessage, { readonly type: T }>;
 
 const MAILBOX_LIMIT = 16_384;
-/** A liar's word may fill a control frame, and would burst the frame in which this host passes it on. */
+/**
+ * Larger messages are not sent. A faulty peer's statement may fill a whole control frame, and would
+ * overflow the frame in which this host forwards it.
+ */
 const BODY_BYTES_MAX = 2 ** 20 - 1024;
 const INTRODUCE_US = 500_000;
 const PATIENCE_US = 50_000;
@@ -64,7 +66,7 @@ class PbftReplica {
   readonly #options: PbftReplicaOptions;
   readonly #ids: ReadonlyMap<string, number>;
   readonly #voters: readonly string[];
-  /** The voters, then the hosts without a vote. */
+  /** The voters, followed by the non-voters. */
   readonly #hosts: readonly string[];
   readonly #linked = new Set<string>();
   readonly #founding: Founding;
@@ -74,7 +76,7 @@ class PbftReplica {
   #isFounded = false;
   #isWatching = false;
   #isFlushing = false;
-  /** A message to all is encoded once. */
+  /** Caches the last encoding, so that a broadcast is encoded only once. */
   #sent: { readonly message: Message; readonly body: Uint8Array } | null = null;
   #haltedBy: DwcpError | null = null;
 
@@ -128,7 +130,8 @@ class PbftReplica {
     this.#proposals.close(new DwcpError('ERR_DWCP_CLOSED', `the member of "${group}" ended`));
   }
 
-  // ---- founding -----------------------------------------------------------------------------------
+  // ---- bootstrap
+  // ---------------------------------------------------------------------------------
 
   #introduce(context: Context): void {
     this.#tellStatus();
@@ -144,7 +147,7 @@ class PbftReplica {
 
   #takeCards(peer: string, cards: readonly VoterCard[], context: Context): void {
     if (this.#running !== null) {
-      // A peer that lacks cards has not begun yet, or has lost its state.
+      // A peer that lacks some keys has not bootstrapped yet, or has lost its state.
       const { founders } = this.#running.genesis;
       const isComplete = cards.length === founders.length;
       if (!isComplete) this.#options.send(peer, encodeCards(this.#options.group, founders));
@@ -164,7 +167,7 @@ class PbftReplica {
     if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
     assert(founders !== null, 'who was written down is known');
     context.cancelTimer('introduce');
-    // Somebody may wait for the last card.
+    // A peer may still be waiting for the last key.
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, this.#founding.encode());
     }
@@ -215,7 +218,8 @@ class PbftReplica {
     if (patienceMs !== null) this.#watchPatience(context);
     if (this.#running === null || this.#isFlushing) return;
     this.#isFlushing = true;
-    // A completion is never refused.
+    // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
+    // mailbox.
     context.completion<void>(() => ({ type: 'flush' }))(succeeded(undefined));
   }
 
@@ -224,7 +228,9 @@ class PbftReplica {
     this.#step({ type: 'propose', commands: this.#proposals.takeNew() }, context);
   }
 
-  /** An empty command has its place in the order, and so has what was applied before it. */
+  /**
+   * A linearizable read orders an empty command. Once it has executed, so have all earlier writes.
+   */
   #read({ guarantee, patienceMs, done }: Told<'read'>, context: Context): void {
     const index = (): number => this.#running?.pbft.status().executed ?? 0;
     if (guarantee.kind === 'stale') {
@@ -268,7 +274,7 @@ class PbftReplica {
     const from = this.#ids.get(peer);
     const bytes = envelope.body ?? new Uint8Array();
     if (from === undefined) return this.#refuse(peer, 'it is no member of the group');
-    // A full mailbox may have lost the news of the link.
+    // The `linkUp` event may have been dropped by a full mailbox.
     if (!this.#linked.has(peer)) this.#linkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
     if (message !== null) return this.#step({ type: 'message', from, message }, context);
@@ -278,7 +284,7 @@ class PbftReplica {
     this.#refuse(peer, 'it is no message of the group');
   }
 
-  /** Once per peer: whoever sends such things sends many. */
+  /** Logs only once per peer, because a peer that sends one bad message usually sends many. */
   #refuse(peer: string, why: string): void {
     if (this.#refused.has(peer) || this.#refused.size > this.#hosts.length) return;
     this.#refused.add(peer);
@@ -365,7 +371,10 @@ class PbftReplica {
     this.#step({ type: 'persistFailed', reason: input.error.message }, context);
   }
 
-  /** Proposals without a time limit wait on: a fenced guest needs its answer. */
+  /**
+   * Fails the proposals that have a timeout. The others keep waiting, as a frozen VM needs its
+   * outcome.
+   */
   #gotStuck(error: DwcpError): void {
     const { group, report } = this.#options;
     report?.({ group, code: error.code }, error.message);
