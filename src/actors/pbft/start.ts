@@ -1,4 +1,4 @@
-/** A standalone member of a group whose hosts do not trust each other. */
+/** Runs a standalone PBFT replica, without the rest of the agent. */
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { sha256Hex } from '../../system/sha256.ts';
@@ -16,7 +16,7 @@ type Passed = 'group' | 'application' | 'timing' | 'limits' | 'onStatus' | 'onAp
 export interface StartPbftOptions
   extends StandaloneOptions,
     Pick<PbftReplicaOptions, Passed | 'onEvidence'> {
-  /** A hook for demonstrations of members that lie. */
+  /** A hook that makes the replica Byzantine, for demonstrations. */
   readonly tamper?: Tamper;
 }
 

@@ -11,12 +11,12 @@ export interface PbftStatusParts {
   readonly group: string;
   readonly self: string;
   readonly voters: readonly string[];
-  /** Null while this host takes no part. */
+  /** Null while the replica is not running. */
   readonly status: PbftStatus | null;
-  /** Voters without a link to this host; during the founding, voters whose keys are not known. */
+  /** Voters without a link to this host. During bootstrap, voters whose keys are still unknown. */
   readonly missing: readonly string[];
   readonly waiting: { readonly count: number; readonly bytes: number };
-  /** The group does not know the key that this host has. */
+  /** The cluster does not know this host's current voting key. */
   readonly isOutside: boolean;
   readonly haltedBy: string | null;
 }
@@ -59,7 +59,7 @@ function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts
     : null;
 }
 
-/** Null where these voters survive a liar. */
+/** An error if there are too few voters to tolerate one Byzantine host, else null. */
 export function tooFewVoters({ length }: readonly string[]): DwcpError | null {
   if (length >= MEMBERS_MIN) return null;
   return new DwcpError(

@@ -1,4 +1,4 @@
-/** The conversation of a PBFT group in its wire form, and back: whatever comes is a message, or null. */
+/** Encodes and decodes PBFT messages. Decoding never throws, and returns null for invalid input. */
 import { dwcp } from '#wire';
 import {
   certificateFromWire,
@@ -92,7 +92,9 @@ function saidFromWire(wire: dwcp.IPbftSaid): Said | null {
   };
 }
 
-/** Votes are kept for long, and a view would keep the whole frame that a vote came in. */
+/**
+ * Copies the bytes, because votes are kept for long and a view would keep its whole frame alive.
+ */
 function copyOf(view: Uint8Array): Uint8Array {
   return new Uint8Array(view);
 }

@@ -1,13 +1,13 @@
 /**
- * A batch holds the commands of one step of the core, from this host and from others. The core
- * answers every command in order, so each refusal can be traced to the command's origin.
+ * Collects local and forwarded commands for one step of the core. The core accepts or rejects them
+ * in order, so each rejection can be routed back to the host that sent the command.
  */
 import type { dwcp } from '#wire';
 import type { Command, RejectionCode } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { encodeProposals, isForwardRejection, type RejectedProposal } from './wire.ts';
 
-/** Others' commands beyond this do not wait for more. */
+/** A batch of this size is proposed at once, without waiting for more commands. */
 const FULL_BYTES = 4 << 20;
 
 export class ReplicaBatch {
@@ -73,7 +73,7 @@ export class ReplicaBatch {
   }
 }
 
-/** For a leader elsewhere, in messages of about `messageBytes` at most. */
+/** Packs commands for a remote leader into messages of at most about `messageBytes`. */
 export function forwarded(
   group: string,
   commands: readonly Command[],

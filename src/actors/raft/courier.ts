@@ -1,10 +1,11 @@
 /**
- * The courier stands between a replica and its links, and sends large snapshots as bulk state:
+ * Sits between a replica and its links, and diverts large snapshots to a bulk transfer:
  *
  *   offer -->   <-- reply, `takesBulk`   ==> bulk state ==>   chunk without data, `isDelivered` -->
  *
- * Both cores see only what a network may do: chunks get lost, and one chunk comes late with the whole snapshot.
- * After any failure the chunks pass as they are, as they do to a follower that never says `takesBulk`.
+ * The Raft cores are unaware of this. To them, some chunks are lost and one late chunk carries the
+ * whole snapshot. After any failure, or if the follower never sets `takesBulk`, the chunks go over
+ * the control channel as usual.
  */
 import type { dwcp } from '#wire';
 import type { RaftLog, SnapshotCarrier } from '../../ports/group/raft-log.ts';
@@ -19,7 +20,7 @@ import { decodeRaft } from './wire-decode.ts';
 export interface CourierOptions extends Pick<ReplicaOptions, 'group' | 'send' | 'report'> {
   readonly log: Pick<RaftLog, 'readSnapshot'>;
   readonly carrier: SnapshotCarrier;
-  /** Bulk state is taken only from hosts that this host's log has. */
+  /** Bulk transfers are accepted only from hosts that are in our log. */
   readonly isKnown: (peer: string) => boolean;
 }
 
@@ -28,7 +29,7 @@ interface Passage {
   phase: 'underWay' | 'done' | 'failed';
 }
 
-/** Two chunks of Raft. Up to here the manifests and syncs of bulk state would spare no round trip. */
+/** Two Raft snapshot chunks. Up to this size, a bulk transfer would save no round trips. */
 const SMALL_BYTES = 256 << 10;
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
@@ -37,7 +38,9 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
   readonly incarnation = 0;
   readonly #options: CourierOptions;
   readonly #replica: ActorRef<ReplicaMessage>;
-  /** By follower, while its last reply said `takesBulk`; null before a delivery. */
+  /**
+   * The followers whose last reply set `takesBulk`, and the transfer to each, or null if none yet.
+   */
   readonly #deliveries = new Map<string, Passage | null>();
   #collection: Passage | null = null;
 
@@ -108,7 +111,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     });
   }
 
-  /** The core checks the digest of these bytes, as of any others. */
+  /** Fetches the delivered snapshot. The core verifies its digest, as for any other snapshot. */
   #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
     if (this.#collection?.digest === digest || this.#collection?.phase === 'underWay') return;
     const collection: Passage = { digest, phase: 'underWay' };
@@ -135,7 +138,7 @@ function nameFor({ raftMessage }: dwcp.IEnvelope): string {
   return `for-${raftMessage?.to}`;
 }
 
-/** Null says that the data were delivered. */
+/** Replaces a chunk's data. Null marks the chunk as delivered by bulk transfer. */
 function withData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
   const { raftMessage } = envelope;
   const snapshotChunk = { ...raftMessage?.snapshotChunk, data, isDelivered: data === null };

@@ -1,6 +1,6 @@
 /**
- * The order between a core and its disk: writes go out in the order in which the core asked for
- * them, come back in it, and a message leaves only when the write that it rests on is durable.
+ * Orders the core's disk writes. Writes are issued and completed in the core's order, and a message
+ * is sent only once the write that it depends on is durable.
  */
 import type { RaftLog, RaftWrite } from '../../ports/group/raft-log.ts';
 import type { Message, Send } from '../../protocols/raft/types.ts';
@@ -10,7 +10,7 @@ import type { Completion } from '../../util/errors.ts';
 export class ReplicaDisk {
   readonly #log: RaftLog;
   readonly #transmit: (message: Message) => void;
-  /** Ascending tokens, as the core gave them out. */
+  /** Messages that wait for a write, in the order in which the core emitted them. */
   #held: Send[] = [];
   #asked = 0;
   #completed = 0;
@@ -22,7 +22,7 @@ export class ReplicaDisk {
     this.#transmit = transmit;
   }
 
-  /** `completion` gets the write's place in the queue, for `completed`. */
+  /** `completion` receives the write's ordinal, which the caller later passes to `completed`. */
   write(write: RaftWrite, completion: (ordinal: number) => Completion<void>): void {
     if ('token' in write) {
       assert(write.token === this.#askedToken + 1, `write ${write.token} is the next one`);
@@ -32,7 +32,7 @@ export class ReplicaDisk {
     this.#log.write(write, completion(this.#asked));
   }
 
-  /** The token that is durable now, or null for a write that has none. */
+  /** Returns the token that is now durable, or null if the write has no token. */
   completed(write: RaftWrite, ordinal: number): number | null {
     assert(ordinal === this.#completed + 1, `write ${ordinal} completes in its turn`);
     this.#completed = ordinal;

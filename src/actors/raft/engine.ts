@@ -1,6 +1,6 @@
 /**
- * Raft as the engine of an era. A host that votes when the era begins has a replica. Any other host follows a voter, and
- * gets its replica when an operator gives it a seat.
+ * Raft as an era's engine. A host that is a voter when the era begins runs a replica. Any other
+ * host follows the log through a voter, and gets a replica when an operator promotes it.
  */
 import type { OpenedRaftLog, OpenRaftLog } from '../../ports/group/raft-log.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
@@ -62,7 +62,7 @@ function following(parts: RaftParts, place: EraPlace, log: OpenedRaftLog | null)
   };
 }
 
-/** The newest configuration in the replica's own log decides. */
+/** Whether replica `number` is a voter in the latest configuration of its own log. */
 function hasVote({ snapshot, entries }: Restored, number: number): boolean {
   const newest = entries.findLast((entry) => entry.kind === 'configuration');
   const { voters, votersOutgoing }: Configuration =
@@ -103,12 +103,12 @@ function spawnOwnReplica(
   );
 }
 
-/** A host without a vote, until it has one. */
+/** Runs a non-voting host, and starts its replica if it is promoted. */
 class Following {
   readonly member: Member;
   readonly #options: RaftOptions;
   #founders: readonly string[];
-  /** Opened at the start, or asked for: there is one replica in a life. */
+  /** The replica's log is open or being opened. This happens at most once. */
   #hasReplica = false;
 
   constructor(options: RaftOptions, log: OpenedRaftLog | null) {
@@ -151,7 +151,8 @@ class Following {
     const own = hosts.get(this.#options.host);
     if (this.#hasReplica || own === null || own.seat === 'none') return;
     if (own.number === this.#options.namesake) return;
-    // Until the log accepts this start, the seat may be that of a directory that was emptied.
+    // Until the log accepts this start, the promotion may be meant for a since-wiped data
+    // directory.
     if (machine.lifeOf(own.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;

@@ -1,13 +1,17 @@
 /**
- * The guard catches lies that the replica's own past disproves, on which the core would assert: an
- * echo of a round never begun, an acknowledged entry in no log, a second leader of a term.
+ * Rejects impossible messages, which would otherwise trip an assertion in the core: a reply to a
+ * heartbeat round that never began, an acknowledgement of an entry that does not exist, or a second
+ * leader in our term.
  */
 import type { Message, Persist, Restored } from '../../protocols/raft/types.ts';
 
 export class ReplicaGuard {
-  /** The last term in which this replica spoke as the leader; it is the only one of that term. */
+  /**
+   * The last term in which this replica sent messages as leader. No other replica can lead that
+   * term.
+   */
   #ledTerm = 0;
-  /** Newest round begun in it. */
+  /** The latest heartbeat round of that term. */
   #round = 0;
   #lastIndex: number;
 
@@ -29,7 +33,7 @@ export class ReplicaGuard {
     this.#round = Math.max(this.#round, message.round);
   }
 
-  /** Null when it may be true. */
+  /** Describes why the message is impossible, or returns null if it is plausible. */
   lieIn(message: Message): string | null {
     if (message.term !== this.#ledTerm) return null;
     if (isFromLeader(message)) return `a second leader in term ${message.term}`;

@@ -1,6 +1,6 @@
 /**
- * The core's work for the state machine runs strictly in order: entries, snapshots to restore,
- * snapshots to cut. A restore waits for the disk, and all later work waits too.
+ * Runs the core's state machine work strictly in order: applying entries, restoring snapshots and
+ * taking snapshots. A restore waits for the disk, and blocks all later work.
  */
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
@@ -12,7 +12,7 @@ import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';
 export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' | 'takeSnapshot' }>;
 
 export interface MachineDriver {
-  /** Answered by `restored`, or the life is over. */
+  /** Starts reading a snapshot. The driver must then call `restored`, or halt the replica. */
   readonly load: (snapshot: Snapshot) => void;
   readonly save: (snapshot: Snapshot, data: Uint8Array) => void;
   readonly applied: (index: number) => void;
@@ -42,7 +42,7 @@ export class ReplicaMachine {
     return this.#sessions.appliedIndex;
   }
 
-  /** The whole state, for whoever has no part of it yet. */
+  /** A snapshot of the current state, for a follower that has none. */
   encode(): { readonly index: number; readonly data: Uint8Array } {
     return { index: this.appliedIndex, data: this.#sessions.encode() };
   }
@@ -52,7 +52,7 @@ export class ReplicaMachine {
     this.#run();
   }
 
-  /** False for bytes that are not what the snapshot is named by. */
+  /** Returns false if `data` does not match the snapshot's digest. */
   restored(snapshot: Snapshot, data: Uint8Array): boolean {
     if (this.#digest(data) !== snapshot.digest) return false;
     this.#restoring = null;
@@ -77,7 +77,10 @@ export class ReplicaMachine {
     }
   }
 
-  /** Hosts apply entries in different batches, and all of them stop where their digests are compared. */
+  /**
+   * Splits the batch at the indexes where state digests are compared, so that every host stops
+   * there.
+   */
   #apply(entries: readonly Entry[]): void {
     let from = 0;
     for (const [at, { index }] of entries.entries()) {

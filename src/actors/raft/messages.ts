@@ -8,11 +8,14 @@ export type ReplicaMessage = ReplicaCommand | ReplicaInternal;
 
 /** The timers and completions that a replica asked for. */
 export type ReplicaInternal =
-  /** All messages that were here when it was asked for have been taken: propose them together, tell what is left to tell. */
+  /**
+   * Queued behind the messages already in the mailbox, so that their proposals and replies are
+   * batched.
+   */
   | { readonly type: 'flush' }
   | { readonly type: 'tick' }
   | { readonly type: 'timer'; readonly id: TimerId }
-  /** The leader checks the seats, since the wanted voters may differ from the present voters. */
+  /** Makes the leader check whether the Raft configuration still matches the host table. */
   | { readonly type: 'seats' }
   | {
       readonly type: 'written';

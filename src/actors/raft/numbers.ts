@@ -1,6 +1,7 @@
 /**
- * Whose the core's numbers are. The table of hosts says so as of the last applied entry; a host that was away may
- * have missed a newcomer, which a member that it knows tells it of. No number ever names two hosts.
+ * Maps the core's replica numbers to host names. The host table is only as recent as the last
+ * applied entry, so a host that was offline may not know a new member. Known peers tell it those
+ * numbers. A number is never reused for another host.
  */
 import type { dwcp } from '#wire';
 import type { HostTable } from '../../protocols/ownership/hosts.ts';
@@ -15,13 +16,13 @@ export class ReplicaNumbers {
   /** The host names that peers reported, by number. */
   readonly #told = new Map<number, string>();
 
-  /** Without a table the members stay as they are. */
+  /** Without a host table, the membership is fixed. */
   constructor(members: readonly string[], hosts: HostTable | null) {
     this.#members = founderNumbers(members);
     this.#hosts = hosts;
   }
 
-  /** The newest: a host that left and came back has another one. */
+  /** The host's latest number. A host that left and rejoined has a new one. */
   idOf(host: string): number | undefined {
     let newest = this.#hosts?.numberOf(host) ?? this.#members.get(host);
     for (const [id, name] of this.#told) if (name === host && id > (newest ?? 0)) newest = id;
@@ -35,7 +36,10 @@ export class ReplicaNumbers {
     return null;
   }
 
-  /** Whether it has, or gets, a say in the group: a host without a vote follows, and tells the core nothing. */
+  /**
+   * Whether the replica is a voter or a learner. Other hosts only follow, and may not message the
+   * core.
+   */
   hasSeat(id: number): boolean {
     if (this.#hosts === null || this.#told.has(id)) return true;
     const host = this.#hosts.hostOf(id);
@@ -55,7 +59,10 @@ export class ReplicaNumbers {
     return hosts.filter(({ seat }) => seat !== 'none').map(({ host }) => host);
   }
 
-  /** Null as long as every member knows all of it from the beginning. */
+  /**
+   * A message with the numbers of all voters and learners. Null while the cluster has only its
+   * initial hosts, which every replica knows.
+   */
   telling(group: string, appliedIndex: number): dwcp.IEnvelope | null {
     const table = this.#hosts;
     if (table === null || table.isFounding) return null;

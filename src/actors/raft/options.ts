@@ -9,31 +9,34 @@ import type { RaftLimits, RaftTiming } from '../../protocols/raft/types.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
 export interface ReplicaOptions {
-  /** Tells groups apart on one link: `[A-Za-z0-9._-]{1,64}`. */
+  /** The consensus group's name, which tells groups on one link apart: `[A-Za-z0-9._-]{1,64}`. */
   readonly group: string;
   readonly self: string;
-  /** The hosts that founded the group; the same set everywhere. */
+  /** The initial voters. Must be the same set on every host. */
   readonly members: readonly string[];
-  /** This host's number in the group; absent: its place among `members`. */
+  /** This host's replica number. Defaults to its position among `members`. */
   readonly number?: number;
-  /** Whose other numbers are, as far as this host was told when it got its own. */
+  /** The other hosts' replica numbers, as known when this host was given its own. */
   readonly numbers?: readonly { readonly host: string; readonly number: number }[];
-  /** The application where it says who votes; absent: `members` do, for good. */
+  /**
+   * The state machine whose host table defines the voters. If absent, `members` are the fixed
+   * voters.
+   */
   readonly seating?: OwnershipMachine;
   /** Closed when the actor stops. */
   readonly log: OpenedRaftLog;
   readonly digest: SnapshotDigest;
-  /** Executed in this actor's turns, and empty when it is given. */
+  /** The state machine. It must be empty initially, and runs inside this actor. */
   readonly application: Application;
   readonly random: Random;
-  /** An envelope is lost while there is no link to `peer`. No answer comes inside the call. */
+  /** Drops the envelope if there is no link to `peer`. Must not deliver a reply synchronously. */
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly timing?: Partial<RaftTiming>;
   readonly limits?: Partial<RaftLimits>;
   readonly proposals?: Partial<ProposalLimits>;
   /** After role, term, leader, voters or phase changed. */
   readonly onStatus?: (status: ReplicaStatus) => void;
-  /** After the application took what was committed, or a snapshot. */
+  /** Called after the application has applied committed entries or restored a snapshot. */
   readonly onApplied?: (appliedIndex: number) => void;
   /** Reports events that an operator should see. */
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
@@ -43,13 +46,13 @@ export interface ReplicaOptions {
 export interface ProposalLimits {
   readonly waiting: number;
   readonly waitingBytes: number;
-  /** Sent and not yet applied; the rest waits here instead of on the way. */
+  /** The limit on bytes sent but not yet applied. Further proposals queue locally. */
   readonly inflightBytes: number;
   /** A proposal that has no answer for this long is sent again. */
   readonly retryUs: number;
 }
 
-/** The bytes in flight on two links, one way, must fit the queue of a control channel. */
+/** `inflightBytes` is small enough that twice that amount fits a control channel's send queue. */
 export const REPLICA_LIMITS: RaftLimits = {
   ...DEFAULT_LIMITS,
   messageBytes: 256 << 10,
@@ -60,7 +63,10 @@ export const REPLICA_LIMITS: RaftLimits = {
 /** Heartbeats every 50 ms, elections between 150 and 300 ms. */
 export const REPLICA_TIMING: RaftTiming = DEFAULT_TIMING;
 
-/** The same proportions for hosts that are kept waiting for longer: whoever waits for its processor waits for its disk. */
+/**
+ * Scales all default timeouts to the given election timeout. The disk timeout scales too, because a
+ * host that is starved of CPU also sees slow disk writes.
+ */
 export function timingFor(electionMs: number): RaftTiming {
   const times = (electionMs * 1000) / REPLICA_TIMING.electionUs;
   const scaled = Object.entries(REPLICA_TIMING).map(([name, us]) => [name, Math.ceil(us * times)]);

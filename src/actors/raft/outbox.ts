@@ -1,12 +1,12 @@
 /**
- * The outbox sends a replica's messages in order. A commit notice waits for the end of the turn,
- * because an append often follows in the same turn and carries the same news.
+ * Sends a replica's messages in order. An empty append, which only carries the commit index, is
+ * delayed until the next flush, because a real append often follows and makes it redundant.
  */
 import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/types.ts';
 
 export class ReplicaOutbox {
   readonly #transmit: (message: Message) => void;
-  /** Appends without entries, each the last word to its follower. */
+  /** The delayed empty appends, at most one per follower. */
   readonly #held = new Map<ReplicaId, AppendRequest>();
 
   constructor(transmit: (message: Message) => void) {
@@ -35,7 +35,9 @@ export class ReplicaOutbox {
   }
 }
 
-/** An append further on in the same term asks for all that went before it, and tells as much. */
+/**
+ * Whether `message` makes the delayed append redundant, as a later append of the same term does.
+ */
 function isSaidBy(message: Message, held: AppendRequest): boolean {
   return (
     message.type === 'appendRequest' &&

@@ -1,13 +1,13 @@
 /**
- * One host's commands on their way through the log, exactly once each. They run in a session of this
- * life of the replica: however often one is sent, and through however many leaders, the session runs
- * it once, and the answer is taken from the log as this host applies it.
+ * Tracks this host's proposals and gives them exactly-once semantics. They run in a client session
+ * that lasts until the replica restarts. However often a command is resent, through however many
+ * leaders, it runs once. Its result is taken from the log when this host applies it.
  *
- *   waiting -> in flight (has a sequence; sent, and sent again) -> answered | out of patience
+ *   waiting -> in flight (has a sequence number; sent and resent) -> answered | timed out
  *
- * A session that the group forgot takes nothing with it: what had not run until then never will under
- * the old sequence, and gets one in the next session. Only where a snapshot went past a command can
- * nobody here say whether it ran.
+ * If the cluster evicts the session, no command is lost. One that has not run yet never will under
+ * its old sequence number, so it is resent in a new session. The outcome is unknown only if this
+ * host installed a snapshot while the command was in flight.
  */
 import {
   encodeSessionCommand,
@@ -27,7 +27,7 @@ import type { ForwardRejection } from './wire.ts';
 /** Part of the replicated state: the same on every replica of every group. */
 export const SESSION_LIMITS: SessionLimits = { sessions: 256, answersPerSession: 4096 };
 
-/** The request that opens the session; commands have 1, 2, 3, ... */
+/** The request id that opens the session. Commands use 1, 2, 3, ... */
 const OPEN_REQUEST = 0;
 
 interface Proposal {
@@ -37,7 +37,7 @@ interface Proposal {
   /** The bytes for the log, once the proposal has a sequence. */
   data: Uint8Array;
   sentUs: number | null;
-  /** A snapshot went past while it was under way: it may have run. */
+  /** A snapshot was installed while the command was in flight, so it may have run unobserved. */
   passed: boolean;
   isOver: boolean;
 }
@@ -57,7 +57,7 @@ export class ReplicaProposals {
   /** By sequence, ascending. */
   readonly #inflight = new Map<number, Proposal>();
   #inflightBytes = 0;
-  /** None below it is in flight. */
+  /** No lower sequence number is in flight. */
   #oldest = 1;
   #hasUnsent = false;
   #count = 0;
@@ -65,7 +65,7 @@ export class ReplicaProposals {
 
   constructor(limits: ProposalLimits, messageBytes: number, nonce: () => Uint8Array) {
     this.#limits = limits;
-    // The core counts some bytes for each entry; one command is one entry.
+    // Each command is one log entry. Leave room for the core's per-entry overhead.
     this.#commandBytesMax = messageBytes - SESSION_OVERHEAD_BYTES - 64;
     this.#nonce = nonce;
   }
@@ -157,7 +157,10 @@ export class ReplicaProposals {
     this.#waitingHead = 0;
   }
 
-  /** In one buffer: they go into the log together, and out of it about as much so. */
+  /**
+   * Encodes the commands into one shared buffer, since they enter and leave the log at about the
+   * same time.
+   */
   #encode(
     session: number,
     taken: readonly Proposal[],
@@ -182,20 +185,24 @@ export class ReplicaProposals {
     }
   }
 
-  /** The session keeps so many answers: a sequence further ahead would find it full. */
+  /**
+   * Limits the bytes in flight, and the sequence numbers to what the session's result cache can
+   * hold.
+   */
   #hasRoom(): boolean {
     const ahead = this.#sequence + 1 - this.#oldestSequence();
     if (ahead >= SESSION_LIMITS.answersPerSession) return false;
     return this.#inflightBytes === 0 || this.#inflightBytes < this.#limits.inflightBytes;
   }
 
-  /** Asked of the map's keys it would walk, each time, over all that were deleted at its head. */
+  /** Uses a cursor, because getting a Map's first key scans over all entries deleted before it. */
   #oldestSequence(): number {
     while (this.#oldest <= this.#sequence && !this.#inflight.has(this.#oldest)) this.#oldest += 1;
     return this.#oldest;
   }
 
-  // ---- what becomes of them -----------------------------------------------------------------------
+  // ---- outcomes
+  // ----------------------------------------------------------------------------------
 
   /** The request with these bytes; null for another host's request or an abandoned request. */
   requestOf(data: Uint8Array): number | null {
@@ -247,7 +254,7 @@ export class ReplicaProposals {
     this.#waitingHead = 0;
   }
 
-  /** The command was not appended, and is sent again when something has changed. */
+  /** The leader did not append the command. It is marked for resending, unless it is too large. */
   rejected(requestId: number, code: ForwardRejection): void {
     if (requestId === OPEN_REQUEST) {
       if (this.#opening !== null) this.#opening.sentUs = null;
@@ -279,7 +286,10 @@ export class ReplicaProposals {
     }
   }
 
-  /** A snapshot took the place of entries that this host never saw. */
+  /**
+   * Called after a snapshot replaced entries that this host never saw, which may include its
+   * commands.
+   */
   passed(): void {
     for (const proposal of this.#inflight.values()) proposal.passed = true;
     this.sendAgain();
@@ -300,7 +310,7 @@ export class ReplicaProposals {
     }
   }
 
-  /** Nothing more will come of any of them here. */
+  /** Fails all pending proposals with `error`. */
   close(error: DwcpError): void {
     const all = [...this.#inflight.values(), ...this.#waiting.slice(this.#waitingHead)];
     this.#inflight.clear();

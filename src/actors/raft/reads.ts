@@ -26,7 +26,10 @@ export class ReplicaReads {
     return this.#asked.size + this.#refused.length;
   }
 
-  /** Null when it was refused here. */
+  /**
+   * Returns the input for the core, or null after failing `done` because too many reads are
+   * waiting.
+   */
   add(
     guarantee: ReadGuarantee,
     deadlineUs: number | null,
@@ -45,7 +48,7 @@ export class ReplicaReads {
 
   ready(requestId: number, point: ReadPoint): void {
     const read = this.#asked.get(requestId);
-    // Out of patience meanwhile.
+    // The read has timed out in the meantime.
     if (read === undefined) return;
     this.#asked.delete(requestId);
     read.done(succeeded(point));
@@ -58,7 +61,7 @@ export class ReplicaReads {
     this.#refused.push(read);
   }
 
-  /** The refused ones, to be asked again. */
+  /** Returns the inputs that retry the rejected reads. */
   again(): readonly ReadInput[] {
     return this.#refused.splice(0).map((read) => this.#ask(read));
   }

@@ -1,10 +1,11 @@
 /**
- * A replica carries inputs to its Raft core, and the core's effects to disk, peers and application.
+ * The actor of a Raft replica. It feeds inputs to the core, and performs the core's effects on the
+ * disk, the network and the application.
  *
  *   loading (the application is read from the snapshot) -> running -> halted (the disk failed)
  *
- * A halted replica answers and says nothing more. Its owner decides whether the host goes on.
- * The file is long because one class keeps every kind of effect in order.
+ * A halted replica fails all requests and sends nothing. Its owner decides whether the host
+ * continues. The file is long because one class keeps every kind of effect in order.
  */
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/group/raft-log.ts';
@@ -43,9 +44,9 @@ type ReplicaContext = ActorContext<ReplicaMessage>;
 type Told<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { readonly type: T }>;
 
 const MAILBOX_LIMIT = 16_384;
-/** How often patience and silence are looked at, while anything waits. */
+/** How often timeouts and retries are checked while requests are pending. */
 const TICK_US = 50_000;
-/** Peers whose nonsense is told. */
+/** The most peers for which an invalid message is logged. */
 const REFUSED_MAX = 64;
 /** No host has this number. */
 const NOBODY = 0;
@@ -55,7 +56,7 @@ const TIMERS = {
   heartbeat: { type: 'timer', id: 'heartbeat' },
 } as const;
 
-/** Answers by `options.application`; see {@link ReplicaOptions}. Stopping it closes its log. */
+/** Spawns a replica of `options.application`. Stopping the actor closes its log. */
 export function spawnReplica(spawner: Spawner, options: ReplicaOptions): ActorRef<ReplicaMessage> {
   return spawner.spawn(replicaActor(options));
 }
@@ -93,7 +94,7 @@ class Replica {
   readonly #view: ReplicaView;
   readonly #feed: ReplicaFeed;
   readonly #retirement: ReplicaRetirement;
-  /** Null where the members stay as they are. */
+  /** Drives configuration changes. Null if the membership is fixed. */
   readonly #seats: ReplicaSeats | null;
   readonly #retryUs: number;
   readonly #messageBytes: number;
@@ -105,7 +106,7 @@ class Replica {
   #stepping = false;
   #flushAsked = false;
   #ticking = false;
-  /** The context of the present turn. All work happens inside a turn. */
+  /** The actor context while a message is being handled, which is when all work happens. */
   #context: ReplicaContext | null = null;
 
   constructor(options: ReplicaOptions) {
@@ -252,7 +253,7 @@ class Replica {
   // ---- from peers ---------------------------------------------------------------------------------
 
   #onEnvelope({ peer, envelope }: Told<'envelope'>, context: ReplicaContext): void {
-    // Nothing is lost that is not lost elsewhere too: they send again.
+    // Dropping the message is safe, because peers retransmit as after any network loss.
     if (this.#phase !== 'running') return;
     const { raftFollow, raftHosts } = envelope;
     if (raftFollow) return this.#feed.asked(peer, raftFollow, context.nowUs());
@@ -302,7 +303,7 @@ class Replica {
     if (this.#batch.isFull) this.#flush(context);
   }
 
-  /** Once per peer: whoever sends such things sends many. */
+  /** Logs only once per peer, because a peer that sends one bad message usually sends many. */
   #refuse(peer: string, why: string): void {
     if (this.#refused.has(peer) || this.#refused.size > REFUSED_MAX) return;
     this.#refused.add(peer);
@@ -323,7 +324,7 @@ class Replica {
     this.#tellStatus();
   }
 
-  /** Inputs that come up while effects are begun wait for their turn. */
+  /** Not re-entrant: inputs that arise while effects are being performed are queued. */
   #step(input: Input): void {
     this.#inputs.push(input);
     if (this.#stepping) return;
@@ -485,7 +486,8 @@ class Replica {
     this.#tellHosts(this.#numbers.members());
   }
 
-  // ---- who votes ----------------------------------------------------------------------------------
+  // ---- configuration changes
+  // ---------------------------------------------------------------------
 
   #seatSoon(): void {
     if (this.#seats === null || this.#leader !== this.#id) return;
@@ -504,9 +506,13 @@ class Replica {
     for (const peer of peers) if (peer !== this.#options.self) this.#options.send(peer, telling);
   }
 
-  // ---- batches, patience, the end -----------------------------------------------------------------
+  // ---- batching, timeouts, halting
+  // ---------------------------------------------------------------
 
-  /** A message may leave work behind: a flush to propose or send, or a timer for open requests. */
+  /**
+   * Runs after each message. Schedules a flush if anything is ready, and a tick if requests are
+   * pending.
+   */
   #plan(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
     if ((isReady || this.#outbox.holds || this.#feed.hasNews) && !this.#flushAsked) {

@@ -1,6 +1,6 @@
 /**
- * The feed sends committed entries to followers in order, or the whole state when the entries are
- * gone. Followers acknowledge, so that no follower gets more than it can take.
+ * Streams committed entries to non-voting followers in order, or a snapshot if the entries are no
+ * longer buffered. Followers acknowledge what they have applied, which provides flow control.
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
@@ -10,21 +10,21 @@ import { entryToWire, replicaPath } from '../wire.ts';
 
 const KEPT_ENTRIES_MAX = 4096;
 const KEPT_BYTES_MAX = 4 << 20;
-/** On the way to one follower. */
+/** The most unacknowledged bytes in flight to one follower. */
 const WINDOW_BYTES = 1 << 20;
 const MESSAGE_BYTES = 128 << 10;
 const FOLLOWERS_MAX = 1024;
-/** A follower asks every second. */
+/** A follower that is silent for this long is forgotten. Followers poll every second. */
 const SILENT_US = 5_000_000;
 
 export interface FeedOptions {
   readonly group: string;
-  /** The founders of the group. */
+  /** The cluster's initial voters. */
   readonly members: readonly string[];
   readonly digest: SnapshotDigest;
   /** The whole state as of the last applied entry. */
   readonly encode: () => { readonly index: number; readonly data: Uint8Array };
-  /** How the group stands, which every message to a follower says. */
+  /** The current term and commit index, which every message to a follower includes. */
   readonly status: () => { readonly term: number; readonly commitIndex: number };
   readonly leader: () => string | null;
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
@@ -62,12 +62,14 @@ export class ReplicaFeed {
     this.#lastIndex = appliedIndex;
   }
 
-  /** Something was committed since the last {@link flush}, and somebody listens. */
+  /** Entries were committed since the last {@link flush}, and there is at least one follower. */
   get hasNews(): boolean {
     return this.#hasNews && this.#followers.size > 0;
   }
 
-  /** While nobody follows nothing is kept: whoever comes needs the state anyway. */
+  /**
+   * Buffers nothing while there are no followers, because a new follower needs a snapshot anyway.
+   */
   committed(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
@@ -88,7 +90,7 @@ export class ReplicaFeed {
     for (const { bytes } of gone) this.#keptBytes -= bytes;
   }
 
-  /** A snapshot took the place of entries that were never here. */
+  /** Drops the buffered entries, because a snapshot has advanced the state to `index`. */
   restored(index: number): void {
     this.#kept = [];
     this.#keptBytes = 0;
@@ -100,7 +102,7 @@ export class ReplicaFeed {
     const before = this.#followers.get(peer);
     if (before === undefined && this.#followers.size >= FOLLOWERS_MAX) return;
     const appliedIndex = request.appliedIndex ?? 0;
-    // Nothing came of what was sent since it last asked: it may be lost.
+    // No progress since the follower's last request, so assume that the sent entries were lost.
     const isStuck = before === undefined || before.appliedIndex === appliedIndex;
     const sentIndex = isStuck ? appliedIndex : Math.max(before.sentIndex, appliedIndex);
     const follower = { heardUs: nowUs, appliedIndex, sentIndex };
@@ -114,17 +116,20 @@ export class ReplicaFeed {
     this.#hasNews = false;
     for (const [peer, follower] of this.#followers) {
       if (this.#holdsAfter(follower.sentIndex)) this.#feed(peer, follower);
-      // The follower asks again and gets the whole state.
+      // The entries are gone. The follower will get a snapshot at its next request.
       else follower.sentIndex = this.#lastIndex;
     }
   }
 
-  /** Also when there is nothing after it, as for a follower that another voter brought further. */
+  /**
+   * Whether all entries after `index` are buffered. Also true if there are none, as when another
+   * voter has brought the follower further than we are.
+   */
   #holdsAfter(index: number): boolean {
     return index + 1 >= (this.#kept[0]?.entry.index ?? this.#lastIndex + 1);
   }
 
-  /** False when there was nothing to say. */
+  /** Sends the entries that fit the follower's window. Returns false if it sent none. */
   #feed(peer: string, follower: Follower): boolean {
     const first = this.#kept[0]?.entry.index ?? 0;
     let waiting = 0;
@@ -157,7 +162,7 @@ export class ReplicaFeed {
       this.#state = { index, data, digest: this.#options.digest(data) };
     }
     const { index, data, digest } = this.#state;
-    // Nothing was decided yet, or this voter still reads its own state.
+    // Nothing is committed yet, or this voter is still loading its own state.
     if (index === 0) {
       this.#state = null;
       return this.#say(peer, {});

@@ -1,11 +1,13 @@
 /**
- * A follower is a host without a vote, which reads the log through any voter and acts only on
- * applied entries. A follower takes a replica's messages, so callers need not tell the two apart.
+ * A follower here is a non-voting host outside the Raft configuration. It reads the committed log
+ * through any voter. It accepts the same messages as a replica, so callers need not tell the two
+ * apart.
  *
- *   asks a voter -> the whole state, once -> entries as they are committed
+ *   polls a voter -> receives one snapshot -> receives entries as they are committed
  *
- * In a large group an older host without a vote takes the voter's place: see `protocols/membership/feeders.ts`.
- * A follower keeps no log on disk: after a restart it hears the state anew, and starts nothing before that.
+ * In a large cluster it reads from a non-voter that joined earlier: see
+ * `protocols/membership/feeders.ts`. A follower keeps no log on disk. After a restart it fetches a
+ * snapshot again, and starts nothing until it has one.
  */
 
 import type { dwcp } from '#wire';
@@ -28,13 +30,13 @@ import { ReplicaFeed } from './feed.ts';
 
 export interface FollowerOptions {
   readonly self: string;
-  /** Null while this host does not know its group yet. */
+  /** Null until this host has learned about its cluster. */
   readonly group: string | null;
   readonly digest: SnapshotDigest;
   readonly random: Random;
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly application: OwnershipMachine;
-  /** Reports the group's founders before the application gets its first state. */
+  /** Reports the initial voters, before the application receives its first snapshot. */
   readonly onFounders: (founders: readonly string[]) => void;
   readonly onStatus: (status: ReplicaStatus) => void;
   readonly onApplied: (appliedIndex: number) => void;
@@ -47,7 +49,7 @@ const MAILBOX_LIMIT = 16_384;
 const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
 const TICK_US = 200_000;
 const ASK_EVERY_US = 1_000_000;
-/** A voter that says nothing for so long is left for another. */
+/** After this much silence from its log source, the follower switches to another. */
 const SILENT_US = 2_500_000;
 
 export function followerActor(options: FollowerOptions): SpawnOptions<Follower, ReplicaMessage> {
@@ -70,9 +72,11 @@ class Follower {
   readonly #stream: ReturnType<Random['stream']>;
   #group: string | null;
   #machine: ReplicaMachine | null = null;
-  /** Null until a younger host asks. */
+  /** Null until a host that joined later asks this one for the log. */
   #feed: ReplicaFeed | null = null;
-  /** The host that this follower asks, with the times of the request and of the last answer. */
+  /**
+   * The host that this follower reads the log from, and when we last polled it and heard from it.
+   */
   #feeder: string | null = null;
   #askedUs = Number.NEGATIVE_INFINITY;
   #heardUs = Number.NEGATIVE_INFINITY;
@@ -122,7 +126,10 @@ class Follower {
     }
   }
 
-  /** The successor proposes unanswered commands again: sessions run nothing twice. */
+  /**
+   * Fails pending commands with an unknown outcome, so that the owner retries them on the new
+   * replica.
+   */
   close(): void {
     const what = 'this host stopped following its group while the command was under way';
     this.#proposals.close(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what));
@@ -139,7 +146,7 @@ class Follower {
     if (this.#group !== null && header.group !== this.#group) {
       return this.#refuse(peer, `it is in the group ${header.group}`, context);
     }
-    // A feeder that is cut off from the leader still answers, and must be left all the same.
+    // A source that is cut off from the leader still replies. Don't count that, so that we switch.
     if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;
@@ -148,7 +155,7 @@ class Follower {
     this.#tellStatus();
   }
 
-  /** True when it brought something, and the voter may send more. */
+  /** Returns true if the message made progress, so the source should be asked for more. */
   #take(followed: Followed): boolean {
     if (followed.type === 'founders') {
       this.#machine ??= this.#found(followed.founders);
@@ -212,9 +219,10 @@ class Follower {
     this.#leave(context);
   }
 
-  // ---- feeding -------------------------------------------------------------------------------------
+  // ---- serving other followers
+  // -------------------------------------------------------------------
 
-  /** The log flows from older hosts to younger hosts only, so no hosts follow each other in a circle. */
+  /** Serves the log only to hosts that joined later, so followers can never form a cycle. */
   #serve(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
     const {
       self,
@@ -245,7 +253,8 @@ class Follower {
     this.#feed.asked(peer, envelope.raftFollow, context.nowUs());
   }
 
-  // ---- asking --------------------------------------------------------------------------------------
+  // ---- polling
+  // -----------------------------------------------------------------------------------
 
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
@@ -292,7 +301,7 @@ class Follower {
       this.#forward(this.#proposals.take(context.nowUs()));
   }
 
-  /** Commands go to the leader if a link to the leader stands, otherwise through the feeder. */
+  /** Sends commands to the leader if we have a link to it, and otherwise through our log source. */
   #forward(commands: readonly Command[]): void {
     const leader = this.#header?.leader ?? null;
     if (leader === null || this.#feeder === null) return;
@@ -302,7 +311,8 @@ class Follower {
     }
   }
 
-  // ---- telling -------------------------------------------------------------------------------------
+  // ---- status
+  // ------------------------------------------------------------------------------------
 
   #tellStatus(): void {
     const status = this.#status();

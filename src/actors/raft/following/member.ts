@@ -1,6 +1,6 @@
 /**
- * The member speaks for this host: a follower until the host has a vote, then a replica. Both run
- * while the replica catches up with the log, and each gets its own messages.
+ * Routes this host's consensus messages: to its follower until it is a voter, then to its replica.
+ * While the replica catches up as a learner, both run and each gets its own kind of message.
  */
 
 import type { ActorRef, TellResult } from '../../host/system.ts';
@@ -35,7 +35,7 @@ export class Member implements ActorRef<ReplicaMessage> {
     for (const peer of this.#links) replica.tell({ type: 'linkUp', peer });
   }
 
-  /** The learner has its vote. Returns who spoke until now, to be stopped. */
+  /** Called when the learner becomes a voter. Returns the follower, which the caller must stop. */
   votes(): ActorRef<ReplicaMessage> {
     const before = this.#speaker;
     this.#speaker = this.#learner ?? before;
