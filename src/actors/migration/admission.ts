@@ -1,4 +1,4 @@
-/** Whether a migration may begin here at all; every refusal says what to do. */
+/** Decides whether this host may begin a migration, as source or as destination. */
 import { DwcpError } from '../../util/errors.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
@@ -23,7 +23,7 @@ export class Admission {
     this.#sessions = sessions;
   }
 
-  /** Null when this host may be the source. */
+  /** Why this host cannot migrate the VM to `to`, or null if it can. */
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return unknownGuest(guestName);
@@ -46,7 +46,7 @@ export class Admission {
     return null;
   }
 
-  /** Null when this host may be the destination. */
+  /** Why this host cannot receive the VM, or null if it can. */
   refusalToReceive(guestName: string): DwcpError | null {
     const { id, maxConcurrentMigrations } = this.#options;
     return this.isFull()
@@ -54,7 +54,7 @@ export class Admission {
       : this.refusalOfName(guestName);
   }
 
-  /** Null when no guest of this host has the name. */
+  /** Refuses a name that a VM on this host already has. Null if the name is free. */
   refusalOfName(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
     const pid = view.silent.get(guestName);
@@ -64,7 +64,7 @@ export class Admission {
     return new DwcpError('ERR_DWCP_GUEST_STATE', what);
   }
 
-  /** Incoming and outgoing moves count against the same limit. */
+  /** Incoming and outgoing migrations count against the same limit. */
   isFull(): boolean {
     return this.#sessions.size >= this.#options.maxConcurrentMigrations;
   }
@@ -77,7 +77,10 @@ export function limitReached(host: string, max: number): DwcpError {
   });
 }
 
-/** More than one host is missing: to bring back the destination alone would not help. */
+/**
+ * Used instead of "not connected" when the quorum is lost, because bringing back only the
+ * destination might not help.
+ */
 export function noMajority(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
@@ -85,7 +88,10 @@ export function noMajority(guestName: string, problem: string): DwcpError {
   });
 }
 
-/** The name stays blocked: a stopped older copy that answers later would be mistaken for the new guest and woken. */
+/**
+ * The VM's name stays blocked while its process is unresponsive. Otherwise a paused older copy that
+ * answers later could be mistaken for the new VM and resumed.
+ */
 export function mayRun(guestName: string, host: string, pid: number): DwcpError {
   const what = `"${guestName}" may run on "${host}" already: process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {

@@ -45,7 +45,10 @@ function whyNotCompared({ verify }: MigrationTerms, isPostcopy: boolean): string
   return 'the destination runs an older release that cannot compare after the switchover; --verify strict compares before it';
 }
 
-/** The error for a VM that runs at its destination with other contents than it had at its source, or null. */
+/**
+ * Returns the error to report if the VM's memory or disks at the destination differ from those at
+ * the source, or else null.
+ */
 export function differenceIn(receipt: MigrationReceipt): DwcpError | null {
   const { guest, from, to, differentPages, comparedPages, disks } = receipt;
   if (differentPages === 0) return null;

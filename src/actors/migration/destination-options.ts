@@ -1,4 +1,4 @@
-/** The contract between a node and the session of a migration that arrives there. */
+/** What the node passes to the session of an incoming migration. */
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import type {
   DestinationBeginning,
@@ -11,7 +11,9 @@ export interface DestinationSpec {
   readonly migrationId: string;
   readonly from: string;
   readonly begin: DestinationBeginning;
-  /** The living guest, whole or partial, that an earlier agent process left. */
+  /**
+   * The live VM process, fully or partly received, that was left from before the agent restarted.
+   */
   readonly arrived: Guest | null;
 }
 
@@ -20,7 +22,7 @@ export interface DestinationSessionOptions extends DestinationSpec, SessionParts
   readonly hypervisor: Hypervisor | null;
   readonly link: SessionLink | null;
   readonly publish: (status: SessionStatus) => void;
-  /** The guest belongs here from now on. */
+  /** Called when this host has become the VM's owner, so that the node starts managing the VM. */
   readonly received: (guest: Guest, epoch: number, state: GuestState) => void;
   readonly finished: Completion<DestinationResult>;
 }

@@ -1,4 +1,7 @@
-/** The destination's session actor: performs its machine's effects, and reports. */
+/**
+ * The actor for the destination of a migration. It performs the effects of the destination's state
+ * machine and publishes its status.
+ */
 
 import type { dwcp } from '#wire';
 import type {
@@ -56,9 +59,12 @@ export class DestinationSession {
   readonly #shell: MigrationShell<DestinationMessage>;
   readonly #end: OpenEnd;
   #incoming: IncomingGuest | null = null;
-  /** The guest that an earlier process left, until `#incoming` takes it over. */
+  /** The VM left from before the agent restarted, until `#incoming` takes it over. */
   #left: Guest | null;
-  /** The return path of the current incoming guest. A new guest starts a new log. */
+  /**
+   * The return-path bytes of the current incoming VM, kept for retransmission. Each new VM process
+   * gets a new log.
+   */
   #returns = new ReturnLog();
   #round = 0;
   #remainingBytes = 0;
@@ -72,7 +78,7 @@ export class DestinationSession {
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
     this.#step({ type: 'start' }, context);
-    // The prepare may have been applied before this session existed.
+    // The `prepare` entry may have been applied before this session existed.
     const vm = options.ownership.get(this.#guestName);
     this.#step({ type: 'applied', vm }, context);
   }
@@ -96,7 +102,8 @@ export class DestinationSession {
         return this.#applied(message.vm, context);
       case 'discardCopy':
       case 'claimed':
-        // A claim wakes a frozen source. An incoming guest is settled by its own commit.
+        // Claims concern only a frozen source. The fate of an incoming VM is decided by its commit
+        // entry.
         return;
       case 'input':
         return this.#step(message.input, context);
@@ -104,8 +111,9 @@ export class DestinationSession {
   }
 
   /**
-   * News waits in the node's mailbox, and may be older than the state that this session began with. An older state
-   * would look like an abort, so news counts only as proof of the prepare.
+   * Handles an ownership notification. It was queued in the node's mailbox, so it may predate this
+   * session, and such an old state would look like an abort. The notification is therefore used
+   * only to learn of the `prepare` entry, and the current state is read for everything else.
    */
   #applied(news: VmOwnership | null, context: Context): void {
     const { migrationId, ownership } = this.#options;
@@ -242,7 +250,9 @@ export class DestinationSession {
     context.effect(() => hypervisor.prepareIncoming(options, this.#end.opening(done)));
   }
 
-  /** The old receiver is closed first, so that its chunks in flight cannot land any more. */
+  /**
+   * Closes the old receiver first, so that its chunks still in flight cannot be written any more.
+   */
   #resumeIncoming(terms: MigrationTerms, context: Context): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);

@@ -1,6 +1,6 @@
 /**
- * The source's end of `migrate --check`. Guest and destination run a real move's checks. Nothing is proposed to the
- * log, and no memory is sent.
+ * The source side of `migrate --check`. The VM and the destination run the checks of a real
+ * migration, but nothing is proposed to the log and no memory is sent.
  */
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
@@ -16,9 +16,12 @@ import type { InboxParts } from './inbox.ts';
 import { bytesOf, describeFor, termsOf } from './terms.ts';
 import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
 
-/** Each dry run starts a process at its destination. */
+/** Concurrent dry runs are limited because each one starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
-/** A QEMU has twenty seconds to start, and the command line waits for thirty. */
+/**
+ * Longer than the 20 s that a QEMU may take to start, and shorter than the command line's timeout
+ * of 30 s.
+ */
 const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;
 
@@ -116,7 +119,10 @@ export class DryRuns {
     return this.#refusalByLog(guestName);
   }
 
-  /** What the log would answer to the migration's `prepare`, as far as this host has applied it. */
+  /**
+   * The error with which the log would refuse the migration's `prepare` entry, judging by the state
+   * applied on this host.
+   */
   #refusalByLog(guestName: string): DwcpError | null {
     const { id, ownership } = this.#host;
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};

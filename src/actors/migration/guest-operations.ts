@@ -1,4 +1,4 @@
-/** Steps of a migration that take more than one call, or that not every kind of guest has. */
+/** Migration steps that take more than one call, or that not every kind of VM supports. */
 import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
@@ -17,8 +17,9 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
 }
 
 /**
- * Resumes a guest that arrived under an earlier process of this agent, and may already run. Fails only for a guest that
- * does not run: an error may come after the guest's start, such as a full disk.
+ * Resumes a VM that arrived before the agent restarted, and that may already be running. Resuming
+ * can report an error (such as a full disk) after the VM has started, so this fails only if the VM
+ * really is not running.
  */
 export function resumeLeft(guest: Guest, done: Completion<Guest>): void {
   const unlessRunning = (otherwise: () => void): void =>

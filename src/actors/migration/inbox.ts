@@ -22,7 +22,7 @@ export interface InboxParts {
   readonly dryRuns: DryRuns;
 }
 
-/** This host's hypervisor has judged a guest for the dry run of `peer`. */
+/** The result of this host's preflight check for a dry run that `peer` requested. */
 export interface IncomingChecked {
   readonly type: 'incomingChecked';
   readonly peer: string;
@@ -46,7 +46,7 @@ export class NodeInbox {
     const { sessions } = this.#parts;
     const session = sessions.get(migrationId);
     if (session !== undefined) {
-      // Only the two hosts of a migration have a word in it.
+      // Only the migration's other host may send messages to its session.
       if (session.peer === peer) sessions.tell(migrationId, envelope);
       return;
     }
@@ -95,7 +95,11 @@ export class NodeInbox {
     );
   }
 
-  /** No answer is sent for an unapplied commit, a silent guest, or a guest that moved on (its source applies that). */
+  /**
+   * Answers a source that asks whether its migrated VM runs here. No answer is sent if the commit
+   * is not applied yet, if the VM is unresponsive, or if the VM has migrated again (which the
+   * source learns from the log).
+   */
   #answerQuery(peer: string, migrationId: string, context: NodeContext): void {
     const { id, ownership, view } = this.#options;
     const vm = ownership.list().find(({ owner, by }) => {
@@ -108,7 +112,8 @@ export class NodeInbox {
       return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
     }
     const what = `"${vm.vm}" is ${id}'s in the log and does not run there`;
-    // The VM may have run here before the host restarted, so this is not the code of a failed resume.
+    // The VM may have run here before the host restarted, so the error code must not claim that the
+    // resume failed.
     const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what);
     this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
   }

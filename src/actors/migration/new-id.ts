@@ -1,4 +1,4 @@
-/** Draws the names and keys of migrations, and names their attempts. */
+/** Generates the ids and digest keys of migrations, and the ids of their attempts. */
 import { DIGEST_KEY_BYTES } from '../../ports/memory.ts';
 import type { Random } from '../../ports/random.ts';
 
@@ -13,7 +13,7 @@ export function newMigrationId(random: Random): MigrationIds {
   return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
 }
 
-/** A fresh key for each migration leaves a guest no way to prepare pages with equal digests. */
+/** A new key for each migration keeps a guest from crafting pages with colliding digests. */
 export function newDigestKey(random: Random): string {
   return randomHex(random, DIGEST_KEY_BYTES);
 }
@@ -23,8 +23,8 @@ export function randomHex(random: Random, byteCount: number): string {
 }
 
 /**
- * The log accepts an id only once. A move that retries after a full destination therefore gets a
- * new id per attempt, such as `7f3a.2`. The user sees only the first id.
+ * The log accepts each id only once, so a migration that is retried because its destination was
+ * busy gets a new id per attempt, such as `7f3a.2`. The user sees only the first id.
  */
 export function attemptId(migrationId: string, attempt: number): string {
   return attempt === 1 ? migrationId : `${migrationId}.${attempt}`;

@@ -1,4 +1,7 @@
-/** A session's end of a move holds sockets and mappings, which would keep the process alive after its node stopped. */
+/**
+ * Tracks a session's incoming or outgoing migration, so that it can be detached when the node
+ * stops. Its sockets and mappings would otherwise keep the process alive.
+ */
 import type { Completion } from '../../util/errors.ts';
 
 interface End {
@@ -9,12 +12,15 @@ export class OpenEnd {
   #end: End | null;
   #isDetached = false;
 
-  /** `inherited` is the guest that an earlier agent left to the session. */
+  /** `inherited` is the VM that the session took over after an agent restart. */
   constructor(inherited: End | null = null) {
     this.#end = inherited;
   }
 
-  /** Notes the end that `done` is about to get. An end that opens after the stop is detached at once. */
+  /**
+   * Wraps `done` to remember the migration that it receives. A migration that opens after the node
+   * stopped is detached immediately.
+   */
   opening<E extends End>(done: Completion<E>): Completion<E> {
     return (outcome) => {
       if (outcome.ok) this.#end = outcome.value;

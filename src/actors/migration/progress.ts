@@ -1,4 +1,4 @@
-/** A transfer's progress for users, from samples: goodput, ETA and the reason for the ETA. */
+/** Computes the progress that users see from a transfer's counters. */
 import type { MigrationFault, MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
@@ -18,7 +18,7 @@ export const NO_TRANSFER: TransferProgress = {
   dirtyBytesPerSec: 0,
 };
 
-/** Adds the counters of earlier outgoing migrations to the current progress. */
+/** Adds the counters of earlier attempts to those of the current one. */
 export function added(now: TransferProgress, before: TransferProgress): TransferProgress {
   return {
     ...now,
@@ -33,7 +33,9 @@ export function added(now: TransferProgress, before: TransferProgress): Transfer
   };
 }
 
-/** Weight of the newest sample: about half a second of memory at ten samples a second. */
+/**
+ * The weight of the newest sample. At ten samples a second, the average covers about half a second.
+ */
 const SMOOTHING = 0.2;
 
 export class GoodputMeter {
@@ -54,7 +56,10 @@ export class GoodputMeter {
 
 const PAGE_BYTES = 4096;
 
-/** Memory bytes per wire byte since the previous sample, without zero pages. */
+/**
+ * Measures the compression ratio: memory bytes per wire byte since the previous sample, excluding
+ * zero pages.
+ */
 export class CodecGain {
   #memoryBytes = 0;
   #wireBytes = 0;

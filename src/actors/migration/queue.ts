@@ -1,6 +1,7 @@
 /**
- * The queue of moves from this host, in request order. A move begins once both hosts are below their limit of
- * concurrent moves. Waiting moves are durable and survive a restart of the agent.
+ * The queue of outgoing migrations, in request order. A migration begins once both hosts are below
+ * their limit of concurrent migrations. Queued migrations are stored durably and survive an agent
+ * restart.
  */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import { DwcpError, failed } from '../../util/errors.ts';
@@ -12,31 +13,43 @@ import { faultOf, NO_TRANSFER } from './progress.ts';
 import { encodeWaiting, type WaitingRecord, waitingKey } from './records.ts';
 import type { SessionTable } from './sessions.ts';
 
-/** The bound exceeds the number of VMs on any one host. */
+/** More than the number of VMs on any one host. */
 export const WAITING_MAX = 1_000;
-/** The delays before a full destination is asked again. The two differ, so that two hosts do not collide for ever. */
+/**
+ * The delays before a busy destination is asked again. They differ so that two hosts that migrate
+ * to each other do not keep colliding.
+ */
 const RETRY_US = 500_000;
 const RETRY_OTHER_US = 800_000;
-/** A waiting move tolerates a cut for at least this long, because links are slow to return after a restart. */
+/**
+ * A queued migration tolerates a broken link for at least this long, because links are slow to
+ * reconnect after a restart.
+ */
 const CUT_MS_MIN = 15_000;
-/** A node that has just started waits for its group as long as `adopt` does. */
+/** How long a node that has just started waits for its cluster. `adopt` waits equally long. */
 const STARTING_US = 10_000_000;
 
-/** A `running` move has or is getting a session. A `refused` move's session is about to end. */
+/**
+ * `running`: the migration has a session, or is about to get one. `refused`: the destination was
+ * busy, and the session is about to end.
+ */
 type Stage = 'waiting' | 'running' | 'refused';
 
 interface QueuedMove {
   command: MigrateCommand;
   stage: Stage;
-  /** Smaller numbers were asked for earlier. */
+  /** The position in the queue; earlier requests have smaller numbers. */
   readonly place: number;
-  /** The attempt number, from 1. Each refusal by a full destination adds 1. */
+  /** The attempt number, from 1. Each refusal by a busy destination adds 1. */
   attempt: number;
-  /** The move had to wait, so its status was published and its record stored. */
+  /** The migration had to wait, so its status was published and its record stored. */
   isShown: boolean;
-  /** The time at which the destination or the group became unreachable. */
+  /** When the destination or the quorum became unreachable. */
   cutAtUs: number | null;
-  /** The move was asked for before the node had reached its destination for the first time. */
+  /**
+   * The migration was requested before the node had connected to the destination for the first
+   * time.
+   */
   isEarly: boolean;
 }
 
@@ -45,7 +58,7 @@ export interface MoveQueueParts {
   readonly startedAtUs: number;
   readonly admission: Admission;
   readonly sessions: SessionTable;
-  /** True until the log confirms the guest's owner and the end of any earlier move. */
+  /** True until the log confirms the VM's owner and the end of any earlier migration. */
   readonly isUnsettled: (guestName: string) => boolean;
   readonly begin: (command: MigrateCommand, context: NodeContext) => void;
 }
@@ -53,7 +66,7 @@ export interface MoveQueueParts {
 export class MoveQueue {
   readonly #parts: MoveQueueParts;
   readonly #moves = new Map<string, QueuedMove>();
-  /** Destinations that are full, and when each is asked again. */
+  /** Destinations that are at their migration limit, each with the time to ask it again. */
   readonly #full = new Map<string, number>();
   #nextPlace = 0;
 
@@ -61,7 +74,7 @@ export class MoveQueue {
     this.#parts = parts;
   }
 
-  /** Begins the move, queues the move, or fails `command.done` with the reason. */
+  /** Begins the migration, queues it, or fails `command.done` with the reason. */
   take(command: MigrateCommand, context: NodeContext): void {
     const { migrationId, guestName, options } = command;
     const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
@@ -82,12 +95,14 @@ export class MoveQueue {
     context.effect(() => command.done(failed(error)));
   }
 
-  /** Requeues the waiting moves of an earlier agent in their original order. */
+  /**
+   * Requeues the migrations that were waiting before the agent restarted, in their original order.
+   */
   restore(records: readonly WaitingRecord[], context: NodeContext): void {
     const inOrder = [...records].sort((one, other) => one.place - other.place);
     for (const { place, attempt, ...wish } of inOrder) {
       this.#nextPlace = place;
-      // The move had begun, and the agent died before removing this record.
+      // The migration had already begun, and the agent died before removing this record.
       if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) {
         const { storage } = this.#parts.options;
         context.effect(() => storage.remove(waitingKey(wish.migrationId), () => {}));
@@ -99,7 +114,7 @@ export class MoveQueue {
     }
   }
 
-  /** Begins the moves that can start now, and fails the moves that never can. */
+  /** Begins the migrations that can start now, and fails those that never can. */
   advance(context: NodeContext): void {
     for (const move of this.#waiting()) {
       const { migrationId, guestName, options } = move.command;
@@ -120,13 +135,13 @@ export class MoveQueue {
     }
   }
 
-  /** The move's current command and its session id. Null when the move was cancelled meanwhile. */
+  /** The migration's current command and its session id. Null if it was cancelled meanwhile. */
   begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
     const move = this.#moves.get(migrationId);
     return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
   }
 
-  /** Notes that the destination was full. True when the move will be retried. */
+  /** Records that the destination was busy. Returns true if the migration will be retried. */
   refused(migrationId: string): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.command.mayWait !== true) return false;
@@ -135,7 +150,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** True when the move is waiting again. */
+  /** Returns true if the migration is back in the queue. */
   sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.stage === 'refused') {
@@ -150,7 +165,10 @@ export class MoveQueue {
     return move?.stage === 'waiting';
   }
 
-  /** False when the move is unknown or has a session, which must do the cancelling. */
+  /**
+   * Cancels a queued migration. Returns false if it is unknown, or has a session that must cancel
+   * it instead.
+   */
   cancel(migrationId: string, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     const isRunning = move?.stage === 'running' && this.#parts.sessions.ofMove(migrationId);
@@ -160,7 +178,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** False when the move is not waiting. */
+  /** Sets the bandwidth limit of a queued migration. Returns false if it is not queued. */
   limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.stage !== 'waiting') return false;
@@ -169,7 +187,7 @@ export class MoveQueue {
     return true;
   }
 
-  /** Fails a move that has no session. */
+  /** Fails a migration that has no session. */
   settle(migrationId: string, error: DwcpError, context: NodeContext): void {
     const move = this.#moves.get(migrationId);
     if (move === undefined) return;
@@ -201,7 +219,7 @@ export class MoveQueue {
     return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
   }
 
-  /** The refusal for a guest that already has a move in the queue, else null. */
+  /** Refuses a VM that already has a migration in the queue. Null otherwise. */
   #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
     const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
     if (earlier === undefined) return null;
@@ -210,7 +228,10 @@ export class MoveQueue {
     return new DwcpError(mayWait ? 'ERR_DWCP_GUEST_STATE' : 'ERR_DWCP_LIMIT', what, { hint });
   }
 
-  /** A move that has already waited is also held back while the group has no leader. */
+  /**
+   * Why the migration cannot begin now. One that was queued also keeps waiting while the cluster
+   * has no leader.
+   */
   #refusal({ command, isShown }: QueuedMove): DwcpError | null {
     const { guestName, options } = command;
     const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
@@ -228,10 +249,13 @@ export class MoveQueue {
     this.#full.set(to, context.nowUs() + waitUs);
   }
 
-  /** True when the refusal may be temporary. A waiting move survives any cut that a running move would survive. */
+  /**
+   * Whether the refusal may be temporary. A queued migration survives any link outage that a
+   * running migration would survive.
+   */
   #mayPass({ code }: DwcpError, move: QueuedMove, context: NodeContext): boolean {
     const { view, resumeGraceMs } = this.#parts.options;
-    // The guest is in another move, or does not answer yet.
+    // The VM is in another migration, or does not respond yet.
     if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
     if (move.isEarly) return this.#isStarting(context);

@@ -1,4 +1,4 @@
-/** Durable records of migrations as JSON, and back with every field checked. */
+/** Encodes the durable records of migrations as JSON, and validates every field when decoding. */
 
 import type { MigrateOptions } from '../../api.ts';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
@@ -17,7 +17,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { acceptMigrateOptions } from '../node/limits.ts';
 import { decodeTerms, encodeTerms } from './wire.ts';
 
-/** A move that waits for its turn. */
+/** A queued migration. */
 export interface WaitingRecord {
   readonly guestName: string;
   readonly migrationId: string;
@@ -117,7 +117,8 @@ function parse(record: StoredRecord): Fields {
     const value: unknown = JSON.parse(new TextDecoder().decode(record.value));
     if (typeof value === 'object' && value !== null) return value as Fields;
   } catch {
-    // Falls through: a checksum protects the file, so this is another program's record.
+    // Reported below. The file's checksum was valid, so another program must have written this
+    // record.
   }
   throw damaged(record, 'JSON');
 }
@@ -129,7 +130,7 @@ function reference(record: StoredRecord, fields: Fields): GuestReference {
   const kind = GUEST_KINDS.find((each) => each === inner['kind']);
   if (kind === undefined) throw damaged(record, 'kind');
   return {
-    // A kind of guest may keep more in its reference than the session knows of.
+    // Keep unknown fields, because a kind of VM may store more in its reference.
     ...inner,
     kind,
     name: text(record, inner, 'name'),

@@ -1,4 +1,7 @@
-/** The migrations that touch this host: one session actor each, watched until it ended. */
+/**
+ * The migrations to and from this host. Each has a session actor, which is watched until it
+ * terminates.
+ */
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
@@ -24,10 +27,10 @@ export interface Session {
   readonly side: 'source' | 'destination';
   readonly guestName: string;
   readonly ref: ActorRef<SessionCommand>;
-  /** A source whose rounds an earlier process began. */
+  /** True for a source that continues pre-copy rounds from before an agent restart. */
   readonly isResumed: boolean;
   readonly done: Completion<MigrationReceipt> | null;
-  /** Absent at a destination. */
+  /** The state of the source's frozen copy. Absent at a destination. */
   readonly copy?: () => FrozenCopy;
 }
 
@@ -43,7 +46,7 @@ export class SessionTable {
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
   readonly #sessions = new Map<string, Session>();
-  /** Moves that have begun and have no session yet. */
+  /** Migrations that have begun but have no session yet. */
   readonly #expected = new Set<string>();
 
   constructor(options: NodeActorOptions, guests: GuestTable, links: LinkTable) {
@@ -86,14 +89,14 @@ export class SessionTable {
     );
   }
 
-  /** Passes a link's news to every session with that peer. */
+  /** Passes a link event to every session with that peer. */
   tellPeers(peer: string, news: LinkNews): void {
     for (const session of this.#sessions.values()) {
       if (session.peer === peer) session.ref.tell({ type: 'news', news });
     }
   }
 
-  /** Passes an applied state to every session of that guest. */
+  /** Passes a VM's newly applied ownership state to every session of that VM. */
   tellAbout(guestName: string, command: SessionCommand & { type: 'applied' }): void {
     for (const session of this.#sessions.values()) {
       if (session.guestName === guestName) session.ref.tell(command);

@@ -1,4 +1,7 @@
-/** The shell around the pure machines of source and destination: storage, the log, timers and the peer. */
+/**
+ * Performs the effects that the source's and the destination's state machines have in common:
+ * storage, log proposals, timers and messages to the peer.
+ */
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -17,11 +20,14 @@ import type { LinkCommand } from '../link/reports.ts';
 import { encodeRecordValue } from './records.ts';
 import { decodeMessage, encodeMessage } from './wire.ts';
 
-/** Node to session. No command is lost, because the mailbox holds far more than can be in flight. */
+/**
+ * Messages from the node to a session. None is lost, because the mailbox holds far more than can be
+ * in flight.
+ */
 export type SessionCommand =
   | { readonly type: 'news'; readonly news: LinkNews }
   | { readonly type: 'cancel'; readonly done: Completion<void> }
-  /** This host applied something about the guest. */
+  /** This host applied a log entry about the VM. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
   /** An operator wants the frozen copy of a committed migration destroyed. */
   | { readonly type: 'discardCopy' }
@@ -38,7 +44,9 @@ export interface SessionLink {
   readonly bulk: BulkLink;
 }
 
-/** A session's own status. The node adds the link's limit, and a waiting move has no session. */
+/**
+ * The status that a session publishes. The node adds the link's bandwidth limit and `isWaiting`.
+ */
 export type SessionStatus = Omit<MigrationStatus, 'maxBandwidth' | 'isWaiting'>;
 
 export type SessionLog = (what: string, reason: string) => void;
@@ -64,7 +72,10 @@ export class MigrationShell<M> {
     this.#parts = parts;
   }
 
-  /** The machine's input for a link's news. Null when the news does not concern the machine. */
+  /**
+   * Translates a link event into an input of the state machine. Null when the event does not
+   * concern it.
+   */
   translate(command: LinkNews): CommonInput | null {
     switch (command.type) {
       case 'linkUp':
@@ -148,7 +159,10 @@ export class MigrationShell<M> {
     }
   }
 
-  /** A link that is full or gone loses the message: the machines ask again or give up. */
+  /**
+   * The message is dropped if the link is down or its mailbox is full. The state machines then
+   * retry or time out.
+   */
   sendEnvelope(envelope: dwcp.IEnvelope): void {
     this.link?.link.tell({ type: 'send', envelope });
   }

@@ -1,4 +1,4 @@
-/** The contract between a node and the session of a move that leaves it. */
+/** What the node passes to the session of an outgoing migration. */
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { SourceMove } from '../../protocols/migration/source/types.ts';
@@ -7,18 +7,24 @@ import type { Completion } from '../../util/errors.ts';
 import type { SessionLink, SessionParts, SessionStatus } from './shell.ts';
 
 export interface SourceSpec extends SourceMove {
-  /** Null when the process behind a fence record is gone: then there is only a record to settle. */
+  /**
+   * Null when the frozen VM's process is gone, so that the session only has to resolve its stored
+   * record.
+   */
   readonly guest: Guest | null;
-  /** A destination that is full does not end the move. */
+  /** If the destination is busy, the migration is queued again instead of failing. */
   readonly mayWait?: boolean;
 }
 
 export interface SourceSessionOptions extends SourceSpec, SessionParts {
   readonly from: string;
   readonly link: SessionLink | null;
-  /** Bytes per second that the link lets through right now; 0 is unlimited. */
+  /** The link's current bandwidth limit in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: () => number;
-  /** Another process of the VM runs or arrives on this host, so the VM's record is not this session's any more. */
+  /**
+   * Whether a newer process of the VM runs or is arriving on this host. If so, this session must
+   * not delete the VM's record.
+   */
   readonly hasSuccessor: () => boolean;
   readonly publish: (status: SessionStatus) => void;
   /** Called once, even when the session fails. */
@@ -28,6 +34,6 @@ export interface SourceSessionOptions extends SourceSpec, SessionParts {
 export interface SourceSessionResult {
   readonly result: SourceResult;
   readonly receipt: MigrationReceipt | null;
-  /** The guest stayed because the destination was full, and the move will be retried. */
+  /** The destination was busy, so the VM stayed and the migration will be retried. */
   readonly isPeerFull: boolean;
 }

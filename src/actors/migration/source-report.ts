@@ -1,4 +1,6 @@
-/** The figures of a move at its source, and the status and receipt that users get from them. */
+/**
+ * Collects the source's measurements of a migration, and builds the status and receipt for users.
+ */
 import type { MigrationReceipt, MovedDisk } from '../../api.ts';
 import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -20,7 +22,7 @@ import type { SessionStatus } from './shell.ts';
 import type { SourceSessionOptions, SourceSessionResult } from './source-options.ts';
 import { bytesOf } from './terms.ts';
 
-/** From here on the guest runs somewhere again, and its source's counters stand still. */
+/** The phases in which the VM runs again on one of the hosts, so that the downtime is over. */
 const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
   'postcopy',
   'unfencing',
@@ -38,7 +40,7 @@ export class SourceReport {
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
   #transfer: TransferProgress = NO_TRANSFER;
-  /** The totals of earlier outgoing migrations, which ended when the destination's agent died. */
+  /** The totals of earlier attempts, which ended when the destination's agent died. */
   #spent: TransferProgress = NO_TRANSFER;
   #goodputBytesPerSec = 0;
   #stoppedMs = 0;
@@ -61,10 +63,14 @@ export class SourceReport {
     this.#stoppedMs = (nowUs - stoppedAtUs) / 1000;
   }
 
-  /** The rates by which the machine judges the round that just ended. */
+  /**
+   * The rates from which the state machine decides whether the migration converges, after each
+   * round.
+   */
   afterRound(nowUs: number): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
     this.sample(nowUs);
-    // The limit counts wire bytes, so the codecs' gain converts the limit to guest bytes.
+    // The limit counts wire bytes. Multiplying by the compression ratio converts it to bytes of
+    // guest memory.
     const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
     return { dirtyBytesPerSec: this.#transfer.dirtyBytesPerSec, maxBytesPerSec };
   }
@@ -136,7 +142,10 @@ export class SourceReport {
     };
   }
 
-  /** Appends the group's problem when the stopped guest is waiting for the group. */
+  /**
+   * Appends the reason why there is no leader, if the frozen VM is waiting for the cluster's
+   * decision.
+   */
   #reason(): string {
     const { reason, phase } = this.#machine;
     const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;

@@ -1,4 +1,7 @@
-/** The source's session actor: performs its machine's effects, and reports. */
+/**
+ * The actor for the source of a migration. It performs the effects of the source's state machine
+ * and publishes its status.
+ */
 
 import type { dwcp } from '#wire';
 import type {
@@ -45,12 +48,15 @@ export class SourceSession {
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
   readonly #shell: MigrationShell<SourceMessage>;
-  /** Null while no outgoing migration is open. Bytes that arrive then belong to the previous attempt. */
+  /**
+   * Reassembles the return path. Null while no outgoing migration is open; bytes that arrive then
+   * belong to the previous attempt.
+   */
   #returns: ReturnReader | null = null;
   readonly #end = new OpenEnd();
   readonly #report: SourceReport;
   #outgoing: OutgoingMigration | null = null;
-  /** The history that the machine has seen. */
+  /** The VM's ownership history as last passed to the state machine. */
   #history: VmHistory | null;
   #isFinished = false;
   #isPeerFull = false;
@@ -105,7 +111,10 @@ export class SourceSession {
     }
   }
 
-  /** Runs before every message, so that no answer of the log is newer than the history that it is judged by. */
+  /**
+   * Runs before every message, so that the state machine never judges a proposal's result against
+   * an outdated history.
+   */
   #readHistory(context: Context): void {
     const history = this.#options.ownership.history(this.#options.terms.guestName);
     if (history === this.#history) return;
@@ -120,7 +129,7 @@ export class SourceSession {
   }
 
   #checked(outcome: Outcome<void>, context: Context): void {
-    // The move was cancelled during the preflight and is already ending.
+    // The migration was cancelled during the preflight check and is already ending.
     if (this.#machine.phase !== 'idle') return;
     if (outcome.ok) return this.#step({ type: 'start' }, context);
     this.#finish({ type: 'stayed', error: outcome.error }, context);
@@ -332,7 +341,7 @@ export class SourceSession {
     });
   }
 
-  /** After an agent's restart only QEMU knows how far post-copy got. */
+  /** After an agent restart only QEMU knows how far post-copy got. */
   #postcopy(done: Completion<void>): void {
     const { guest } = this.#options;
     if (this.#outgoing?.postcopy !== undefined) return this.#outgoing.postcopy(done);
@@ -344,7 +353,10 @@ export class SourceSession {
     });
   }
 
-  /** Without an outgoing migration (a restarted agent) the frozen guest itself is killed. */
+  /**
+   * Kills the source VM. After an agent restart there is no outgoing migration, so the frozen
+   * process is killed directly.
+   */
   #release(done: Completion<void>): void {
     if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
     if (this.#options.guest !== null) return this.#options.guest.kill(done);
@@ -370,7 +382,7 @@ export class SourceSession {
     context.stop(context.self);
   }
 
-  /** True when the move returns to the queue. Such a refusal is not published as a failure. */
+  /** Whether the migration returns to the queue. Such a refusal is not published as a failure. */
   #triesAgain(error: DwcpError | null): boolean {
     const isRefusal = error?.code === 'ERR_DWCP_LIMIT';
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
