@@ -1,6 +1,7 @@
 /**
- * Tells a removed voter when it may stop. The leader sends it nothing after the configuration that drops it, so it cannot
- * see that configuration committed by itself. See `protocols/consensus/departure.ts`.
+ * Tells a removed voter when it may shut down. The leader stops replicating to it after the
+ * configuration that removes it, so it cannot see that configuration commit. See
+ * `protocols/consensus/departure.ts`.
  */
 import type { dwcp } from '#wire';
 import { isVoter } from '../../protocols/raft/configuration/configuration.ts';
@@ -23,7 +24,7 @@ export class ReplicaRetirement {
     this.#voters = options.log.restored.snapshot.configuration.voters;
   }
 
-  /** This replica's part of its status. */
+  /** The fields of the replica's status that concern its removal. */
   standing(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
     const isReconfiguring = raft.configurationIndex > raft.commitIndex;
     this.#isReconfiguring = isReconfiguring;
@@ -42,7 +43,10 @@ export class ReplicaRetirement {
     return true;
   }
 
-  /** Tells `id` that it may stop, if it may. Also for each of its messages: it may have been away. */
+  /**
+   * Tells replica `id` that it may shut down, if its removal is committed. Also called on each
+   * message from it, because it may have been offline and missed the notice.
+   */
   release(id: number): void {
     const { seating, group, send, self } = this.#options;
     const host = seating?.hosts.hostOf(id) ?? null;
@@ -52,7 +56,10 @@ export class ReplicaRetirement {
     send(host, { from: path, to: path, raftHosts: { group, released: id } });
   }
 
-  /** True when this replica was released just now. The word counts only from the leader, or while there is none. */
+  /**
+   * Handles that notice, and returns true if it released this replica. It is accepted only from the
+   * leader, or from any peer while no leader is known.
+   */
   told(from: number, { released }: dwcp.IRaftHosts): boolean {
     if (!released || this.#isReleased) return false;
     const { id, leader } = this.#status();

@@ -1,17 +1,19 @@
-/** The leader's part in who votes: brings its core, step by step, to what the table of hosts says. */
+/** On the leader, changes the Raft configuration step by step until it matches the host table. */
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { nextSeating } from '../../protocols/raft/configuration/seating.ts';
 import type { Input, Raft } from '../../protocols/raft/types.ts';
 import type { ReplicaProposals } from './proposals.ts';
 
-/** The request id of seat changes. The core's answer is ignored: the next look shows the result. */
+/**
+ * The request id of configuration changes. The reply is ignored, as the next check sees the result.
+ */
 export const SEATING_REQUEST = -1;
 
-/** While something is left to do. */
+/** The check interval while a change is in progress. */
 const LOOK_EVERY_US = 100_000;
 const PATIENCE_US = 5_000_000;
-/** The longest wait of a follower before it stands for election, in election timeouts. */
+/** A peer counts as down after this many election timeouts, the longest that a follower waits. */
 const HEARD_WITHIN_ELECTIONS = 2;
 
 export interface ReplicaSeatsOptions {
@@ -31,7 +33,7 @@ export class ReplicaSeats {
     this.#seenVersion = options.machine.hosts.version;
   }
 
-  /** True once for every change of the table, or a few of them. */
+  /** Whether the host table has changed since the last call. */
   takeChange(): boolean {
     const { version } = this.#options.machine.hosts;
     const have = version !== this.#seenVersion;
@@ -39,7 +41,9 @@ export class ReplicaSeats {
     return have;
   }
 
-  /** Returns the core's next input, if any, and the time of the next look (null when settled). */
+  /**
+   * Returns the core's next input, if any, and when to check again (null if nothing is left to do).
+   */
   look(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
     const { machine, raft, electionUs } = this.#options;
     const status = raft.status();

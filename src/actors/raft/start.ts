@@ -1,4 +1,6 @@
-/** A standalone member of a Raft group: real links, a durable log, and the application that the embedder replicates. */
+/**
+ * Runs a standalone Raft replica of the embedder's application, with real links and a durable log.
+ */
 import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
 import { founderNumbers } from '../../protocols/ownership/hosts.ts';
@@ -14,7 +16,10 @@ import { spawnReplica } from './replica.ts';
 type Passed = 'group' | 'timing' | 'limits' | 'proposals' | 'onStatus' | 'onApplied' | 'report';
 
 export interface StartReplicaOptions extends StandaloneOptions, Pick<ReplicaOptions, Passed> {
-  /** Empty at the start. Only this replica executes the application; read its state once a read was answered. */
+  /**
+   * Must be empty initially, and changed only by this replica. Inspect it after a read has
+   * completed.
+   */
   readonly application: Application;
 }
 

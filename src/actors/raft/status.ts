@@ -5,7 +5,10 @@ import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaNumbers } from './numbers.ts';
 import type { ReplicaOptions } from './options.ts';
 
-/** Without a leader everybody asks for votes several times in this time, and is answered. */
+/**
+ * A voter is reported missing after this many election timeouts of silence. Without a leader, every
+ * live voter sends or answers several vote requests in that time.
+ */
 const HEARD_WITHIN_ELECTIONS = 8;
 
 export class ReplicaView {
@@ -20,7 +23,7 @@ export class ReplicaView {
     this.#heardWithinUs = HEARD_WITHIN_ELECTIONS * electionUs;
   }
 
-  /** Null for a member that no host here is known for. */
+  /** Null if this replica does not know which host has that number. */
   hostOf(id: number): string | null {
     return this.#numbers.hostOf(id);
   }

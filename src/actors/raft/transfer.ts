@@ -1,10 +1,10 @@
-/** One host at a time is handed the lead, and whoever asked for that hears what came of it. */
+/** Tracks the one leadership transfer in progress, and reports its outcome to the requester. */
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
 export class ReplicaTransfer {
   #done: Completion<void> | null = null;
 
-  /** False when it was refused here. */
+  /** Returns false, after failing `done`, if a transfer cannot start now. */
   begin(to: string, isRunning: boolean, done: Completion<void>): boolean {
     if (this.#done === null && isRunning) {
       this.#done = done;

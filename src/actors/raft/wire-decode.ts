@@ -1,6 +1,6 @@
 /**
- * A peer's Raft messages are checked here, once: numbers, lengths, order and sender. The core gets
- * only messages that an honest replica could have sent.
+ * Decodes and validates a peer's Raft messages: numbers, lengths, order and sender. The core gets
+ * only messages that a correct replica could have sent.
  */
 import type { dwcp } from '#wire';
 import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configuration.ts';
@@ -34,17 +34,19 @@ export interface RaftAddress {
   readonly self: number;
 }
 
-/** Far above what any group reaches; sums of two stay exact. */
+/** Far above any real index or term, and small enough that the sum of two is still exact. */
 const NUMBER_MAX = 2 ** 48;
 const MEMBERS_MAX = 1024;
 const ITEMS_MAX = 65_536;
 const SNAPSHOT_BYTES_MAX = 2 ** 40;
-/** The whole state of a group, held in memory while it comes. */
+/** The size limit of a snapshot for a non-voting follower, which buffers it in memory. */
 const FOLLOWED_BYTES_MAX = 256 << 20;
 const GROUP = /^[A-Za-z0-9._-]{1,64}$/;
 const DIGEST = /^[0-9a-f]{64}$/;
 
-/** Null for payloads that are no concern of a replica; `ERR_DWCP_PROTOCOL` for what no replica says. */
+/**
+ * Returns null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one.
+ */
 export function decodeRaft(
   envelope: dwcp.IEnvelope,
   address: RaftAddress,
@@ -181,7 +183,7 @@ function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: Addressed): Message
   return { type: 'readIndexReply', ...addressed, incarnation, requestId, index };
 }
 
-/** The data that a voter passes on to a host without a vote. */
+/** The data that a voter sends to a non-voting follower. */
 export type Followed =
   | { readonly type: 'entries'; readonly entries: readonly Entry[] }
   | {
@@ -190,7 +192,7 @@ export type Followed =
       readonly offset: number;
       readonly data: Uint8Array;
     }
-  /** The answer to a host that did not know its group. */
+  /** The initial voters, sent to a host that does not know its cluster yet. */
   | { readonly type: 'founders'; readonly founders: readonly string[] }
   | { readonly type: 'nothing' };
 
@@ -316,7 +318,7 @@ function decodeSnapshot(
 
 function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
   const voters = members(wire.voters);
-  // A decision of nobody would be a decision of everybody.
+  // An empty voter set would make every quorum check succeed.
   check(voters.size > 0, () => 'a group without voters');
   return {
     voters,
@@ -356,7 +358,7 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   check(list.length <= ITEMS_MAX, () => `${list.length} rejections in one message`);
   const rejections = list.map((rejection) => {
     const requestId = integer(rejection.requestId, 'requestId');
-    // A reason of a later version still says that it was not appended.
+    // An unknown code from a newer release still means that the command was not appended.
     const code = REJECTION_FROM_WIRE.get(rejection.code ?? 0) ?? 'uncommittedLimit';
     return { requestId, code };
   });
@@ -364,7 +366,10 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   return { type: 'rejections', leader: leader === 0 ? null : leader, rejections };
 }
 
-/** The end of a log: nothing has no term, and everything else has one, at most the sender's. */
+/**
+ * Validates a log position. Index and term are 0 only together, and the term is at most the
+ * message's.
+ */
 function position(
   wire: { readonly index?: number | null; readonly term?: number | null } | null | undefined,
   messageTerm: number,

@@ -1,7 +1,4 @@
-/**
- * The messages of a consensus group in their wire form. A peer's messages are checked in `wire-
- * decode.ts`.
- */
+/** Encodes Raft messages. Decoding and validation are in `wire-decode.ts`. */
 import { dwcp } from '#wire';
 import type {
   AppendRequest,
@@ -40,7 +37,7 @@ export function replicaPath(group: string): string {
   return `replica/${group}`;
 }
 
-/** `relayed`: for a host without a vote, which hears of no rejection. */
+/** `relayed` marks proposals from a non-voting host, which gets no rejections. */
 export function encodeProposals(
   group: string,
   proposals: readonly dwcp.IRaftProposal[],

@@ -1,4 +1,4 @@
-/** The relay's actor: performs what its core decides, with connections of this host and the links to its peers. */
+/** The relay's actor. Performs the core's effects on local sockets and on the links to peers. */
 import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -21,13 +21,13 @@ export interface RelayOptions {
   readonly settings: RelaySettings;
   readonly sockets: LocalSockets;
   readonly random: RandomStream;
-  /** Whether peers may have this place dialled. */
+  /** Whether peers may ask this relay to connect to `target`. */
   readonly accepts: (target: string) => boolean;
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** A program connected here. The sender closes the connection when the mailbox is full. */
+/** A local program has connected. If the mailbox is full, the sender closes the connection. */
 interface Taken {
   readonly type: 'taken';
   readonly peer: string;

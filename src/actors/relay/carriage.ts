@@ -1,4 +1,7 @@
-/** All that one carried connection holds on this host: the program's socket, a transcoder, and a transfer each way. */
+/**
+ * The local resources of one relayed connection: the program's socket, a transcoder, and one byte
+ * transfer in each direction.
+ */
 import type {
   CarriedCounters,
   LocalConnection,
@@ -9,7 +12,10 @@ import type {
 import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
 import { follow, stageAfterHandshake } from '../../protocols/relay/answers.ts';
 
-/** Both hosts name a connection's two directions alike: forth is away from the host where the program connected. */
+/**
+ * Direction ids, the same on both hosts. `FORTH` leads away from the host where the program
+ * connected.
+ */
 const FORTH = 1;
 const BACK = 2;
 const WINDOW_BYTES = 8 * 2 ** 20;
@@ -25,7 +31,7 @@ export interface CarriageOptions {
 
 export interface CarriageCounters extends CarriedCounters {
   readonly encoded: boolean;
-  /** The size of `sentBytes` on the link, with frames and repetitions. */
+  /** What `sentBytes` took on the link, including framing and retransmissions. */
   readonly wireBytes: number;
 }
 
@@ -35,16 +41,20 @@ export class Carriage {
   #receiver: ByteReceiver | null = null;
   #sender: ByteSender | null = null;
   #gateFd: number | null = null;
-  /** The stage that answers show on a connection without a transcoder; null before any answer. */
+  /**
+   * Without a transcoder, the stage inferred from the destination's replies. Null before the first.
+   */
   #answered: Stage | null = null;
-  /** The sender, and a tap whose last answers a `close` would drop. */
+  /**
+   * Counts the parts that must drain before a close: the sender, and the reply tap if there is one.
+   */
   #unfinished = 1;
 
   constructor(options: CarriageOptions) {
     this.#options = options;
   }
 
-  /** Comes before `send`. Both throw a `DwcpError` when the link or the host is full. */
+  /** Call before `send`. Both throw a `DwcpError` if the link or the host is out of resources. */
   receive(link: BulkLink, isEncoded: boolean): void {
     const { local, transferId, beganHere, onBroken } = this.#options;
     if (local.gate !== undefined) {
@@ -78,7 +88,7 @@ export class Carriage {
       return { encoded: true, wireBytes, ...this.#transcoder.counters() };
     }
     const receivedBytes = this.#receiver?.counters().localBytes ?? 0;
-    // Bytes that wait before the tap may be a greeting.
+    // On the connecting side, received bytes that the tap has not seen may be just a greeting.
     const streamedBytes = this.#options.beganHere ? 0 : receivedBytes;
     const stage = this.#answered ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
     return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...NO_SAVINGS };

@@ -1,6 +1,7 @@
 /**
- * The gate: no VM arrives here that the group's log gives to another host. The log is asked before a connection's first
- * byte, and again before the source learns that the guest is loaded. The gate writes nothing into the log.
+ * The gate refuses an incoming VM that the cluster's log assigns to another host. It checks the log
+ * before a connection's first byte, and again before the source learns that the VM has been loaded.
+ * It never writes to the log.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupView, VmOwner } from '../../api.ts';
@@ -10,14 +11,14 @@ import { placeName } from '../../protocols/relay/place.ts';
 import { type ListeningVm, vmsListeningOn } from '../../transports/socket-owners.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 
-/** Asks the agent of this host what it has applied of the log. */
+/** Fetches the ownership state that the local agent has applied. */
 export type AskAgent = () => Promise<{
   readonly node: string;
   readonly group: Pick<GroupView, 'problem'>;
   readonly owners: readonly Pick<VmOwner, 'vm' | 'owner'>[];
 }>;
 
-/** The guest stands still while the agent is asked. */
+/** The timeout for the agent's reply. Short, because the VM is paused during the second check. */
 const PATIENCE_MS = 2_000;
 
 export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
@@ -32,7 +33,8 @@ export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
       void objection(vms, askAgent).then((why) => {
         if (why !== null) return refuse(why);
         sockets.dial(place, (outcome) => {
-          // A guest that starts by itself would run on both hosts after a late refusal.
+          // Skip the second check unless QEMU starts paused: a late refusal would leave the VM
+          // running twice.
           if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
           done(succeeded(Object.assign(outcome.value, { gate: commitGate(vms, askAgent) })));
         });
@@ -49,7 +51,7 @@ function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): Look {
   };
 }
 
-/** Never rejects. */
+/** The reason to refuse these VMs, or null. The promise never rejects. */
 async function objection(vms: readonly ListeningVm[], askAgent: AskAgent): Promise<string | null> {
   try {
     const status = await Promise.race([askAgent(), delay(PATIENCE_MS, null, { ref: false })]);

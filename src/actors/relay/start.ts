@@ -1,4 +1,4 @@
-/** A relay on this host's kernel: links to its peers, and nothing else; it needs no group and no data directory. */
+/** Starts a real relay. It needs only links to its peers, and no cluster or data directory. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
@@ -21,7 +21,9 @@ import { nobody, PeerLinks, Router } from '../router.ts';
 import { type RelayMessageIn, relayActor } from './actor.ts';
 import { type AskAgent, gated } from './gate.ts';
 
-/** For the word to the peers, which would otherwise take a stopped relay for a cut and wait. */
+/**
+ * Time to notify the peers of a shutdown. Otherwise they would assume a network outage and wait.
+ */
 const FAREWELL_MS = 100;
 
 export interface StartRelayOptions {
@@ -30,14 +32,14 @@ export interface StartRelayOptions {
   /** Port 0 for any. */
   readonly listen: HostPort;
   readonly forwards: readonly Forward[];
-  /** Where peers may have connections made on this host. */
+  /** The local addresses that peers may ask this relay to connect to. */
   readonly accept: readonly Place[];
   readonly settings?: Partial<RelaySettings>;
-  /** Keeps pages that arrive, so that peers need not send them again. */
+  /** Caches received pages, so that peers need not send them again. */
   readonly cache?: { readonly dir: string; readonly maxBytes: number } | null;
   /** A user who may connect besides root and this process's user. */
   readonly uid?: number | null;
-  /** With it, peers reach no QEMU whose VM the group's log gives to another host. */
+  /** If set, peers cannot reach a QEMU whose VM the cluster's log assigns to another host. */
   readonly gate?: AskAgent | null;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
@@ -56,8 +58,8 @@ export interface StartedRelay {
 }
 
 /**
- * Rejects with `ERR_DWCP_CONFIG` when a place cannot be listened on, and `ERR_DWCP_STORAGE` when the cache cannot be
- * opened. Nothing is left behind then.
+ * Rejects with `ERR_DWCP_CONFIG` if it cannot listen on an address, and with `ERR_DWCP_STORAGE` if
+ * it cannot open the cache. Releases all resources in either case.
  */
 export async function startRelay(options: StartRelayOptions): Promise<StartedRelay> {
   const { identity, peers, listen, forwards, log } = options;

@@ -1,4 +1,4 @@
-/** The shell of the roll-out core. */
+/** The actor around the roll-out core, which periodically reviews each feature flag's roll-out. */
 import { FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
@@ -7,7 +7,7 @@ import type { PeerNews } from '../router.ts';
 import type { Moved } from './choices.ts';
 import type { Rollouts } from './rollouts.ts';
 
-/** On `full` a move is left out of the evidence. */
+/** If the mailbox is full, a finished migration is simply left out of the sample. */
 export type RolloutMessage = PeerNews | Moved | { readonly type: 'look' };
 
 const LOOK_EVERY_US = 1_000_000;
@@ -16,14 +16,14 @@ export function rolloutActor(
   rollouts: Rollouts,
   { self, ownership, log }: ProtocolParts,
 ): SpawnOptions<RolloutCore, RolloutMessage> {
-  // A liar's evidence could carry any verdict.
+  // Under PBFT, roll-outs do not advance automatically: a faulty host could fake any measurement.
   const trustsPeers = (): boolean => ownership.group().consensus?.engine !== 'pbft';
   const review = (core: RolloutCore, flag: Flag, nowUs: number): void => {
     const rollout = rollouts.withEvidence(flag);
     const revision = rollouts.document(flag)?.revision ?? 0;
     const isJudge = rollout !== null && ownership.group().leader === self && trustsPeers();
     for (const effect of core.step({ flag, revision, rollout, isJudge, nowUs })) {
-      // A verdict that the log does not take is reached again at the next look.
+      // If the log rejects the decision, the next review makes it again.
       if (effect.type === 'propose') rollouts.put(flag, effect.rollout, () => {});
       else log({ audit: 'rollout', flag, ...rollout?.decisions.at(-1) }, 'a roll-out changed');
     }

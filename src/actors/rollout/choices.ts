@@ -1,9 +1,14 @@
-/** The flags that moves from this host began with, kept until each move ends and becomes evidence. */
+/**
+ * Remembers the feature flags that each outgoing migration used, so that its result can be
+ * attributed to them when it ends.
+ */
 import type { MigrationStatus } from '../../api.ts';
 import type { Flag } from '../../ports/rollout.ts';
 import type { SeenMove } from '../../protocols/rollout/rollout.ts';
 
-/** More than can wait and run at once. A move that is refused never reports an end. */
+/**
+ * More than can be queued or running at once. A bound is needed as a refused migration never ends.
+ */
 const REMEMBERED_MAX = 2048;
 const GIB = 2 ** 30;
 
@@ -14,11 +19,14 @@ export interface Moved {
 }
 
 export class FlagChoices {
-  /** Every flag is on in a node that speaks no roll-outs. */
+  /** Every flag is on in a host that does not run the roll-out protocol. */
   isOn: (flag: Flag) => boolean = () => true;
   readonly #chosen = new Map<string, Map<Flag, boolean>>();
 
-  /** A call counts the move for or against the flag, so ask only where the answer matters. */
+  /**
+   * Calling this adds the migration to the flag's sample, so call it only where the flag has an
+   * effect.
+   */
   choose(flag: Flag, migrationId: string): boolean {
     const isOn = this.isOn(flag);
     this.#chosen.set(migrationId, (this.#chosen.get(migrationId) ?? new Map()).set(flag, isOn));
@@ -27,7 +35,7 @@ export class FlagChoices {
     return isOn;
   }
 
-  /** Empty until the move has ended. A cancelled move says nothing of a flag. */
+  /** The migration's result for each flag it used. Empty until it ends, and if it was cancelled. */
   evidenceIn({ migrationId: id, phase, receipt, totalBytes }: MigrationStatus): readonly Moved[] {
     if (receipt === null && phase !== 'failed' && phase !== 'cancelled') return [];
     const chosen = this.#chosen.get(id) ?? [];

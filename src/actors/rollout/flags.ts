@@ -1,4 +1,4 @@
-/** The flags of one node: its own rules and the group's roll-outs. */
+/** One host's feature flags, evaluated from its local rules and the cluster's roll-outs. */
 import {
   FLAGS,
   type Flag,
@@ -39,7 +39,7 @@ export class NodeFlags {
     this.#self = self;
   }
 
-  /** The embedder's API. `calls` ends the open orders when the node stops. */
+  /** The embedder's API. `calls` fails the pending requests when the host stops. */
   face(calls: OpenCalls): Flags {
     return {
       list: () => FLAGS.map((flag) => this.status(flag)),

@@ -1,4 +1,4 @@
-/** Rules, orders and roll-outs as they come from files, operators and the log: each is checked here, once. */
+/** Validates flag rules, roll-out commands and roll-outs from files, operators and the log. */
 import { z } from 'zod';
 import {
   FLAGS,
@@ -71,13 +71,13 @@ const rollout = z
     moves: z.array(move).max(2 * MOVES_MAX),
   })
   .refine((each) => each.cuts.length === each.terms.steps.length)
-  // An open roll-out has a next step.
+  // An unfinished roll-out must have a next step.
   .refine((each) => each.step + Number(isOpen(each)) < each.cuts.length);
 
 export const ROLLOUTS: DocumentKind<Rollout> = {
   prefix: 'rollout/',
   schema: rollout,
-  // An order bears the name of the operator who gave it first.
+  // Compare without the operator's name. The stored command keeps that of the first operator.
   seconds: (own, draft) => unsigned(own) === unsigned(draft),
 };
 

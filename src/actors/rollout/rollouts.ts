@@ -1,4 +1,7 @@
-/** The roll-outs in the group's log: a document for each flag, and a note for each move that ended since the last decision. */
+/**
+ * The roll-outs in the replicated log: one document per flag, with one note per migration that has
+ * ended since the last decision.
+ */
 import type { Flag } from '../../ports/rollout.ts';
 import { isOpen, type Rollout, withMoves } from '../../protocols/rollout/rollout.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
@@ -16,7 +19,10 @@ export class Rollouts extends Shelf<Rollout> {
     return rollout && withMoves(rollout, noted ?? []);
   }
 
-  /** Only moves that belong to the sample cost an entry. A note that the log does not take makes the sample smaller. */
+  /**
+   * Logs a migration's result if it belongs in the sample. A failed write only makes the sample
+   * smaller.
+   */
   witness({ flag, move }: Moved): void {
     const rollout = this.withEvidence(flag);
     if (rollout === null || !isOpen(rollout)) return;

@@ -1,4 +1,4 @@
-/** What this host writes into its record, and which changes cannot wait for the next renewal. */
+/** Builds this host's resource report, and decides which changes must be gossiped immediately. */
 import type { HostReport } from '../../ports/group/host-record.ts';
 import type { ProtocolParts } from '../protocols.ts';
 
@@ -11,7 +11,7 @@ export function ownReport({ figures, labels, view }: ProtocolParts): HostReport 
   return { ...figures(), labels, guests: guests.length, guestBytes };
 }
 
-/** Room and load never stand still, so only a large step of either counts. */
+/** Free memory and load fluctuate constantly, so only a large change in either counts. */
 export function isNews(before: HostReport, now: HostReport): boolean {
   return (
     before.guests !== now.guests ||
@@ -21,7 +21,7 @@ export function isNews(before: HostReport, now: HostReport): boolean {
   );
 }
 
-/** A host could draw VMs to itself with such figures. */
+/** Detects impossible figures, with which a faulty host could attract VMs. */
 export function looksWrong({ roomBytes, memoryBytes, load }: HostReport): boolean {
   return roomBytes > memoryBytes || load < 0;
 }

@@ -1,4 +1,4 @@
-/** Host records as bytes. A peer's message is checked here, once. */
+/** Encodes and decodes host record messages. All validation of a peer's message happens here. */
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
@@ -6,14 +6,16 @@ import type { RecordMessage, TravellingRecord } from '../../protocols/sync/recor
 import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';
 import { decoded, isCount } from '../membership/wire.ts';
 
-/** Body and proof together. A full batch fits into a frame of the control channel. */
+/**
+ * The limit for a record's body plus signature, chosen so that a full batch fits one control frame.
+ */
 const RECORD_BYTES_MAX = 12 * 1024;
 
 export function encodeRecords({ type, ...fields }: RecordMessage): Uint8Array {
   return dwcp.RecordMessage.encode({ [type]: fields }).finish();
 }
 
-/** Null for what no host says, or only a newer one. */
+/** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeRecords(body: Uint8Array): RecordMessage | null {
   const { digest, versions, records } = decoded(dwcp.RecordMessage, body) ?? {};
   if (digest) {
@@ -54,7 +56,7 @@ export function encodeReport(report: HostReport): Uint8Array {
   return new Uint8Array(dwcp.RecordReport.encode(report).finish());
 }
 
-/** Null for a body that is no report. */
+/** Returns null if the body cannot be decoded. */
 export function decodeReport(body: Uint8Array): HostReport | null {
   const wire = decoded(dwcp.RecordReport, body);
   return wire === null ? null : reportIn(wire);
@@ -82,7 +84,7 @@ function reportIn(wire: dwcp.IRecordReport): HostReport {
   };
 }
 
-/** Another host's text ends up in terminals, where control characters would act. */
+/** Replaces control characters, because another host's text is printed to terminals. */
 function printable(texts: Readonly<Record<string, string>>): Record<string, string> {
   const clean = (text: string): string => text.replace(/\p{Cc}/gu, '?');
   return Object.fromEntries(Object.entries(texts).map(([key, text]) => [clean(key), clean(text)]));

@@ -1,4 +1,7 @@
-/** The actor of host records: writes the record of this host, and holds those of all others. */
+/**
+ * Gossips host records (each host's signed resource report): publishes ours, and stores the
+ * others'.
+ */
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../protocols/sync/records.ts';
@@ -27,7 +30,7 @@ class RecordRoom {
   readonly #parts: ProtocolParts;
   readonly #core: Records;
   readonly #peers = new Set<string>();
-  /** Peers whose forgery is in the log already: each link gets one line. */
+  /** Peers already logged for forwarding a forged record. Each is logged once per connection. */
   readonly #named = new Set<string>();
 
   constructor(parts: ProtocolParts, context: Context) {

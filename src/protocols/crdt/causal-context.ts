@@ -1,4 +1,4 @@
-/** The writes that a replica has seen, whether their values still stand or not. It takes the place of tombstones. */
+/** The set of writes that a replica has seen, including removed ones. This replaces tombstones. */
 
 /** Names one write: the replica that made it, and that replica's count of writes, from 1 on. */
 export type Dot = readonly [replica: string, count: number];
@@ -12,7 +12,9 @@ export function compareDots([a, countA]: Dot, [b, countB]: Dot): number {
 }
 
 export class CausalContext {
-  /** Sorted ranges by replica, with a gap between any two. Only lost deltas split a range. */
+  /**
+   * Each replica's ranges, sorted and non-adjacent. There are several only if deltas are missing.
+   */
   readonly #ranges = new Map<string, readonly DotRange[]>();
 
   constructor(ranges: readonly DotRange[] = []) {

@@ -12,13 +12,15 @@ export type Json =
   | { readonly [key: string]: Json };
 
 export type Content =
-  /** `value` is the sum of all that the writing replica has added. */
+  /** `value` is the sum of all increments by the writing replica. */
   | { readonly kind: 'counter'; readonly value: number }
   | { readonly kind: 'set'; readonly value: Json }
   | { readonly kind: 'register'; readonly value: Json; readonly atMs: number }
   | { readonly kind: 'list'; readonly value: Json; readonly position: Position };
 
-/** A write that still stands. `path` holds the keys of the maps around it. */
+/**
+ * A write that has not been removed or overwritten. `path` holds the keys of its enclosing maps.
+ */
 export type Entry = Content & { readonly dot: Dot; readonly path: readonly string[] };
 
 /** A dot in `seen` without an entry is a write that was removed or overwritten. */
@@ -29,7 +31,10 @@ export interface Delta {
 
 const DEPTH_MAX = 64;
 
-/** A frozen copy with sorted keys: equal values have equal text, and no caller changes what a replica holds. */
+/**
+ * Returns a frozen copy with sorted keys, so that equal values serialize identically and callers
+ * cannot mutate a replica's state.
+ */
 export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   // Adding zero turns -0, which JSON does not have, into 0.

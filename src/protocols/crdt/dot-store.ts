@@ -1,6 +1,6 @@
 /**
- * The writes that stand, under one causal context. Every data type is a way to read these, so all types share one join
- * and nest in maps without rules of their own.
+ * The live writes of a delta-state CRDT, under one causal context. Every data type is a view of
+ * these writes, so all types share one join and can be nested in maps without extra rules.
  */
 import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, compareDots, type Dot } from './causal-context.ts';
@@ -63,7 +63,10 @@ export class DotStore {
     return delta;
   }
 
-  /** A write that one side holds and the other does not stands, unless the other has seen it. */
+  /**
+   * The CRDT join. A write that only one side holds survives, unless the other has seen and removed
+   * it.
+   */
   #join({ entries, seen }: Delta): boolean {
     const seenThere = new CausalContext(seen);
     const heldThere = new Map(entries.map((entry) => [entry.dot.join(), entry]));

@@ -1,6 +1,6 @@
 /**
- * The data types that a key of a map can hold. Each change takes effect at once and returns its delta.
- * A value that is no JSON is refused with `ERR_DWCP_USAGE`, and nothing changes.
+ * The data types that a map key can hold. Each change takes effect at once and returns its delta. A
+ * value that is not JSON is rejected with `ERR_DWCP_USAGE`, and nothing changes.
  */
 import { DwcpError } from '../../util/errors.ts';
 import { canonical, type Delta, type Entry, type Json } from './delta.ts';
@@ -29,7 +29,7 @@ export abstract class Field {
 /** Counts up and down in integers. Concurrent changes all count. */
 export class Counter extends Field {
   get value(): number {
-    // A late delta leaves a replica's older sum beside its newest.
+    // With reordered deltas a replica may have several sums here. Only its latest one counts.
     const sums = new Map(this.entries('counter').map(({ dot: [id], value }) => [id, value]));
     return [...sums.values()].reduce((total, sum) => total + sum, 0);
   }
@@ -46,9 +46,9 @@ export class Counter extends Field {
   }
 }
 
-/** An observed-remove set: of an add and a concurrent delete, the add wins. Elements are compared by value. */
+/** An observed-remove set: an add wins over a concurrent delete. Elements are compared by value. */
 export class OrSet<T extends Json = Json> extends Field {
-  /** In the same order on replicas that have seen the same. */
+  /** The order is the same on all replicas that have seen the same writes. */
   get values(): readonly T[] {
     return distinct(this.entries('set')) as T[];
   }
@@ -71,14 +71,20 @@ export class OrSet<T extends Json = Json> extends Field {
   }
 }
 
-/** A write replaces all writes that its replica has seen, whatever the clocks say. Concurrent writes all stand. */
+/**
+ * A write replaces all writes that its replica has seen, regardless of clocks. Concurrent writes
+ * are all kept.
+ */
 export class Register<T extends Json = Json> extends Field {
-  /** Read as a multi-value register: more than one value is a conflict, which the next write settles. */
+  /**
+   * Reads it as a multi-value register. Several values mean a conflict, which the next write
+   * resolves.
+   */
   get values(): readonly T[] {
     return distinct(this.entries('register')) as T[];
   }
 
-  /** Read as a last-writer-wins register: the latest of the concurrent writes, then that of the highest id. */
+  /** Reads it as a last-writer-wins register. The highest replica id breaks ties in time. */
   get value(): T | undefined {
     return this.entries('register')
       .sort((a, b) => a.atMs - b.atMs)
@@ -91,13 +97,16 @@ export class Register<T extends Json = Json> extends Field {
   }
 }
 
-/** Two items never change their order. Items that replicas insert at the same place at once may interleave. */
+/**
+ * A sequence CRDT. Items never change their relative order, but concurrent insertions at the same
+ * position may interleave.
+ */
 export class List<T extends Json = Json> extends Field {
   get values(): readonly T[] {
     return this.#items().map(({ value }) => value as T);
   }
 
-  /** `index` is from 0 to the length; others throw `ERR_DWCP_USAGE`. */
+  /** Throws `ERR_DWCP_USAGE` unless `index` is between 0 and the length, inclusive. */
   insert(index: number, value: T): Delta {
     const items = this.#items();
     if (index !== items.length && items[index] === undefined) throw outside(index, items.length);

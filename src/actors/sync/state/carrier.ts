@@ -1,4 +1,6 @@
-/** The real twin of `SnapshotCarrier`: bulk state in a space that the embedder does not see. */
+/**
+ * Implements `SnapshotCarrier` with bulk state transfers, in a namespace hidden from the embedder.
+ */
 import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
@@ -12,7 +14,7 @@ export class StateCarrier implements SnapshotCarrier {
     this.state = new StateFace(dataDir, 'catch-up');
   }
 
-  /** Opens logs as `open` does, each with this carrier. */
+  /** Wraps `open`, so that every log that it opens uses this carrier. */
   serving(open: OpenRaftLog): OpenRaftLog {
     return (era, identity, founding, done) =>
       open(era, identity, founding, (opened) =>

@@ -1,4 +1,7 @@
-/** Bulk state as an embedder sees it: checks what is asked, and waits for the shelf and the actor. */
+/**
+ * The embedder's API for bulk state. Validates arguments, and wraps the store and the actor in
+ * promises.
+ */
 import { join } from 'node:path';
 import {
   type PublishOptions,
@@ -86,7 +89,7 @@ export class StateFace implements SharedState {
     return this.#call(async () => this.#shelf.remove(acceptName(state)));
   }
 
-  /** Removes all states, and what has come of unfinished states. */
+  /** Removes all states, including partially received ones. */
   clear(): Promise<void> {
     return this.#call(() => this.#shelf.clear());
   }

@@ -1,4 +1,6 @@
-/** The actor of bulk state: performs the effects of the core on the shelf and on the links. */
+/**
+ * The actor for bulk state transfers. Performs the core's effects on the store and on the links.
+ */
 import type {
   ChunkTransfer,
   LandingEvent,
@@ -18,7 +20,10 @@ import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
 import { decodeState, encodeState } from './wire.ts';
 
-/** On `full` or `dead` the sender answers `done` itself. A name has one publication at a time. */
+/**
+ * If `tell` returns `full` or `dead`, the sender must complete `done` itself. Only one publication
+ * per name may be in progress.
+ */
 interface Publication extends PublishOptions {
   readonly type: 'publish';
   readonly manifest: StateManifest;
@@ -31,7 +36,10 @@ export type StateNews =
   | Publication
   | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
 
-/** The embedder's states, or the snapshots of the log. A space has its own folder, envelopes and limits. */
+/**
+ * A namespace: the embedder's states, or Raft snapshots. Each has its own directory, route and
+ * limits.
+ */
 export type StateSpace = 'state' | 'catch-up';
 
 type Context = ActorContext<StateNews>;

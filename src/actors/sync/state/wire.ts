@@ -1,4 +1,7 @@
-/** Bulk state messages as bytes. Names and hashes become paths, so they are checked here, once. */
+/**
+ * Encodes and decodes bulk state messages. Names and hashes become file paths, so they are
+ * validated.
+ */
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
 import { areChunks } from '../../../transports/state/chunk-file.ts';
@@ -16,7 +19,7 @@ export function encodeState({ type, ...fields }: StateMessage): Uint8Array {
   return dwcp.StateMessage.encode({ [type]: fields }).finish();
 }
 
-/** Null for what no host says, or only a newer one. */
+/** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeState(body: Uint8Array): StateMessage | null {
   const { offer, report, want, sent } = decoded(dwcp.StateMessage, body) ?? {};
   if (offer) return offerIn(offer);
