@@ -143,7 +143,7 @@ describe('what would break post-copy is caught', () => {
   it('a source that is released before the last page', () => {
     caught((effect, world): readonly SourceEffect[] => {
       const isEarly = effect.type === 'decided' && world.source.phase === 'switching';
-      return isEarly ? [effect, { type: 'release' }] : [effect];
+      return isEarly ? [effect, { type: 'destroySource' }] : [effect];
     }, /the source was killed and the guest never ran elsewhere|pages were thrown away/);
   });
 });

@@ -261,9 +261,9 @@ export class SourceSession {
         const unfenced = done('unfence');
         return context.effect(() => this.#unfence(unfenced));
       }
-      case 'release': {
-        const released = done('release');
-        return context.effect(() => this.#release(released));
+      case 'destroySource': {
+        const destroyed = done('destroySource');
+        return context.effect(() => this.#destroySource(destroyed));
       }
       case 'finished':
         return this.#finish(effect.result, context);
@@ -357,7 +357,7 @@ export class SourceSession {
    * Kills the source VM. After an agent restart there is no outgoing migration, so the frozen
    * process is killed directly.
    */
-  #release(done: Completion<void>): void {
+  #destroySource(done: Completion<void>): void {
     if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
     if (this.#options.guest !== null) return this.#options.guest.kill(done);
     done(succeeded(undefined));

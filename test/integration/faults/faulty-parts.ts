@@ -49,7 +49,7 @@ export function faultyParts(failPointFile: string): FaultyParts {
             postcopy: () => ['postcopy'],
             digests: () => ['outgoing.digests'],
             abort: () => ['abort'],
-            destroySource: () => ['release'],
+            destroySource: () => ['destroySource'],
           }),
       ],
     });

@@ -31,8 +31,8 @@ export class GuestModel {
     if (this.runsElsewhere && state === 'running') {
       this.violations.push(`the guest runs on both hosts, on ${host} and on a third`);
     }
-    const isReleased = host === 'source' && state === 'killed';
-    if (isReleased && !this.hasArrived && !this.runsElsewhere) {
+    const isDestroyed = host === 'source' && state === 'killed';
+    if (isDestroyed && !this.hasArrived && !this.runsElsewhere) {
       this.violations.push('the source was killed and the guest never ran elsewhere');
     }
   }

@@ -103,7 +103,7 @@ export class SourceSide {
     const { guest, log, stream } = this.#world;
     const later = (what: string, run: () => void): void =>
       this.#world.agenda.later('source host', `source ${what}`, run);
-    const done = (operation: 'fence' | 'abortGuest' | 'unfence' | 'release'): void =>
+    const done = (operation: 'fence' | 'abortGuest' | 'unfence' | 'destroySource'): void =>
       this.step({ type: 'done', operation, outcome: succeeded(undefined) });
     const left = (outcome: Outcome<void>): void =>
       this.step({ type: 'done', operation: 'postcopy', outcome });
@@ -184,14 +184,14 @@ export class SourceSide {
           const outcome: Outcome<void> = isAlive ? succeeded(undefined) : failed(GONE);
           this.step({ type: 'done', operation: effect.type, outcome });
         });
-      case 'release':
+      case 'destroySource':
         return later('releases', () => {
           const isNeeded = stream.ran && !stream.isWhole;
           if (isNeeded && log.settled?.by.type === 'migrated') {
             guest.violations.push('pages were thrown away that nobody else has');
           }
           guest.set('source', 'killed');
-          done('release');
+          done('destroySource');
         });
       case 'finished':
         this.settledBy ??= effect.result.type;

@@ -17,7 +17,7 @@ import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation
 import { abortCommand } from './log.ts';
 import { recordOutdated } from './outdated.ts';
 import { askWhetherWhole, isShort, runsThere, startPostcopy, wholeAfterAll } from './postcopy.ts';
-import { release } from './settlement.ts';
+import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 import { startVerification } from './verification.ts';
 
@@ -121,7 +121,7 @@ function takeResumed(state: SourceState, isWhole: boolean): void {
   // A restarted agent has no outgoing migration, hence nothing that reads the frozen memory.
   if (isComparedAfterwards({ ...state.options.terms, verify: state.verify }) && state.isOpen)
     return startVerification(state);
-  release(state);
+  destroySource(state);
 }
 
 export function outcomeTimedOut(state: SourceState): void {
@@ -196,7 +196,7 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   state.cancelTimer('outcome');
   // The release does not wait for the post-copy operation.
   if (state.busy === 'postcopy') state.busy = null;
-  release(state);
+  destroySource(state);
 }
 
 /** The VM was claimed for this host, but has run elsewhere since this copy was frozen. */
@@ -209,7 +209,7 @@ function outdated(state: SourceState): void {
   });
   state.cancelTimer('outcome');
   if (state.busy === 'postcopy') state.busy = null;
-  release(state);
+  destroySource(state);
 }
 
 function isAwaited({ phase }: SourceState): boolean {

@@ -9,7 +9,7 @@
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
 import { limitWait } from './interruption.ts';
-import { release } from './settlement.ts';
+import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
 /** Stops the guest by its run state. The process is not frozen, because it must serve pages. */
@@ -37,7 +37,7 @@ export function startPostcopy(state: SourceState): void {
 export function runsThere(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
-  if (state.isWhole) return release(state);
+  if (state.isWhole) return destroySource(state);
   state.enter('postcopy', `the guest runs at ${to} and gets the rest of its memory from here`);
   // A break from before the confirmation is handled again in the new phase.
   if (state.shortBecause !== null) broken(state, state.shortBecause);
@@ -47,7 +47,7 @@ export function postcopyDone(state: SourceState, outcome: Outcome<void>): void {
   if (!outcome.ok) return broken(state, outcome.error);
   state.isWhole = true;
   state.note('postcopy', 'the last page is at the destination');
-  if (state.phase === 'postcopy') return release(state);
+  if (state.phase === 'postcopy') return destroySource(state);
   if (state.phase === 'switching') awaitRunning(state);
 }
 

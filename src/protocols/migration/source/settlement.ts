@@ -8,18 +8,18 @@ import { guestGoesOn } from './regain.ts';
 import type { SourceState } from './state.ts';
 import type { PlainOperation, Verification } from './types.ts';
 
-export function release(state: SourceState): void {
+export function destroySource(state: SourceState): void {
   assert(state.isCommitted || state.isLost, 'a guest is released only once another host owns it');
   state.cancelTimer('verify');
   state.enter('releasing', 'another host has the guest, releasing the source');
-  resumeRelease(state);
+  destroySourceWhenIdle(state);
 }
 
 /** Releases the guest once no digests are being read from the frozen memory. */
-export function resumeRelease(state: SourceState): void {
+export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.busy !== null) return;
-  state.busy = 'release';
-  state.emit({ type: 'release' });
+  state.busy = 'destroySource';
+  state.emit({ type: 'destroySource' });
 }
 
 /** The guest was released, or runs here again. */
@@ -36,7 +36,7 @@ export function guestSettled(
     state.failure = outcome.error;
     return finish(state);
   }
-  if (operation !== 'release') return forgetFence(state);
+  if (operation !== 'destroySource') return forgetFence(state);
   state.enter('settling', state.reason);
   // The process is dead. The guest's record goes first: with a fence record left, a crash in
   // between still settles; the other way round a dead guest would look like ours.

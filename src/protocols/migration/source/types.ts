@@ -69,10 +69,10 @@ export type SourceOperation =
   | 'abortGuest'
   | 'unfence'
   | 'postcopy'
-  | 'release';
+  | 'destroySource';
 
 /** Operations that complete without a value. */
-export type PlainOperation = 'fence' | 'abortGuest' | 'unfence' | 'postcopy' | 'release';
+export type PlainOperation = 'fence' | 'abortGuest' | 'unfence' | 'postcopy' | 'destroySource';
 
 export type SourceInput =
   | CommonInput
@@ -130,7 +130,7 @@ export type SourceEffect =
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'abortGuest' }
   | { readonly type: 'unfence' }
-  | { readonly type: 'release' }
+  | { readonly type: 'destroySource' }
   | { readonly type: 'finished'; readonly result: SourceResult };
 
 export type SourceResult =

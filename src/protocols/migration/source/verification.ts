@@ -11,7 +11,7 @@ import {
 } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
-import { release, resumeRelease } from './settlement.ts';
+import { destroySource, destroySourceWhenIdle } from './settlement.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourceMove } from './types.ts';
 
@@ -89,7 +89,7 @@ export function digested(
 ): void {
   state.busy = null;
   if (state.wantAbort !== null) return abortNow(state);
-  if (!isComparing(state)) return resumeRelease(state);
+  if (!isComparing(state)) return destroySourceWhenIdle(state);
   if (!outcome.ok) return verificationFailed(state, outcome.error);
   state.nextDigestPage = firstPage + blockAt(state, firstPage);
   const last = state.nextDigestPage >= state.pageCount;
@@ -123,7 +123,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
     awaitResult(state);
     return nextDigests(state);
   }
-  if (state.phase === 'verifying') return release(state);
+  if (state.phase === 'verifying') return destroySource(state);
   if (differentPages === 0) return fence(state);
   abort(
     state,
@@ -157,5 +157,5 @@ export function verificationFailed(state: SourceState, error: DwcpError): void {
   if (state.phase === 'strictVerify') return abort(state, error, true);
   state.cutShortBy = error.message;
   state.note('unverified', error.message);
-  release(state);
+  destroySource(state);
 }
