@@ -20,7 +20,7 @@ test('a guest finds every block of its disk after agents died past the fence', a
   t.diagnostic(stdout);
   assert.equal(exitCode, 0, output);
   // A new victim or step in kills.ts changes what a seed draws: choose the seeds again then.
-  assert.match(stdout, /^seed 18: .* both agents lost before release: /m);
+  assert.match(stdout, /^seed 18: .* both agents lost before destroySource: /m);
   assert.match(stdout, /^seed 19: .* source lost after fence: /m);
   assert.match(
     stdout.trimEnd().split('\n').at(-1) ?? '',

@@ -28,7 +28,7 @@ const EARLY_STEPS = ['before openOutgoing', 'before round', 'after round', 'befo
 const SOURCE_STEPS = [
   ...EARLY_STEPS,
   ...['after stopAndCopy', 'before fence', 'after fence', 'after put fence', 'after send fenced'],
-  ...['before outgoing.digests', 'before release'],
+  ...['before outgoing.digests', 'before destroySource'],
 ];
 const DESTINATION_STEPS = [
   ...['before prepareIncoming', 'after prepareIncoming', 'before load', 'after load'],
