@@ -214,7 +214,7 @@ export class RaftCluster {
   }
 
   /** A replica stands or leads. Every other self-declared leader is asked when its lease has to be over, or soon. */
-  stands(replica: RaftReplica): void {
+  startsElection(replica: RaftReplica): void {
     for (const other of this.replicas.values()) {
       if (other.leads && other !== replica) this.#askByLease(other);
     }

@@ -203,7 +203,7 @@ export class RaftReplica implements Replica {
         return this.#cluster.readable(this.id, effect.requestId);
       case 'roleChanged':
         this.leads = effect.role === 'leader';
-        if (effect.role !== 'follower') this.#cluster.stands(this);
+        if (effect.role !== 'follower') this.#cluster.startsElection(this);
         if (effect.role !== 'leader') return;
         this.#leadsIn = effect.term;
         this.#promisedUntilUs = 0;

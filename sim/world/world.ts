@@ -187,7 +187,7 @@ export class World {
         }
       }
       atOnce = event.atUs === this.nowUs ? atOnce + 1 : 0;
-      if (atOnce >= EVENTS_AT_ONE_INSTANT_MAX) this.#standsStill();
+      if (atOnce >= EVENTS_AT_ONE_INSTANT_MAX) this.#stalls();
       this.nowUs = event.atUs;
       this.#happen(event);
       this.witness?.ended(this);
@@ -199,7 +199,7 @@ export class World {
     }
   }
 
-  #standsStill(): never {
+  #stalls(): never {
     throw new AssertionError(`time moves on after ${this.nowUs} us`);
   }
 

@@ -91,7 +91,7 @@ export class PageRounds {
   }
 
   /** A page that is written after the comparison shows in the next scan. */
-  held(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
+  compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
     const compare = (): void => {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();

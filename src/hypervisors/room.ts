@@ -7,14 +7,14 @@ import { formatBytes } from '../util/units.ts';
 import { availableBytes, hugePages, ownBytes, untouchedBytes } from './host-memory.ts';
 import type { RamPart } from './qemu/ram-words.ts';
 
-let heldBytes = 0;
+let reservedBytes = 0;
 
 /** Reserves room for staging or for a guest that has not started yet. Returns an idempotent release function. */
-export function holdRoom(bytes: number): () => void {
+export function reserveMemory(bytes: number): () => void {
   let held = bytes;
-  heldBytes += held;
+  reservedBytes += held;
   return () => {
-    heldBytes -= held;
+    reservedBytes -= held;
     held = 0;
   };
 }
@@ -22,7 +22,7 @@ export function holdRoom(bytes: number): () => void {
 /** The unpromised bytes, excluding huge pages. Negative when the host is overcommitted. */
 export function roomBytes(root: string = '/'): number {
   // The filled part of a reservation is already missing from `availableBytes`.
-  const unfilledBytes = Math.max(0, heldBytes - ownBytes());
+  const unfilledBytes = Math.max(0, reservedBytes - ownBytes());
   return availableBytes(root) - unfilledBytes - untouchedBytes(root);
 }
 

@@ -170,8 +170,8 @@ export interface Guest extends Partial<PostcopyGuest> {
    * A VM that its operator paused, or that shut itself down, is not resumed.
    */
   unfence(done: Completion<void>): void;
-  /** Like {@link IncomingGuest.arriveHeld}, for a guest that an earlier agent received. */
-  arriveHeld?(done: Completion<Guest>): void;
+  /** Like {@link IncomingGuest.arrivePaused}, for a guest that an earlier agent received. */
+  arrivePaused?(done: Completion<Guest>): void;
   /** Whether a guest that arrived by post-copy has all of its memory. Absent for kinds without post-copy. */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
@@ -314,7 +314,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
    * the equal pages. Completes with their count. Absent when a migration cannot reuse earlier pages.
    */
-  held?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
+  compareReceived?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
   /**
    * Takes 1 to 99 percent of the VM's CPU time away, until the VM is paused or the migration ends.
    * Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot or must not be throttled.
@@ -363,7 +363,7 @@ export interface RoundReport {
    * Set in the last round if the VM was already paused or shut down, so that the destination must
    * not resume it.
    */
-  readonly isHeld?: boolean;
+  readonly staysPaused?: boolean;
 }
 
 export interface TransferProgress extends PageClasses {
@@ -423,7 +423,12 @@ export interface IncomingGuest {
    * Hashes the received memory with `key`, `PAGE_HASH_BYTES` per page. No page may be written
    * meanwhile. Absent when a migration cannot reuse pages from an earlier attempt.
    */
-  held?(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void;
+  hashReceived?(
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array,
+    done: Completion<Uint8Array>,
+  ): void;
   /** Stops receiving, and keeps the received pages for {@link Guest.resumeIncoming}. */
   suspend?(done: Completion<Guest>): void;
   /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
@@ -432,7 +437,7 @@ export interface IncomingGuest {
    * Used instead of `resume` for a VM that was already paused at its source. Absent for kinds that
    * cannot be paused.
    */
-  arriveHeld?(done: Completion<Guest>): void;
+  arrivePaused?(done: Completion<Guest>): void;
   /** As {@link OutgoingMigration.detach}. */
   detach?(): void;
   /** Kills the incoming guest. Idempotent. */

@@ -56,13 +56,13 @@ export function bulkSuite(arm: BulkArm): void {
     'streams that joined stand at both ends, and end at both when either closes them',
     async () => {
       const pair = await pairUp({ streams: 2 });
-      const standing = (count: number) => (): boolean =>
+      const isUp = (count: number) => (): boolean =>
         [pair.source, pair.target].every((link) => link.counters().streams === count);
       try {
-        await until(standing(2));
+        await until(isUp(2));
         pair.streams[0]?.close();
         pair.accepted[1]?.close();
-        await until(standing(0));
+        await until(isUp(0));
       } finally {
         pair.close();
       }

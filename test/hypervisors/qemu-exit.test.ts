@@ -86,7 +86,7 @@ test('a paused VM has not arrived when its QEMU died before the commit', async (
     qmp: null,
   });
   await assert.rejects(
-    promised((done) => guest.arriveHeld(done)),
+    promised((done) => guest.arrivePaused(done)),
     { code: 'ERR_DWCP_GUEST_FAILED', message: /is gone/ },
   );
 });

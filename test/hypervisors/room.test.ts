@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, test } from 'node:test';
-import { capacityBytes, holdRoom, lacksRoom, roomBytes } from '../../src/hypervisors/room.ts';
+import { capacityBytes, lacksRoom, reserveMemory, roomBytes } from '../../src/hypervisors/room.ts';
 
 const GIB = 2 ** 30;
 const KIB_PER_GIB = 2 ** 20;
@@ -107,11 +107,11 @@ test('a kernel that makes huge pages when they are asked for has room for them',
 
 test('what a migration is about to fill is no room, until it lets go of it', () => {
   const root = host(100);
-  const release = holdRoom(50 * GIB);
-  const heldBytes = 100 * GIB - roomBytes(root);
+  const release = reserveMemory(50 * GIB);
+  const reservedBytes = 100 * GIB - roomBytes(root);
   release();
   release();
   // What this process has filled may be of it.
-  assert.ok(heldBytes > 49 * GIB && heldBytes <= 50 * GIB);
+  assert.ok(reservedBytes > 49 * GIB && reservedBytes <= 50 * GIB);
   assert.equal(roomBytes(root), 100 * GIB);
 });

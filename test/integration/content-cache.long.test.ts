@@ -139,8 +139,8 @@ class World {
     const client = this.#client(from);
     const isLinked = async (): Promise<boolean> => {
       const [here, there] = [await client.status(), await this.#client(to).status()];
-      const stands = here.peers.some(({ id, connected }) => id === to && connected);
-      return stands && here.group.leader !== null && there.group.leader !== null;
+      const isUp = here.peers.some(({ id, connected }) => id === to && connected);
+      return isUp && here.group.leader !== null && there.group.leader !== null;
     };
     await this.until(isLinked, `${from} and ${to} are linked`);
     const receipt = await client.migrate(name, { to }, () => {});

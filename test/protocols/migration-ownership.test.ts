@@ -119,7 +119,7 @@ describe('ownership of a moving guest', () => {
   it('stays still at the destination when it stood still at its source, whatever fails', () => {
     fc.assert(
       fc.property(steps(), (script) => {
-        const world = run('off', script, { guestKind: 'qemu', isHeld: true });
+        const world = run('off', script, { guestKind: 'qemu', staysPaused: true });
         heal(world);
         check(world);
         if (world.settledBy === 'moved') assert.equal(world.guest.copies.destination, 'stopped');

@@ -26,7 +26,11 @@ describe('an agent that dies in the middle of the rounds', () => {
     world.linkUp();
     while (world.advance(0));
     assertMovedAfter(1, world);
-    assert.equal(world.source.heldEqualPages, Math.ceil(PAGES / 4096), 'one of each block, here');
+    assert.equal(
+      world.source.receivedEqualPages,
+      Math.ceil(PAGES / 4096),
+      'one of each block, here',
+    );
   });
 
   it('goes on at the source with what an earlier process began', () => {
@@ -55,7 +59,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     world.inject('crashSource');
     world.inject('crashDestination');
     world.linkUp();
-    while (world.source.heldEqualPages === 0) assert.ok(world.advance(0), 'they compare');
+    while (world.source.receivedEqualPages === 0) assert.ok(world.advance(0), 'they compare');
     world.inject('crashDestination');
     world.linkUp();
     while (world.advance(0));
@@ -66,7 +70,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     world.linkUp();
-    while (world.source.heldEqualPages === 0) assert.ok(world.advance(0), 'they compare');
+    while (world.source.receivedEqualPages === 0) assert.ok(world.advance(0), 'they compare');
     world.linkDown();
     while (world.advance(0));
     world.linkUp();

@@ -124,11 +124,11 @@ test('a path that goes while nothing is under way is missed at both ends, by que
       await dialJoined(dialling, source, port, '10.5.0.2', '10.5.0.1');
     }
     const ends = pairs.flatMap(({ source, target }) => [source, target]);
-    const standing = () => ends.map((end) => end.counters().streams);
+    const streamsUp = () => ends.map((end) => end.counters().streams);
     await until(() => pairs[0].source.counters().rdma.streams === 1, PATIENCE_MS);
-    await until(() => standing().every((streams) => streams === 1), PATIENCE_MS);
+    await until(() => streamsUp().every((streams) => streams === 1), PATIENCE_MS);
     await cut('idle');
-    await until(() => standing().every((streams) => streams === 0), PATIENCE_MS);
+    await until(() => streamsUp().every((streams) => streams === 0), PATIENCE_MS);
   } finally {
     for (const pair of pairs) pair.close();
   }

@@ -201,14 +201,16 @@ export class DestinationSession {
         return this.#prepare(effect.terms, context);
       case 'resumeIncoming':
         return this.#resumeIncoming(effect.terms, context);
-      case 'held': {
+      case 'hashReceived': {
         const { firstPage, pageCount, key } = effect;
         const done = context.completion<Uint8Array>((outcome) =>
-          toInput({ type: 'held', firstPage, outcome }),
+          toInput({ type: 'hashReceived', firstPage, outcome }),
         );
-        const { held } = prepared(incoming);
-        if (held === undefined) return context.effect(() => done(failed(notRegainable())));
-        return context.effect(() => prepared(incoming).held?.(firstPage, pageCount, key, done));
+        const { hashReceived } = prepared(incoming);
+        if (hashReceived === undefined) return context.effect(() => done(failed(notRegainable())));
+        return context.effect(() =>
+          prepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
+        );
       }
       case 'load': {
         const done = context.completion<void>((outcome) => toInput({ type: 'loaded', outcome }));
@@ -216,7 +218,7 @@ export class DestinationSession {
       }
       case 'resume':
         return this.#resume(context);
-      case 'arriveHeld':
+      case 'arrivePaused':
         return this.#arriveHeld(context);
       case 'discard': {
         const done = context.completion<void>((outcome) => toInput({ type: 'discarded', outcome }));
@@ -314,16 +316,16 @@ export class DestinationSession {
     context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
   }
 
-  /** Precondition: the commit is applied. A kind of guest without `arriveHeld` is resumed. */
+  /** Precondition: the commit is applied. A kind of guest without `arrivePaused` is resumed. */
   #arriveHeld(context: Context): void {
     const arrived = this.#left ?? prepared(this.#incoming);
-    if (arrived.arriveHeld === undefined) return this.#resume(context);
+    if (arrived.arrivePaused === undefined) return this.#resume(context);
     const done = context.completion<Guest>((outcome) => ({
       type: 'running',
       outcome,
       state: 'paused',
     }));
-    context.effect(() => arrived.arriveHeld?.(done));
+    context.effect(() => arrived.arrivePaused?.(done));
   }
 
   #digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {

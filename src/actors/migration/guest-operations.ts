@@ -2,12 +2,13 @@
 import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
-export function compareHeld(
+export function compareReceived(
   outgoing: OutgoingMigration,
   { firstPage, hashes }: { readonly firstPage: number; readonly hashes: Uint8Array },
   done: Completion<number>,
 ): void {
-  if (outgoing.held !== undefined) return outgoing.held(firstPage, hashes, done);
+  if (outgoing.compareReceived !== undefined)
+    return outgoing.compareReceived(firstPage, hashes, done);
   done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM cannot reuse pages that were sent')));
 }
 

@@ -100,7 +100,7 @@ export class SourceReport {
       rawPages: this.#transfer.rawPages,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
-      heldPages: this.#machine.heldEqualPages,
+      heldPages: this.#machine.receivedEqualPages,
       ...transportOf(bulk?.counters()),
       disks: movedDisks(terms, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),

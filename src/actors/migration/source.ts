@@ -25,7 +25,7 @@ import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { compareHeld, stopForPostcopy } from './guest-operations.ts';
+import { compareReceived, stopForPostcopy } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import type { SourceSessionOptions } from './source-options.ts';
@@ -212,18 +212,18 @@ export class SourceSession {
         }));
         return context.effect(() => opened(outgoing).round(reported));
       }
-      case 'askHeld': {
+      case 'askReceived': {
         const { firstPage, pageCount } = effect;
         const { migrationId } = this.#options.terms;
         const key = outgoing?.holdKey ?? NOTHING;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
         return context.effect(() => this.#shell.sendEnvelope(encodeMessage(migrationId, message)));
       }
-      case 'held': {
+      case 'compareReceived': {
         const compared = context.completion<number>((outcome) =>
-          toInput({ type: 'held', outcome }),
+          toInput({ type: 'compareReceived', outcome }),
         );
-        return context.effect(() => compareHeld(opened(outgoing), effect, compared));
+        return context.effect(() => compareReceived(opened(outgoing), effect, compared));
       }
       case 'help':
         return this.#help(effect.help, context);

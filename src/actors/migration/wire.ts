@@ -11,9 +11,9 @@ import { foldDigests, unfoldDigests } from '../../protocols/migration/equal-dige
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   DIGEST_BLOCK_PAGES,
-  HELD_BLOCK_PAGES,
   type MigrationMessage,
   type MigrationTerms,
+  RECEIVED_BLOCK_PAGES,
   RESUME_GRACE_MS_MAX,
   type VerifyMode,
 } from '../../protocols/migration/types.ts';
@@ -95,7 +95,7 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
           migrationId,
           epoch: message.epoch,
           postcopy: message.postcopy,
-          held: message.isHeld ?? false,
+          held: message.staysPaused ?? false,
         },
       };
     case 'resumed':
@@ -172,7 +172,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
       type: 'fenced',
       epoch: integer(epoch, 'epoch'),
       postcopy: postcopy ?? false,
-      ...(held ? { isHeld: true } : {}),
+      ...(held ? { staysPaused: true } : {}),
     };
   }
   if (envelope.resumed) return { type: 'resumed', isWhole: envelope.resumed.whole ?? false };
@@ -211,7 +211,10 @@ function decodeHeldRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): Mi
 
 function decodeHeldPages(held: dwcp.IHeldPages): MigrationMessage {
   const hashes = held.hashes ?? new Uint8Array();
-  check(hashes.length <= HELD_BLOCK_PAGES * PAGE_HASH_BYTES, `${hashes.length} bytes of hashes`);
+  check(
+    hashes.length <= RECEIVED_BLOCK_PAGES * PAGE_HASH_BYTES,
+    `${hashes.length} bytes of hashes`,
+  );
   return { type: 'heldPages', firstPage: integer(held.firstPage, 'firstPage'), hashes };
 }
 

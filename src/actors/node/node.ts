@@ -258,8 +258,8 @@ export class NodeState {
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
     // The guest may have been stopped since its agent died. The log decides whether the guest may run.
-    const mayStandStill = session.isResumed || managed.isUnwoken;
-    if (mayStandStill) this.#ownership.confirm(managed.guest, context);
+    const mayBePaused = session.isResumed || managed.isUnwoken;
+    if (mayBePaused) this.#ownership.confirm(managed.guest, context);
   }
 
   /** A guest that is owned here but failed needs an operator, so the failure is reported as a fault. */
@@ -329,7 +329,7 @@ export class NodeState {
   #regainIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
     const { from, terms } = record;
     const { migrationId } = terms;
-    const begin = { type: 'held', record } as const;
+    const begin = { type: 'partial', record } as const;
     this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
   }
 

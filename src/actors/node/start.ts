@@ -90,7 +90,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   const pbft = parts.makePbft(options.dataDir);
   const state = new StateFace(options.dataDir);
   const carrier = new StateCarrier(options.dataDir);
-  const halt = new Halt();
+  const halt = new HaltSignal();
   const close = async (): Promise<void> => {
     await shutdown(host);
     await state.close();
@@ -155,7 +155,7 @@ function warnOfTrust(options: StartNodeOptions): void {
 }
 
 /** A node may have to stop before there is anything to be stopped. */
-class Halt {
+class HaltSignal {
   error: DwcpError | null = null;
   listener: ((error: DwcpError) => void) | null = null;
 

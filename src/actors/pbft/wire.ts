@@ -6,7 +6,7 @@ import {
   isNumber,
   signedFromWire,
 } from '../../protocols/pbft/statement.ts';
-import type { Message, Said, Standing } from '../../protocols/pbft/types.ts';
+import type { Message, Said, ViewStatus } from '../../protocols/pbft/types.ts';
 
 const DIGEST = /^[0-9a-f]{64}$/;
 
@@ -56,7 +56,7 @@ export function decodeMessage(group: string, bytes: Uint8Array): Message | null 
 function fromWire(wire: dwcp.PbftMessage): Message | null {
   const { said, status, committed, stable, fetch, batch, chunk } = wire;
   if (said) return saidFromWire(said);
-  if (status) return standingFromWire(status);
+  if (status) return viewStatusFromWire(status);
   if (wire.recollect) return { type: 'recollect' };
   if (wire.reminder) return { type: 'reminder', word: signedFromWire(wire.reminder.word) };
   if (committed) {
@@ -99,7 +99,9 @@ function copyOf(view: Uint8Array): Uint8Array {
   return new Uint8Array(view);
 }
 
-function standingFromWire(wire: dwcp.IPbftStatus): (Standing & { readonly type: 'status' }) | null {
+function viewStatusFromWire(
+  wire: dwcp.IPbftStatus,
+): (ViewStatus & { readonly type: 'status' }) | null {
   const { view, active = false, stable = 0, executed = 0 } = wire;
   const areNumbers = [stable, executed].every((each) => each === 0 || isNumber(each));
   if (!isNumber(view) || !areNumbers) return null;

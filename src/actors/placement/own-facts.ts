@@ -69,13 +69,13 @@ function vmFacts(
   description: Readonly<Record<string, string>>,
 ): VmFacts {
   const isMovable = state === 'running' || state === 'paused';
-  const stands = isMovable ? null : `the VM is in the state ${state}`;
+  const obstacle = isMovable ? null : `the VM is in the state ${state}`;
   return {
     name,
     memoryBytes,
     cpus: Number(/ x (\d+)$/.exec(description['cpu'] ?? '')?.[1] ?? 1),
     dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
-    held: migrationId === null ? stands : `the VM is in migration ${migrationId}`,
+    held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
     machine: machineNeeds(description, host),
   };
 }

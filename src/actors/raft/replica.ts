@@ -144,8 +144,8 @@ class Replica {
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
     this.#retirement = new ReplicaRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
-    const standing = { status: this.#raft.status, leader: () => this.#leaderName() };
-    this.#feed = new ReplicaFeed({ ...options, ...standing, encode }, snapshot.index);
+    const status = { status: this.#raft.status, leader: () => this.#leaderName() };
+    this.#feed = new ReplicaFeed({ ...options, ...status, encode }, snapshot.index);
     const parts = { raft: this.#raft, proposals: this.#proposals, electionUs: timing.electionUs };
     this.#seats = seating === undefined ? null : new ReplicaSeats({ ...parts, machine: seating });
   }
@@ -574,7 +574,7 @@ class Replica {
     const raft = this.#raft.status();
     const status = this.#view.status(raft, this.#phase, this.#proposals, context.nowUs());
     const problem = this.#haltedBy ?? status.problem;
-    return { ...status, ...this.#retirement.standing(raft), problem };
+    return { ...status, ...this.#retirement.status(raft), problem };
   }
 
   #tellStatus(): void {

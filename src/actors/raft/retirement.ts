@@ -25,7 +25,7 @@ export class ReplicaRetirement {
   }
 
   /** The fields of the replica's status that concern its removal. */
-  standing(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
+  status(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
     const isReconfiguring = raft.configurationIndex > raft.commitIndex;
     this.#isReconfiguring = isReconfiguring;
     const vote = this.#isReleased ? 'released' : isOut(raft, raft.id) ? 'none' : 'needed';

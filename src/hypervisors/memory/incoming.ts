@@ -87,7 +87,12 @@ export class MemoryIncoming implements IncomingGuest {
     if (isLast && this.#isResumed) this.#closeReceiver();
   }
 
-  held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
+  hashReceived(
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array,
+    done: Completion<Uint8Array>,
+  ): void {
     const hashed = attempt(() => {
       const region = this.#region;
       if (this.#hasBefore) {

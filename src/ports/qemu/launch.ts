@@ -99,14 +99,14 @@ export interface ArrivingGuest extends Guest {
    * written.
    */
   settle(): void;
-  arriveHeld(done: Completion<Guest>): void;
+  arrivePaused(done: Completion<Guest>): void;
 }
 
 /** The destination's end of a QEMU migration, without its disks. */
 export interface IncomingQemu extends IncomingGuest {
   /** The current QEMU. A replacement is another process. */
   readonly process: QemuProcess;
-  arriveHeld(done: Completion<Guest>): void;
+  arrivePaused(done: Completion<Guest>): void;
   detach(): void;
 }
 

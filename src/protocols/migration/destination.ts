@@ -29,7 +29,7 @@ import {
   linkUp as linkIsBack,
   reattach,
 } from './destination/interruption.ts';
-import { hashHeld, heldHashed, regain, restoreHeld } from './destination/regain.ts';
+import { hashReceived, receivedHashed, regain, restorePartial } from './destination/regain.ts';
 import { arrivalForgotten, comparisonOver } from './destination/settlement.ts';
 import { DestinationState } from './destination/state.ts';
 import type {
@@ -110,8 +110,8 @@ function take(state: DestinationState, input: DestinationInput): void {
       return stored(state, input.token, input.outcome);
     case 'prepared':
       return prepared(state, input.outcome);
-    case 'held':
-      return heldHashed(state, input.firstPage, input.outcome);
+    case 'hashReceived':
+      return receivedHashed(state, input.firstPage, input.outcome);
     case 'loaded':
       return loaded(state, input.outcome);
     case 'resumed':
@@ -140,7 +140,7 @@ function start(state: DestinationState): void {
   assert(state.phase === 'idle', 'a migration starts once');
   const { begin } = state.options;
   if (begin.type === 'asked') return prepare(state, begin.terms);
-  if (begin.type === 'held') return restoreHeld(state, begin.record);
+  if (begin.type === 'partial') return restorePartial(state, begin.record);
   restore(state, begin.record, begin.isAlive);
 }
 
@@ -160,7 +160,7 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'regain':
       return regain(state);
     case 'heldRequest':
-      return hashHeld(state, message);
+      return hashReceived(state, message);
     case 'fenced':
       return fenced(state, message);
     case 'resumedQuery':

@@ -48,7 +48,7 @@ import {
   roundDone,
   written,
 } from './source/precopy.ts';
-import { heldCompared, heldPages, resume } from './source/regain.ts';
+import { receivedCompared, receivedPages, resume } from './source/regain.ts';
 import { fenceForgotten, guestSettled } from './source/settlement.ts';
 import { SourceState, timedOut, unreachablePeer } from './source/state.ts';
 import type {
@@ -95,8 +95,8 @@ export class SourceMachine {
   get restarts(): number {
     return this.#state.restarts;
   }
-  get heldEqualPages(): number {
-    return this.#state.heldEqualPages;
+  get receivedEqualPages(): number {
+    return this.#state.receivedEqualPages;
   }
   /** How often the link broke and the migration went on. */
   get cuts(): number {
@@ -168,8 +168,8 @@ function take(state: SourceState, input: SourceInput): void {
       return opened(state, input.outcome);
     case 'roundDone':
       return roundDone(state, input);
-    case 'held':
-      return heldCompared(state, input.outcome);
+    case 'compareReceived':
+      return receivedCompared(state, input.outcome);
     case 'helped':
       return helped(state, input.outcome);
     case 'copied':
@@ -215,7 +215,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
     case 'prepareReply':
       return prepared(state, message);
     case 'heldPages':
-      return heldPages(state, message);
+      return receivedPages(state, message);
     case 'loaded':
       return loaded(state);
     case 'resumed':

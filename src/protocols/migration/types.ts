@@ -28,8 +28,8 @@ export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
 /** Pages per block of hashes: 64 KiB of them. */
-export const HELD_BLOCK_PAGES = 4096;
-export const HELD_REQUESTS_MAX = 4;
+export const RECEIVED_BLOCK_PAGES = 4096;
+export const RECEIVED_REQUESTS_MAX = 4;
 
 export interface MigrationTerms {
   readonly migrationId: string;
@@ -73,7 +73,7 @@ export type MigrationMessage =
   | { readonly type: 'reattach' }
   /** After an agent's restart: asks the destination to continue with the pages that it holds. */
   | { readonly type: 'regain' }
-  /** Asks for hashes of received pages. At most {@link HELD_REQUESTS_MAX} are unanswered. */
+  /** Asks for hashes of received pages. At most {@link RECEIVED_REQUESTS_MAX} are unanswered. */
   | {
       readonly type: 'heldRequest';
       readonly firstPage: number;
@@ -88,7 +88,7 @@ export type MigrationMessage =
       readonly epoch: number;
       readonly postcopy: boolean;
       /** The guest was paused, by its operator or by itself, and arrives paused. */
-      readonly isHeld?: boolean;
+      readonly staysPaused?: boolean;
     }
   /** The guest runs at the destination. The source never takes this as proof of ownership. */
   /** `isWhole`: all pages have arrived, which in post-copy happens after the resume. */

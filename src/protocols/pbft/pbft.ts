@@ -13,7 +13,7 @@
 import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
 import { receive } from './receive.ts';
-import { tellStanding, tellStandingTo, workingView } from './recovery/catch-up.ts';
+import { sendViewStatus, sendViewStatusTo, workingView } from './recovery/catch-up.ts';
 import { restore } from './recovery/restore.ts';
 import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
@@ -58,7 +58,7 @@ function perform(
 ): void {
   switch (input.type) {
     case 'start':
-      return tellStanding(state);
+      return sendViewStatus(state);
     case 'message':
       return receive(state, input.from, input.message);
     case 'signed':
@@ -68,14 +68,14 @@ function perform(
     case 'persisted':
       return persisted(state, input.token);
     case 'timer':
-      if (input.id === 'status') return tellStanding(state);
+      if (input.id === 'status') return sendViewStatus(state);
       state.emit({ type: 'suspected', member: state.primary, reason: 'slow or silent as primary' });
       return leaveView(state, state.view + 1, 'its primary took too long');
     case 'propose':
       return state.own.add(input.commands);
     case 'linkUp':
       state.standings.delete(input.member);
-      return tellStandingTo(state, input.member);
+      return sendViewStatusTo(state, input.member);
   }
 }
 

@@ -13,7 +13,7 @@ import {
 import { accuse, suspectProposal } from './evidence/accusation.ts';
 import { shareIfStrange } from './evidence/strange-votes.ts';
 import { retryEarly } from './ordering.ts';
-import { answerFetch, missingBatches, takeStanding } from './recovery/catch-up.ts';
+import { answerFetch, missingBatches, takeViewStatus } from './recovery/catch-up.ts';
 import { adoptStable, dropBatches, rootOf } from './recovery/checkpoint.ts';
 import { remind, takeReminder } from './recovery/recollection.ts';
 import { beginTransfer, takeChunk } from './recovery/transfer.ts';
@@ -33,7 +33,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
     case 'said':
       return state.isListener ? undefined : hear(state, from, message);
     case 'status':
-      return takeStanding(state, from, message);
+      return takeViewStatus(state, from, message);
     case 'committed':
       return takeCommitted(state, from, message);
     case 'stable':

@@ -27,8 +27,8 @@ import type {
   Request,
   Said,
   Signed,
-  Standing,
   TimerId,
+  ViewStatus,
   Vote,
 } from './types.ts';
 import type { NewViewOrder } from './views/new-view-order.ts';
@@ -138,7 +138,7 @@ export class PbftState {
   transfer: Transfer | null = null;
 
   /** The progress that each other member last reported. */
-  readonly standings: Map<MemberId, Standing> = new Map();
+  readonly standings: Map<MemberId, ViewStatus> = new Map();
 
   #effects: Effect[] = [];
   #records: PbftRecord[] = [];

@@ -65,7 +65,7 @@ export interface Statement {
 /** Messages between members. Only `said` carries a member's word; the rest proves itself. */
 export type Message =
   | Said
-  | ({ readonly type: 'status' } & Standing)
+  | ({ readonly type: 'status' } & ViewStatus)
   | { readonly type: 'committed'; readonly certificate: Certificate; readonly batch: Uint8Array }
   | {
       readonly type: 'stable';
@@ -88,7 +88,7 @@ export interface Said {
   readonly proposalSignature: Uint8Array | null;
 }
 
-export interface Standing {
+export interface ViewStatus {
   readonly view: number;
   /** False between a VIEW-CHANGE and the NEW-VIEW. */
   readonly active: boolean;
@@ -225,7 +225,7 @@ export interface PbftOptions {
   readonly limits?: Partial<PbftLimits>;
 }
 
-export interface PbftStatus extends Standing {
+export interface PbftStatus extends ViewStatus {
   readonly primary: MemberId;
   /** The view in which the group works as far as this host hears, perhaps without it; null between views. */
   readonly workingView: number | null;

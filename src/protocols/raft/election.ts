@@ -28,11 +28,11 @@ export function electionTimer(state: ReplicaState): void {
   if (state.role === 'leader') return;
   expireForwarded(state);
   if (state.nowUs < state.electionDeadlineUs) return state.armElection();
-  if (mayStand(state)) return startPreVote(state);
+  if (mayStartElection(state)) return startPreVote(state);
   state.drawElectionTimeout();
 }
 
-function mayStand(state: ReplicaState): boolean {
+function mayStartElection(state: ReplicaState): boolean {
   const isInstalling = state.partial?.phase === 'installing';
   return isEligible(state) && !state.voteDamaged && !isInstalling && !state.isDiskStalled;
 }
@@ -49,8 +49,8 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 
 export function startPreVote(state: ReplicaState): void {
   // Leader stickiness also applies to our own vote, because the leader's lease may depend on it.
-  if (state.role === 'leader' || !mayStand(state) || protectsLeader(state)) return;
-  stand(state, 'preCandidate', 'no leader was heard');
+  if (state.role === 'leader' || !mayStartElection(state) || protectsLeader(state)) return;
+  becomeCandidate(state, 'preCandidate', 'no leader was heard');
   state.votes.set(state.id, true);
   state.damagedGrants.clear();
   const term = state.term + 1;
@@ -65,11 +65,11 @@ export function startElection(
   state: ReplicaState,
   why: 'transfer' | 'majority' | 'unanimous',
 ): void {
-  if (state.role === 'leader' || !mayStand(state)) return;
+  if (state.role === 'leader' || !mayStartElection(state)) return;
   const unanimous = why === 'unanimous';
   if (state.lostEnd !== null && !unanimous) return;
   state.setTerm(state.term + 1, state.id);
-  stand(state, 'candidate', REASONS[why]);
+  becomeCandidate(state, 'candidate', REASONS[why]);
   state.isUnanimousCampaign = unanimous;
   const transfer = why === 'transfer';
   const { term } = state;
@@ -82,7 +82,11 @@ export function startElection(
   }
 }
 
-function stand(state: ReplicaState, role: 'preCandidate' | 'candidate', reason: string): void {
+function becomeCandidate(
+  state: ReplicaState,
+  role: 'preCandidate' | 'candidate',
+  reason: string,
+): void {
   state.votes.clear();
   state.changeRole(role, null, reason);
   dropForwardedReads(state);

@@ -49,11 +49,11 @@ export class LinksNetwork extends SimTcp {
 
   /** Breaks the youngest connections at both ends. */
   resetNewest(count: number): void {
-    for (const end of this.#standing().slice(-2 * count)) end.broke('ECONNRESET');
+    for (const end of this.#openEnds().slice(-2 * count)) end.broke('ECONNRESET');
   }
 
   connections(): number {
-    return this.#standing().length / 2;
+    return this.#openEnds().length / 2;
   }
 
   bulkOf(host: SimHost): BulkTransport {
@@ -62,7 +62,7 @@ export class LinksNetwork extends SimTcp {
     return { ...bulk, openLink: (options) => this.#loaded(host, bulk.openLink(options)) };
   }
 
-  #standing(): TcpEnd[] {
+  #openEnds(): TcpEnd[] {
     const ends = [...this.ends];
     return ends.filter((end) => ends.some((other) => other !== end && other.id === end.id));
   }

@@ -148,8 +148,8 @@ test("a guest whose agent died right after its start is its operator's to pause"
     await start(hosts, NOISY);
     await cluster.crash('a');
     const [folder = ''] = qemuFolders(cluster, 0);
-    const standing = join(cluster.dataDirs[0] ?? '', 'qemu-guests', folder, 'standing');
-    writeFileSync(standing, 'stopped');
+    const pauseNote = join(cluster.dataDirs[0] ?? '', 'qemu-guests', folder, 'standing');
+    writeFileSync(pauseNote, 'stopped');
     await cluster.restart('a');
-    await comesTo(() => readFileSync(standing, 'utf8') === 'own', 'the agent settles the guest');
+    await comesTo(() => readFileSync(pauseNote, 'utf8') === 'own', 'the agent settles the guest');
   }));

@@ -64,11 +64,11 @@ function assertModel(replica: Replica, known: readonly Done[]): void {
       ? later.type === 'write'
       : later.type === 'delete' && later.value === write.value;
   };
-  const standing = known.filter((write) => !known.some((later) => undoes(later, write)));
+  const surviving = known.filter((write) => !known.some((later) => undoes(later, write)));
   for (const key of 'xy') {
     const valuesOf = (type: string) =>
       new Set(
-        standing.flatMap((each) => (each.type === type && each.key === key ? [each.value] : [])),
+        surviving.flatMap((each) => (each.type === type && each.key === key ? [each.value] : [])),
       );
     assert.deepEqual(new Set(replica.map(key).set('set').values), valuesOf('add'));
     assert.deepEqual(new Set(replica.map(key).register('register').values), valuesOf('write'));

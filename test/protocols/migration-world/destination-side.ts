@@ -55,7 +55,7 @@ export class DestinationSide {
     }
     const incoming = found.get('incoming/m1')?.value as IncomingRecord | undefined;
     const isHalf = incoming !== undefined && guest.copies.destination === 'stopped';
-    if (isHalf) return this.#begin({ type: 'held', record: incoming });
+    if (isHalf) return this.#begin({ type: 'partial', record: incoming });
     found.delete('incoming/m1');
     // removeOrphans: an incoming guest without a record is killed at start.
     if (guest.copies.destination === 'stopped') guest.set('destination', 'absent');
@@ -111,10 +111,10 @@ export class DestinationSide {
             : failed<never>(GONE);
           step({ type: 'prepared', outcome });
         });
-      case 'held': {
+      case 'hashReceived': {
         const { firstPage, pageCount } = effect;
         const outcome = succeeded(new Uint8Array(pageCount * PAGE_HASH_BYTES));
-        return later('hashes', () => step({ type: 'held', firstPage, outcome }));
+        return later('hashes', () => step({ type: 'hashReceived', firstPage, outcome }));
       }
       case 'load':
         if (this.#isEarly) return stream.whenWhole((outcome) => step({ type: 'loaded', outcome }));
@@ -139,7 +139,7 @@ export class DestinationSide {
           const outcome: Outcome<typeof REFERENCE> = isAlive ? succeeded(REFERENCE) : failed(GONE);
           step({ type: 'resumed', outcome });
         });
-      case 'arriveHeld':
+      case 'arrivePaused':
         return later('stays still', () => {
           const isAlive = guest.copies.destination !== 'killed';
           if (isAlive) guest.hasArrived = true;

@@ -27,7 +27,7 @@ export interface WorldOptions {
   readonly helped?: (help: LadderHelp) => Outcome<void>;
   readonly asked?: Partial<MigrateOptions>;
   /** The guest stood still before anybody stopped it. */
-  readonly isHeld?: boolean;
+  readonly staysPaused?: boolean;
   /** The guest does not converge, and may be moved by post-copy. */
   readonly postcopy?: boolean;
   /** Those that move along. */

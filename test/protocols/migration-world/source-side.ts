@@ -126,13 +126,15 @@ export class SourceSide {
             maxBytesPerSec: 0,
           }),
         );
-      case 'askHeld': {
+      case 'askReceived': {
         const { firstPage, pageCount } = effect;
         const key = new Uint8Array(PAGE_HASH_KEY_BYTES);
         return this.#world.send('source', { type: 'heldRequest', firstPage, pageCount, key });
       }
-      case 'held':
-        return later('compares', () => this.step({ type: 'held', outcome: succeeded(1) }));
+      case 'compareReceived':
+        return later('compares', () =>
+          this.step({ type: 'compareReceived', outcome: succeeded(1) }),
+        );
       case 'help': {
         const { help } = effect;
         const outcome = this.#options.helped?.(help) ?? succeeded(undefined);
@@ -143,8 +145,8 @@ export class SourceSide {
           // An abort that was performed first has closed the migration: nothing stops any more.
           if (this.machine.phase !== 'stopAndCopy') return;
           guest.set('source', 'stopped');
-          const isHeld = this.#options.isHeld ?? false;
-          this.step({ type: 'copied', outcome: succeeded({ ...last, isHeld }) });
+          const staysPaused = this.#options.staysPaused ?? false;
+          this.step({ type: 'copied', outcome: succeeded({ ...last, staysPaused }) });
           // In the guest's own time.
           this.#world.agenda.later('source guest', 'source has written', () => {
             this.#hasWritten = true;

@@ -44,7 +44,7 @@ export class ArrivingMemory {
   }
 
   /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
-  held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
+  hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
     const holes = this.#firstHoles;
     this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);

@@ -103,8 +103,8 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#arrive('resume', done);
   }
 
-  arriveHeld(done: Completion<Guest>): void {
-    this.#arrive('arriveHeld', done);
+  arrivePaused(done: Completion<Guest>): void {
+    this.#arrive('arrivePaused', done);
   }
 
   detach(): void {

@@ -119,7 +119,7 @@ export class QemuGuest implements Guest {
     this.#run(this.#unfence(), done);
   }
 
-  arriveHeld(done: Completion<Guest>): void {
+  arrivePaused(done: Completion<Guest>): void {
     this.#run(this.#arrivePaused(), done);
   }
 

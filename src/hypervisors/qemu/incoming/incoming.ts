@@ -107,8 +107,13 @@ export class QemuIncoming implements IncomingQemu {
     this.#answer(done, digests);
   }
 
-  held(firstPage: number, pageCount: number, key: Uint8Array, done: Completion<Uint8Array>): void {
-    const hashes = attempt(() => this.#transfers.held(firstPage, pageCount, key));
+  hashReceived(
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array,
+    done: Completion<Uint8Array>,
+  ): void {
+    const hashes = attempt(() => this.#transfers.hashReceived(firstPage, pageCount, key));
     this.#answer(done, hashes);
   }
 
@@ -117,8 +122,8 @@ export class QemuIncoming implements IncomingQemu {
     this.#runner.send({ type: 'resume' });
   }
 
-  arriveHeld(done: Completion<Guest>): void {
-    this.#end('arrivePaused', () => this.#qemu.guest.arriveHeld(done));
+  arrivePaused(done: Completion<Guest>): void {
+    this.#end('arrivePaused', () => this.#qemu.guest.arrivePaused(done));
   }
 
   suspend(done: Completion<Guest>): void {

@@ -66,8 +66,8 @@ export class IncomingTransfers {
     this.#memory?.revoke();
   }
 
-  held(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
-    if (this.#memory !== null) return this.#memory.held(firstPage, pageCount, key);
+  hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
+    if (this.#memory !== null) return this.#memory.hashReceived(firstPage, pageCount, key);
     throw new DwcpError('ERR_DWCP_PROTOCOL', 'a QEMU that loads a stream holds no pages');
   }
 

@@ -4,7 +4,7 @@ import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { holdRoom, roomBytes } from '../../room.ts';
+import { reserveMemory, roomBytes } from '../../room.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { findRam, holesOf, trackRam } from '../direct/ram-files.ts';
 import { readDiskTerms, readOffers } from '../disk-terms.ts';
@@ -22,7 +22,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     openDigests: (key, done) =>
       complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
     hasRoomToStage: () => roomBytes() > memoryBytes,
-    reserveStaging: () => holdRoom(memoryBytes),
+    reserveStaging: () => reserveMemory(memoryBytes),
     openPageCarrier: (options, key) => new PageCarrier(options, memoryBytes, key),
     shareKeptDisks: (options, done) =>
       complete(async () => {

@@ -55,8 +55,8 @@ export class DirectOutgoing implements OutgoingMigration {
     return this.#rounds.holdKey;
   }
 
-  held(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
-    this.#rounds.held(firstPage, hashes, done);
+  compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
+    this.#rounds.compareReceived(firstPage, hashes, done);
   }
 
   round(done: Completion<RoundReport>): void {

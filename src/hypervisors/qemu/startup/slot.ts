@@ -17,7 +17,7 @@ import type {
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { holdRoom, roomBytes, smallPagesBytes } from '../../room.ts';
+import { reserveMemory, roomBytes, smallPagesBytes } from '../../room.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
@@ -66,7 +66,7 @@ export class RealSlot implements DestinationSlot {
     const { description, terms, runDirectory } = this.#parts;
     complete(async () => {
       // The memory is reserved until there is a process that it is promised to.
-      const release = holdRoom(smallPagesBytes(ramParts(terms.args, null)));
+      const release = reserveMemory(smallPagesBytes(ramParts(terms.args, null)));
       const guest = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
       const qmp = await guest.qmp();

@@ -20,7 +20,7 @@ import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { holdRoom } from '../../room.ts';
+import { reserveMemory } from '../../room.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
@@ -85,7 +85,7 @@ export class QemuFeeder implements Feeder {
       this.#staging.close();
       throw error;
     }
-    this.#releaseRoom = holdRoom(options.mayStage ? sizeBytes : 0);
+    this.#releaseRoom = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
   /** Sends return-path bytes to the source, framed when pages travel apart. */

@@ -18,7 +18,7 @@ import { Load } from '../../../protocols/qemu/load.ts';
 import { ReturnFrames } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { holdRoom } from '../../room.ts';
+import { reserveMemory } from '../../room.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
@@ -88,7 +88,7 @@ export class PageCarrier implements Carrier {
       this.#shadow.close();
       throw error;
     }
-    this.#releaseRoom = holdRoom(sizeBytes);
+    this.#releaseRoom = reserveMemory(sizeBytes);
   }
 
   counters(): Carried {

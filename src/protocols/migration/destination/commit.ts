@@ -19,7 +19,7 @@ const PROPOSE_AGAIN_US = 1_000_000;
 export function restore(state: DestinationState, record: ArrivalRecord, isAlive: boolean): void {
   state.reference = record.reference;
   state.hasArrivalRecord = true;
-  state.isHeld = record.isHeld ?? false;
+  state.staysPaused = record.isHeld ?? false;
   if (isAlive) return proposeCommit(state);
   const what = `the process of "${record.guestName}" is gone`;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', `${what}; it had arrived and not resumed`);
@@ -29,10 +29,10 @@ export function restore(state: DestinationState, record: ArrivalRecord, isAlive:
 
 export function fenced(
   state: DestinationState,
-  { epoch, postcopy, isHeld = false }: MigrationMessage & { readonly type: 'fenced' },
+  { epoch, postcopy, staysPaused = false }: MigrationMessage & { readonly type: 'fenced' },
 ): void {
   if (state.phase === 'arriving' || state.phase === 'committing') return;
-  state.isHeld = isHeld;
+  state.staysPaused = staysPaused;
   if (state.phase === 'loading' && epoch === state.epoch && !postcopy) {
     state.isFenced = true;
     state.reason = 'the source is fenced, loading';
@@ -56,7 +56,7 @@ export function fenced(
 export function arrive(state: DestinationState): void {
   state.enter('arriving', 'the source is fenced, noting the arrival');
   const { migrationId, from } = state.options;
-  const { epoch, guestName, isPostcopy: postcopy, isHeld, reference } = state;
+  const { epoch, guestName, isPostcopy: postcopy, staysPaused, reference } = state;
   if (reference === null) return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', 'nothing arrived'));
   const value = {
     migrationId,
@@ -65,7 +65,7 @@ export function arrive(state: DestinationState): void {
     epoch,
     reference,
     postcopy,
-    ...(isHeld ? { isHeld } : {}),
+    ...(staysPaused ? { isHeld: true } : {}),
   };
   const record = { kind: 'arrival', value } as const;
   state.emit({ type: 'persist', token: 'arrival', key: arrivalKey(state), record });
@@ -123,10 +123,10 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
   state.epoch = vm?.epoch ?? state.epoch;
   state.note('commit', 'the guest is ours');
   state.emit({ type: 'cancelTimer', id: 'propose' });
-  const then = state.isHeld ? 'stands still here as it did there' : 'runs here';
+  const then = state.staysPaused ? 'stands still here as it did there' : 'runs here';
   state.enter('resuming', `committed: the guest ${then}`);
   if (state.isPostcopy) return runEarly(state);
-  if (!state.isGone) return state.emit({ type: state.isHeld ? 'arriveHeld' : 'resume' });
+  if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
   const what = `"${state.guestName}" is this host's in the log, and its process is gone`;
   resumed(state, { ok: false, error: new DwcpError('ERR_DWCP_GUEST_FAILED', what) });
 }

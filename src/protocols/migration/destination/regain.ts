@@ -7,12 +7,12 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import {
-  HELD_BLOCK_PAGES,
-  HELD_REQUESTS_MAX,
   type IncomingRecord,
   isRegainable,
   type MigrationMessage,
   type MigrationTerms,
+  RECEIVED_BLOCK_PAGES,
+  RECEIVED_REQUESTS_MAX,
   recordKey,
 } from '../types.ts';
 import { fail } from './discard.ts';
@@ -20,7 +20,7 @@ import { reattach, waitForSource } from './interruption.ts';
 import type { DestinationState } from './state.ts';
 
 /** Continues with a partly received guest that an earlier agent process left. */
-export function restoreHeld(state: DestinationState, { reference }: IncomingRecord): void {
+export function restorePartial(state: DestinationState, { reference }: IncomingRecord): void {
   state.reference = reference;
   state.hasIncomingRecord = true;
   state.keepsPages = true;
@@ -60,7 +60,7 @@ export function regain(state: DestinationState): void {
 }
 
 export function resumeIncoming(state: DestinationState, terms: MigrationTerms): void {
-  state.heldInFlight = 0;
+  state.receivedInFlight = 0;
   state.forgetComparison();
   state.enter('preparing', 'finding what is here already');
   state.isRegaining = true;
@@ -68,7 +68,7 @@ export function resumeIncoming(state: DestinationState, terms: MigrationTerms): 
   state.emit({ type: 'resumeIncoming', terms });
 }
 
-export function hashHeld(
+export function hashReceived(
   state: DestinationState,
   request: MigrationMessage & { type: 'heldRequest' },
 ): void {
@@ -76,25 +76,25 @@ export function hashHeld(
   if (state.phase !== 'receiving' || state.needsRegain) return;
   const fits =
     pageCount > 0 &&
-    pageCount <= HELD_BLOCK_PAGES &&
+    pageCount <= RECEIVED_BLOCK_PAGES &&
     firstPage + pageCount <= state.pageCount &&
     key.length === PAGE_HASH_KEY_BYTES &&
     // Requests from before a link broke may still be in progress.
-    state.heldInFlight < 2 * HELD_REQUESTS_MAX;
+    state.receivedInFlight < 2 * RECEIVED_REQUESTS_MAX;
   if (!fits) {
     const what = `asked for hashes of ${pageCount} pages from ${firstPage} on`;
     return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', `${state.options.from} ${what}`));
   }
-  state.heldInFlight += 1;
-  state.emit({ type: 'held', firstPage, pageCount, key });
+  state.receivedInFlight += 1;
+  state.emit({ type: 'hashReceived', firstPage, pageCount, key });
 }
 
-export function heldHashed(
+export function receivedHashed(
   state: DestinationState,
   firstPage: number,
   outcome: Outcome<Uint8Array>,
 ): void {
-  state.heldInFlight = Math.max(0, state.heldInFlight - 1);
+  state.receivedInFlight = Math.max(0, state.receivedInFlight - 1);
   if (state.phase !== 'receiving') return;
   if (!outcome.ok) return fail(state, outcome.error);
   state.send({ type: 'heldPages', firstPage, hashes: outcome.value });

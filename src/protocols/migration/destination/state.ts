@@ -64,11 +64,11 @@ export class DestinationState {
   isRegaining = false;
   /** A new `prepareRequest` waits until the earlier incoming guest is removed. */
   isAskedAnew = false;
-  heldInFlight = 0;
+  receivedInFlight = 0;
 
   // the commit
   /** The guest was paused at the source and stays paused here. */
-  isHeld = false;
+  staysPaused = false;
   /** `fenced` arrived while the guest was still loading. */
   isFenced = false;
   /** The last proposed command, kept for a retry. */

@@ -34,7 +34,7 @@ export type DestinationInput =
   | { readonly type: 'start' }
   | { readonly type: 'prepared'; readonly outcome: Outcome<PreparedGuest> }
   | {
-      readonly type: 'held';
+      readonly type: 'hashReceived';
       readonly firstPage: number;
       readonly outcome: Outcome<Uint8Array>;
     }
@@ -56,7 +56,7 @@ export type DestinationEffect =
   /** Continues a partly received guest over the current link. Answered with `prepared`. */
   | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms }
   | {
-      readonly type: 'held';
+      readonly type: 'hashReceived';
       readonly firstPage: number;
       readonly pageCount: number;
       readonly key: Uint8Array;
@@ -65,7 +65,7 @@ export type DestinationEffect =
   /** Emitted only after the commit is applied. Answered with `resumed`. */
   | { readonly type: 'resume' }
   /** Replaces `resume` for a guest that was paused at the source. Answered with `resumed`. */
-  | { readonly type: 'arriveHeld' }
+  | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
@@ -86,7 +86,7 @@ export type DestinationBeginning =
   /** An earlier agent process died after `fenced`. `isAlive`: the guest's process survived. */
   | { readonly type: 'arrived'; readonly record: ArrivalRecord; readonly isAlive: boolean }
   /** An earlier agent process died during the transfer, and the received pages survived. */
-  | { readonly type: 'held'; readonly record: IncomingRecord };
+  | { readonly type: 'partial'; readonly record: IncomingRecord };
 
 export interface DigestBlock {
   readonly firstPage: number;

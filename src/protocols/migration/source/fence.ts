@@ -57,8 +57,13 @@ export function fenceStored(state: SourceState, outcome: Outcome<void>): void {
 export function sendFenced(state: SourceState): void {
   state.enter('fenced', 'waiting for the destination to commit in the log');
   const { epoch } = state.options.terms;
-  const { isHeld, isPostcopy: postcopy } = state;
-  const message = { type: 'fenced', epoch, postcopy, ...(isHeld ? { isHeld } : {}) } as const;
+  const { staysPaused, isPostcopy: postcopy } = state;
+  const message = {
+    type: 'fenced',
+    epoch,
+    postcopy,
+    ...(staysPaused ? { staysPaused } : {}),
+  } as const;
   state.emit({ type: 'send', after: 'fence', message });
   // A destination that is still loading gets the allowed downtime on top.
   const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;

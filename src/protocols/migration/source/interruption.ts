@@ -9,7 +9,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { isRegainable, outlivesAgents } from '../types.ts';
 import { fail } from './abort.ts';
 import { sendFenced } from './fence.ts';
-import { askHeldAgain, regain } from './regain.ts';
+import { askReceivedAgain, regain } from './regain.ts';
 import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
@@ -77,7 +77,7 @@ export function reattached(state: SourceState, peerRestarted: boolean): void {
   if (peerRestarted || state.isTransferLost) {
     return goesOnIn(state) ? regain(state) : fail(state, unreachablePeer(state.options.to));
   }
-  if (state.phase === 'regaining') return askHeldAgain(state);
+  if (state.phase === 'regaining') return askReceivedAgain(state);
   const downMs = (state.nowUs - cut.sinceUs) / 1000;
   state.note('resumed', `the link was down for ${seconds(downMs)} s`);
   state.send({ type: 'reattach' });

@@ -15,7 +15,7 @@ import { fence } from './fence.ts';
 import { interrupted, isOfLink, limitWait } from './interruption.ts';
 import { prepareCommand, refusedPrepare } from './log.ts';
 import { beginPostcopy } from './postcopy.ts';
-import { askHeld, beginAgain, resumeApplied } from './regain.ts';
+import { askReceived, beginAgain, resumeApplied } from './regain.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.ts';
 import type { SourceInput } from './types.ts';
@@ -100,7 +100,7 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // The incoming guest was lost during the open. If the link is down, `reattached` begins again.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  if (state.isRegaining && state.isPeerHolding) return askHeld(state);
+  if (state.isRegaining && state.isPeerHolding) return askReceived(state);
   state.isRegaining = false;
   state.enter('precopy', 'sending all memory');
   nextRound(state);
@@ -186,7 +186,7 @@ export function copied(state: SourceState, outcome: Outcome<RoundReport>): void 
   state.busy = null;
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.remainingBytes = 0;
-  state.isHeld = outcome.value.isHeld ?? false;
+  state.staysPaused = outcome.value.staysPaused ?? false;
   state.enter('awaitLoaded', 'everything is sent, the destination loads');
   state.send({ type: 'copied' });
   state.setTimer('loaded', LOADED_TIMEOUT_US);

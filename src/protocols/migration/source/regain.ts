@@ -4,7 +4,7 @@
  * first starts dirty tracking, then compares the hashes with its own memory.
  *
  *   [an earlier process: prepare applied -> unfence] -> regain -> prepareReply -> openOutgoing
- *     -> (heldRequest -> heldPages -> held)* -> round
+ *     -> (heldRequest -> receivedPages -> held)* -> round
  *
  * A waiting QEMU cannot outlive its stream, so a new QEMU is requested. The hashes follow
  * where that QEMU took the memory of the former over:
@@ -15,10 +15,10 @@ import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import {
-  HELD_BLOCK_PAGES,
-  HELD_REQUESTS_MAX,
   isRegainable,
   type MigrationMessage,
+  RECEIVED_BLOCK_PAGES,
+  RECEIVED_REQUESTS_MAX,
 } from '../types.ts';
 import { abort, fail } from './abort.ts';
 import { prepareCommand, refusedPrepare } from './log.ts';
@@ -80,78 +80,78 @@ export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
 
 function askToRegain(state: SourceState): void {
   if (!state.linkIsUp) return;
-  state.heldAskedPages = 0;
-  state.heldPages = 0;
-  state.heldComparedPages = 0;
-  state.heldEqualPages = 0;
-  state.heldBlocks = [];
+  state.receivedAskedPages = 0;
+  state.receivedPages = 0;
+  state.receivedComparedPages = 0;
+  state.receivedEqualPages = 0;
+  state.receivedBlocks = [];
   const { terms } = state.options;
   state.send(isRegainable(terms) ? { type: 'regain' } : { type: 'prepareRequest', terms });
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
 /** Fills the window of hash requests. Every answer restarts the time-out. */
-export function askHeld(state: SourceState): void {
+export function askReceived(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const { pageCount } = state;
   while (
-    state.heldAskedPages < pageCount &&
-    state.heldAskedPages - state.heldPages < HELD_REQUESTS_MAX * HELD_BLOCK_PAGES
+    state.receivedAskedPages < pageCount &&
+    state.receivedAskedPages - state.receivedPages < RECEIVED_REQUESTS_MAX * RECEIVED_BLOCK_PAGES
   ) {
-    const firstPage = state.heldAskedPages;
-    const pages = Math.min(HELD_BLOCK_PAGES, pageCount - firstPage);
-    state.heldAskedPages += pages;
-    state.emit({ type: 'askHeld', firstPage, pageCount: pages });
+    const firstPage = state.receivedAskedPages;
+    const pages = Math.min(RECEIVED_BLOCK_PAGES, pageCount - firstPage);
+    state.receivedAskedPages += pages;
+    state.emit({ type: 'askReceived', firstPage, pageCount: pages });
   }
 }
 
 /** Repeats the requests that were unanswered when the link broke. */
-export function askHeldAgain(state: SourceState): void {
+export function askReceivedAgain(state: SourceState): void {
   if (isGoingOn(state)) return;
   if (!state.isOpen) return beginAgain(state);
   // The destination gives up after a cut unless the source says that it goes on.
   state.send({ type: 'reattach' });
-  state.heldAskedPages = state.heldPages;
-  askHeld(state);
+  state.receivedAskedPages = state.receivedPages;
+  askReceived(state);
 }
 
-export function heldPages(
+export function receivedPages(
   state: SourceState,
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
   // A repeated request may be answered twice.
-  if (state.phase !== 'regaining' || firstPage !== state.heldPages) return;
-  const pages = Math.min(HELD_BLOCK_PAGES, state.pageCount - firstPage);
-  if (firstPage >= state.heldAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
+  if (state.phase !== 'regaining' || firstPage !== state.receivedPages) return;
+  const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
+  if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent hashes that nobody asked for`;
     return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
   }
-  state.heldPages += pages;
-  state.heldBlocks.push({ firstPage, hashes });
-  compareHeld(state);
-  askHeld(state);
+  state.receivedPages += pages;
+  state.receivedBlocks.push({ firstPage, hashes });
+  compareReceived(state);
+  askReceived(state);
 }
 
-function compareHeld(state: SourceState): void {
+function compareReceived(state: SourceState): void {
   if (state.busy !== null) return;
-  const block = state.heldBlocks.shift();
+  const block = state.receivedBlocks.shift();
   if (block === undefined) return;
-  state.busy = 'held';
-  state.emit({ type: 'held', ...block });
+  state.busy = 'compareReceived';
+  state.emit({ type: 'compareReceived', ...block });
 }
 
-export function heldCompared(state: SourceState, outcome: Outcome<number>): void {
+export function receivedCompared(state: SourceState, outcome: Outcome<number>): void {
   // The result belongs to an outgoing migration that is being closed or aborted.
-  if (state.busy !== 'held') return;
+  if (state.busy !== 'compareReceived') return;
   state.busy = null;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  const left = state.pageCount - state.heldComparedPages;
-  state.heldComparedPages += Math.min(HELD_BLOCK_PAGES, left);
-  state.heldEqualPages += outcome.value;
-  if (state.heldComparedPages < state.pageCount) return compareHeld(state);
+  const left = state.pageCount - state.receivedComparedPages;
+  state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, left);
+  state.receivedEqualPages += outcome.value;
+  if (state.receivedComparedPages < state.pageCount) return compareReceived(state);
   state.isRegaining = false;
   state.cancelTimer('prepare');
-  const reason = `${state.heldEqualPages} of ${state.pageCount} pages are at ${state.options.to} already`;
+  const reason = `${state.receivedEqualPages} of ${state.pageCount} pages are at ${state.options.to} already`;
   state.note('regained', reason);
   state.enter('precopy', reason);
   nextRound(state);

@@ -45,7 +45,7 @@ export class SourceState {
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;
   /** The guest was already paused when the migration stopped it. */
-  isHeld = false;
+  staysPaused = false;
   /** The guest's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
   isLoaded = false;
@@ -83,11 +83,11 @@ export class SourceState {
   restarts = 0;
   hasOutgoingRecord = false;
   /** Pages whose hashes were requested, received, compared and found equal. */
-  heldAskedPages = 0;
-  heldPages = 0;
-  heldComparedPages = 0;
-  heldEqualPages = 0;
-  heldBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
+  receivedAskedPages = 0;
+  receivedPages = 0;
+  receivedComparedPages = 0;
+  receivedEqualPages = 0;
+  receivedBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
 
   // giving up before the fence
   wantAbort: DwcpError | null = null;

@@ -60,7 +60,7 @@ export const PAST_NO_RETURN: ReadonlySet<SourcePhase> = new Set([
 
 export type SourceOperation =
   | 'openOutgoing'
-  | 'held'
+  | 'compareReceived'
   | 'round'
   | 'help'
   | 'stopAndCopy'
@@ -86,7 +86,7 @@ export type SourceInput =
       readonly maxBytesPerSec: number;
     }
   /** The number of compared pages that the destination already holds. */
-  | { readonly type: 'held'; readonly outcome: Outcome<number> }
+  | { readonly type: 'compareReceived'; readonly outcome: Outcome<number> }
   /** The outcome of a `help`; an error says why the step was impossible. */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
@@ -116,8 +116,8 @@ export type SourceEffect =
       readonly digestKey: DigestKey;
     }
   /** Asks the destination to hash pages that it holds, under the key of the outgoing migration. */
-  | { readonly type: 'askHeld'; readonly firstPage: number; readonly pageCount: number }
-  | { readonly type: 'held'; readonly firstPage: number; readonly hashes: Uint8Array }
+  | { readonly type: 'askReceived'; readonly firstPage: number; readonly pageCount: number }
+  | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
   /** Answered with `helped`. */
   | { readonly type: 'help'; readonly help: LadderHelp }

@@ -6,15 +6,15 @@
 import type { Slot } from '../slots.ts';
 import type { PbftState } from '../state.ts';
 import { voteStatement } from '../statement.ts';
-import type { Digest, MemberId, Message, Standing, Vote, VoteType } from '../types.ts';
+import type { Digest, MemberId, Message, ViewStatus, Vote, VoteType } from '../types.ts';
 import { chunksOf } from './checkpoint.ts';
 import { retryTransfer } from './transfer.ts';
 
 const SENT_AT_ONCE = 8;
 
-export function tellStanding(state: PbftState): void {
+export function sendViewStatus(state: PbftState): void {
   const last = state.isListener ? state.members : state.hosts;
-  for (let to = 1; to <= last; to += 1) if (to !== state.self) tellStandingTo(state, to);
+  for (let to = 1; to <= last; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
   state.setTimer('status', state.timing.statusUs);
   const request = state.own.outstanding?.said ?? null;
   if (request !== null) state.sendToOthers(request);
@@ -25,7 +25,7 @@ export function tellStanding(state: PbftState): void {
   }
 }
 
-export function tellStandingTo(state: PbftState, to: MemberId): void {
+export function sendViewStatusTo(state: PbftState, to: MemberId): void {
   if (state.isRecollecting) return send(state, to, { type: 'recollect' });
   const { view, active, low: stable, executed } = state;
   send(state, to, { type: 'status', view, active, stable, executed });
@@ -76,33 +76,33 @@ export function answerFetch(
   if (found !== undefined) send(state, from, { type: what, bytes: found });
 }
 
-export function takeStanding(state: PbftState, from: MemberId, standing: Standing): void {
+export function takeViewStatus(state: PbftState, from: MemberId, viewStatus: ViewStatus): void {
   const before = state.standings.get(from);
-  state.standings.set(from, standing);
+  state.standings.set(from, viewStatus);
   if (state.isListener) return;
-  if (from <= state.members) tellOfView(state, from, standing);
+  if (from <= state.members) tellOfView(state, from, viewStatus);
   const { certificate, chunks } = state.stable;
   // The votes for a stable checkpoint are gone: only its certificate moves the window of a host that missed them.
-  if (certificate !== null && standing.stable < state.low) {
+  if (certificate !== null && viewStatus.stable < state.low) {
     send(state, from, { type: 'stable', certificate, chunks });
   }
-  if (standing.executed < state.low) return;
+  if (viewStatus.executed < state.low) return;
   // A member that still advances has messages in flight, which need no resending.
-  if (before !== undefined && before.executed !== standing.executed) return;
-  const first = standing.executed + 1;
+  if (before !== undefined && before.executed !== viewStatus.executed) return;
+  const first = viewStatus.executed + 1;
   for (let sequence = first; sequence < first + SENT_AT_ONCE; sequence += 1) {
     const slot = state.slots.find(sequence);
     if (slot !== null) sendSlot(state, from, slot);
   }
   for (const [sequence, votes] of state.checkpointVotes) {
     const own = votes.get(state.self);
-    if (own !== undefined && sequence > standing.stable) {
+    if (own !== undefined && sequence > viewStatus.stable) {
       sendVote(state, from, 'checkpoint', own.vote, own.signature);
     }
   }
 }
 
-function tellOfView(state: PbftState, to: MemberId, { view, active }: Standing): void {
+function tellOfView(state: PbftState, to: MemberId, { view, active }: ViewStatus): void {
   const isBehind = view < state.view || (view === state.view && !active);
   if (!isBehind) return;
   const signed = state.active ? state.newView : state.viewChanges.get(state.self)?.signed;

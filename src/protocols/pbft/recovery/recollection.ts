@@ -8,7 +8,7 @@ import { checkOf } from '../certificate.ts';
 import type { PbftState } from '../state.ts';
 import { decodeStatement } from '../statement.ts';
 import type { Body, MemberId, Signed } from '../types.ts';
-import { tellStanding } from './catch-up.ts';
+import { sendViewStatus } from './catch-up.ts';
 import { sayAgain } from './restore.ts';
 
 export function remind(state: PbftState, to: MemberId): void {
@@ -31,7 +31,7 @@ function count(state: PbftState, from: MemberId): void {
   if (state.remindedBy.add(from).size + 1 < state.quorum) return;
   state.isRecollecting = false;
   sayAgain(state);
-  tellStanding(state);
+  sendViewStatus(state);
 }
 
 /** The word, for people, unless the record that was durable before the word is still here. */

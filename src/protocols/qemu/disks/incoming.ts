@@ -33,7 +33,7 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 /** How the VM is taken over after the commit. */
-export type Takeover = 'resume' | 'arriveHeld';
+export type Takeover = 'resume' | 'arrivePaused';
 
 /** A request whose outcome comes back as `done`. */
 export type IncomingTask =

@@ -165,7 +165,7 @@ export class DirectSource {
         return [
           // QEMU lets go of its disks now, so nobody changes them after this check.
           this.#checkBeside('checkUnchanged'),
-          granted('stopAndCopy', { ...this.#lastRound, isHeld: this.#isPausedByOperator }),
+          granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator }),
         ];
       case 'confirming':
         return mayBeRunning(answer) ? this.#fail(stillRuns(this.#vm)) : this.#afterSideCheck();

@@ -131,10 +131,10 @@ export class StreamSource {
   }
 
   #measured(measurement: Measurement): Effects {
-    const { phase, isPausedByOperator: isHeld } = this.#switchover;
+    const { phase, isPausedByOperator: staysPaused } = this.#switchover;
     if (phase !== 'paused') return this.#rounds.measured(measurement);
     const report = this.#rounds.reportOf(this.#pauseAskedUs, measurement);
-    return [granted('stopAndCopy', { ...report, stopped: true, isHeld })];
+    return [granted('stopAndCopy', { ...report, stopped: true, staysPaused })];
   }
 
   #happened(event: QmpEvent): Effects {

@@ -14,7 +14,7 @@ import { replaceSnapshot } from './pins.ts';
 export function snapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
   hearLeader(state, message.from);
   const { snapshot, from, round } = message;
-  if (isHeld(state, snapshot)) return answerHeld(state, from, snapshot, round);
+  if (isHeld(state, snapshot)) return answerReceived(state, from, snapshot, round);
   const partial = partialOf(state, snapshot) ?? beginReceiving(state, snapshot);
   answer(state, from, partial.snapshot, round, partial.issuedBytes);
 }
@@ -22,7 +22,7 @@ export function snapshotOffer(state: ReplicaState, message: SnapshotOffer): void
 export function snapshotChunk(state: ReplicaState, message: SnapshotChunk): void {
   hearLeader(state, message.from);
   const { snapshot, from, round, offset, data } = message;
-  if (isHeld(state, snapshot)) return answerHeld(state, from, snapshot, round);
+  if (isHeld(state, snapshot)) return answerReceived(state, from, snapshot, round);
   const partial = partialOf(state, snapshot);
   if (partial === null) return answer(state, from, snapshot, round, 0);
   const isNext = partial.phase === 'receiving' && offset === partial.issuedBytes;
@@ -39,7 +39,7 @@ function isHeld(state: ReplicaState, snapshot: Snapshot): boolean {
   return snapshot.index <= state.commit || state.log.matches(snapshot.index, snapshot.term);
 }
 
-function answerHeld(
+function answerReceived(
   state: ReplicaState,
   to: ReplicaId,
   { index, digest, sizeBytes }: Snapshot,

@@ -59,7 +59,7 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
   const bench = opened().send(STOP_AND_COPY).status('paused').answer('note own');
   const outcome = finishPause(bench, 'paused').effects.at(-1)?.outcome;
   assert.ok(outcome?.ok);
-  assert.equal(Reflect.get(Object(outcome.value), 'isHeld'), true);
+  assert.equal(Reflect.get(Object(outcome.value), 'staysPaused'), true);
 });
 
 test('a VM that runs, or has run again, is not frozen for switchover', () => {
