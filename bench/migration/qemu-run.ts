@@ -12,7 +12,14 @@ import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 import type { VmContender } from './qemu-lab.ts';
-import { type BenchVm, killVm, launchTwin, migrated, serialFolderOf, startVm } from './qemu-vm.ts';
+import {
+  type BenchVm,
+  killVm,
+  launchDestination,
+  migrated,
+  serialFolderOf,
+  startVm,
+} from './qemu-vm.ts';
 import { queryMigration } from './query-migration.ts';
 
 export interface VmMove {
@@ -57,7 +64,12 @@ export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmM
   const source = await startVm(vm, folder, name, sharesRam ? 'direct' : 'stream');
   try {
     const launchedAt = performance.now();
-    const target = await launchTwin(vm, folder, name, sharesRam ? source.running : hosts.enterB);
+    const target = await launchDestination(
+      vm,
+      folder,
+      name,
+      sharesRam ? source.running : hosts.enterB,
+    );
     try {
       const uri = `tcp:${hosts.addressB}:${await freePort()}`;
       await configure(source.qmp, way);
@@ -68,7 +80,7 @@ export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmM
         'avail-switchover-bandwidth': hosts.bytesPerSec ?? 0,
       });
       await target.qmp.ask('migrate-incoming', { uri });
-      const twinMs = performance.now() - launchedAt;
+      const destinationMs = performance.now() - launchedAt;
       await settled(watch);
       const cpu = new CpuMeter([source.running.process.pid, target.running.process.pid]);
       const startedAt = performance.now();
@@ -80,7 +92,7 @@ export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmM
       const info = (await queryMigration(source.qmp)) as { ram?: { transferred?: number } };
       const wireBytes = info.ram?.transferred ?? 0;
       await killVm(source.running);
-      const wholeMs = twinMs + performance.now() - startedAt;
+      const wholeMs = destinationMs + performance.now() - startedAt;
       return {
         totalMs,
         wholeMs,
@@ -123,15 +135,15 @@ export async function moveByAgents(
       agentBytes = Math.max(agentBytes, ...agents.map(anonymousBytes));
     });
     const totalMs = performance.now() - startedAt;
-    const twins = processesWith(serialArgument(folder, name));
-    cpu.join(twins);
+    const qemus = processesWith(serialArgument(folder, name));
+    cpu.join(qemus);
     const cpuSeconds = cpu.seconds();
     assert(receipt.memory === road, `it took the road that was planned: ${receipt.memoryReason}`);
     assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
     const moved = await arrived(watch);
     const guest = (await b.guests()).find((each) => each.name === name);
     assert(guest?.state === 'running', `"${name}" runs on b`);
-    for (const pid of twins) process.kill(pid, 'SIGKILL');
+    for (const pid of qemus) process.kill(pid, 'SIGKILL');
     await gone(b, name);
     const { wireBytes } = receipt;
     return {

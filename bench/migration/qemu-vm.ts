@@ -181,15 +181,16 @@ export function startVm(
 }
 
 /** The QEMU that waits for QEMU's own migration: behind the words that enter a host, or on the RAM of another QEMU. */
-export function launchTwin(
+export function launchDestination(
   vm: BenchVm,
   folder: string,
   name: string,
   place: readonly string[] | RunningQemu,
 ): Promise<VmHandle> {
-  const [twin, more] = [`twin-${name}`, ['-incoming', 'defer']];
-  if ('process' in place) return launchVm(vm, folder, twin, more, [], { former: place.process });
-  return launchVm(forStream(vm), folder, twin, more, place);
+  const [destination, more] = [`twin-${name}`, ['-incoming', 'defer']];
+  if ('process' in place)
+    return launchVm(vm, folder, destination, more, [], { former: place.process });
+  return launchVm(forStream(vm), folder, destination, more, place);
 }
 
 function ramFor(road: MemoryRoad['road']): OwnRamUse | null {

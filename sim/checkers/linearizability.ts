@@ -273,12 +273,12 @@ class Search<S, I, O> {
   ): readonly Move<S, I, O>[] {
     const model = this.#model;
     const moves: (Move<S, I, O> & { readonly stateKey: string })[] = [];
-    const twins = new Set<string>();
+    const duplicates = new Set<string>();
     for (const op of this.#unknown) {
       if (op.callAt > wanted.returnAt) break;
       // The earliest of equal operations can do all that the later operations can.
-      if (at.used.includes(op.id) || twins.has(op.inputKey)) continue;
-      twins.add(op.inputKey);
+      if (at.used.includes(op.id) || duplicates.has(op.inputKey)) continue;
+      duplicates.add(op.inputKey);
       const next = model.step(at.state, op.op.input, undefined);
       if (next === null) continue;
       const stateKey = model.key(next.state);

@@ -53,7 +53,7 @@ export function parseAgentConfig(
       { hint: issues.map((issue) => issue.hint).join(' ') },
     );
   }
-  refuseTwins(result.data, source);
+  refuseDuplicates(result.data, source);
   refuseStrangers(result.data, source);
   return result.data;
 }
@@ -130,7 +130,7 @@ export function leafPaths(level: z.ZodType = agentConfigSchema): readonly (reado
   );
 }
 
-function refuseTwins(config: AgentConfig, source: string): void {
+function refuseDuplicates(config: AgentConfig, source: string): void {
   const seen = new Set([config.id]);
   config.peers.forEach((peer, index) => {
     if (seen.has(peer.id)) {

@@ -34,7 +34,14 @@ const DESTINATION_STEPS = [
   ...['before prepareIncoming', 'after prepareIncoming', 'before load', 'after load'],
   ...['after put arrival', 'before resume', 'after resume', 'before incoming.digests'],
 ];
-const VICTIMS = ['source', 'destination', 'both agents', 'link', 'twin', 'image server'] as const;
+const VICTIMS = [
+  'source',
+  'destination',
+  'both agents',
+  'link',
+  'destination QEMU',
+  'image server',
+] as const;
 /** At 50 a second: the guest has read each of its 64 blocks since. */
 const CHECKED_AFTER_TICKS = 40;
 const LOOK_EVERY_MS = 100;
@@ -89,7 +96,7 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   const pick = <T>(items: readonly T[]): T => items[draw.below(items.length)] as T;
   const to = pick(NODES.filter((node) => node !== home));
   const victim = pick(VICTIMS.filter((each) => each !== 'image server' || format !== 'raw'));
-  const isQemu = victim === 'twin' || victim === 'image server';
+  const isQemu = victim === 'destination QEMU' || victim === 'image server';
   const step = pick(isQemu ? EARLY_STEPS : [...SOURCE_STEPS, ...DESTINATION_STEPS]);
   const witness = SOURCE_STEPS.includes(step) ? home : to;
   const path = join(cluster.directory, `${witness}.fail`);

@@ -82,19 +82,19 @@ test('a page set counts what was added once', () => {
 
 test('a mapped region is the same memory as the region it was made from', () => {
   const region = createRegion({ name: 'one', sizeBytes: 64 * PAGE_BYTES });
-  const twin = mapRegion({
+  const second = mapRegion({
     fd: region.fd,
     sizeBytes: 32 * PAGE_BYTES,
     offsetBytes: 32 * PAGE_BYTES,
   });
   fillRegion(region, 7, 4);
-  assert.deepEqual(digestPages(twin, 0, 32), digestPages(region, 32, 32));
+  assert.deepEqual(digestPages(second, 0, 32), digestPages(region, 32, 32));
   const zero = pageKernels.crcOfPage(Buffer.alloc(PAGE_BYTES), true);
   const view = new DataView(digestPages(region, 0, 64).buffer);
   for (let page = 0; page < 64; page += 1) {
     assert.equal(view.getBigUint64(page * 8, true) === zero, page % 4 === 0, `page ${page}`);
   }
-  twin.close();
+  second.close();
   region.close();
   region.close();
   assert.throws(() => digestPages(region, 0, 1), { code: 'ERR_DWCP_NATIVE' });

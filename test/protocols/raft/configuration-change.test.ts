@@ -31,27 +31,27 @@ const shown = (c: Configuration): string =>
   `${plain(c.voters)} / ${plain(c.votersOutgoing)} / ${plain(c.learners)} / ${plain(c.learnersNext)}`;
 
 /** The dumb twin: one word per replica for what it is in the new half, one for the old half. */
-interface Twin {
+interface Model {
   readonly now: Map<number, 'voter' | 'learner'>;
   readonly old: Set<number>;
   autoLeave: boolean;
 }
 
-function twinStep(
-  twin: Twin,
+function modelStep(
+  model: Model,
   mode: ConfigurationMode,
   changes: readonly ConfigurationChange[],
   autoLeave: boolean,
-): Twin | null {
-  const votersOf = (t: Twin) => [...t.now].filter(([, as]) => as === 'voter').map(([id]) => id);
-  const next: Twin = { now: new Map(twin.now), old: new Set(twin.old), autoLeave: false };
+): Model | null {
+  const votersOf = (t: Model) => [...t.now].filter(([, as]) => as === 'voter').map(([id]) => id);
+  const next: Model = { now: new Map(model.now), old: new Set(model.old), autoLeave: false };
   if (mode === 'leaveJoint') {
-    if (twin.old.size === 0 || changes.length > 0) return null;
+    if (model.old.size === 0 || changes.length > 0) return null;
     next.old.clear();
     return next;
   }
-  if (twin.old.size > 0) return null;
-  const before = votersOf(twin);
+  if (model.old.size > 0) return null;
+  const before = votersOf(model);
   for (const { op, id } of changes) {
     if (id === 0) continue;
     if (op === 'addVoter') next.now.set(id, 'voter');
@@ -72,15 +72,15 @@ function twinStep(
   return moved.size > 1 ? null : next;
 }
 
-function shownTwin(twin: Twin): string {
+function shownModel(model: Model): string {
   const sorted = (ids: Iterable<number>) => new Set([...ids].sort((a, b) => a - b));
-  const as = (what: string) => [...twin.now].filter(([, is]) => is === what).map(([id]) => id);
+  const as = (what: string) => [...model.now].filter(([, is]) => is === what).map(([id]) => id);
   return shown({
     voters: sorted(as('voter')),
-    votersOutgoing: sorted(twin.old),
-    learners: sorted(as('learner').filter((id) => !twin.old.has(id))),
-    learnersNext: sorted(as('learner').filter((id) => twin.old.has(id))),
-    autoLeave: twin.autoLeave,
+    votersOutgoing: sorted(model.old),
+    learners: sorted(as('learner').filter((id) => !model.old.has(id))),
+    learnersNext: sorted(as('learner').filter((id) => model.old.has(id))),
+    autoLeave: model.autoLeave,
   });
 }
 
@@ -107,16 +107,16 @@ test('every chain of changes gives what the dumb twin gives, and refuses what it
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 12 }), (steps) => {
       let configuration = EMPTY_CONFIGURATION;
-      let twin: Twin = { now: new Map(), old: new Set(), autoLeave: false };
+      let model: Model = { now: new Map(), old: new Set(), autoLeave: false };
       for (const { mode, changes, autoLeave } of steps) {
         const result = changeConfiguration(configuration, mode, changes, { autoLeave });
-        const expected = twinStep(twin, mode, changes, autoLeave);
+        const expected = modelStep(model, mode, changes, autoLeave);
         assert.equal(result.ok, expected !== null, `${mode} from ${shown(configuration)}`);
         if (!result.ok || expected === null) continue;
-        assert.equal(shown(result.configuration), shownTwin(expected));
+        assert.equal(shown(result.configuration), shownModel(expected));
         assert.equal(result.configuration.autoLeave, expected.autoLeave);
         configuration = result.configuration;
-        twin = expected;
+        model = expected;
       }
     }),
     { numRuns: 400 },

@@ -22,37 +22,37 @@ test('appending, truncating and compacting a log is what it is on an array', () 
   fc.assert(
     fc.property(someTerms, fc.array(someStep, { maxLength: 30 }), (terms, steps) => {
       const log = new RaftLog({ index: 0, term: 0 }, entriesOf(terms, 1));
-      let twin = [{ index: 0, term: 0 }, ...entriesOf(terms, 1)];
+      let model = [{ index: 0, term: 0 }, ...entriesOf(terms, 1)];
       let stable = terms.length;
       for (const { op, at } of steps) {
-        const last = twin.at(-1) ?? { index: 0, term: 0 };
-        const first = twin[0]?.index ?? 0;
+        const last = model.at(-1) ?? { index: 0, term: 0 };
+        const first = model[0]?.index ?? 0;
         if (op === 'append') {
           const entry: Entry = { kind: 'noop', index: last.index + 1, term: last.term + (at % 2) };
           log.append([entry]);
-          twin.push(entry);
+          model.push(entry);
         }
         if (op === 'truncate' && at > first && at <= last.index) {
           log.truncate(at);
-          twin = twin.filter(({ index }) => index < at);
+          model = model.filter(({ index }) => index < at);
           stable = Math.min(stable, at - 1);
         }
         if (op === 'compact' && at >= first && at <= stable) {
           log.compact(at);
-          twin = twin.filter(({ index }) => index >= at);
+          model = model.filter(({ index }) => index >= at);
         }
         if (op === 'stable') {
           stable = last.index;
           log.stableIndex = stable;
         }
       }
-      const last = twin.at(-1);
+      const last = model.at(-1);
       assert.equal(log.lastIndex, last?.index);
       assert.equal(log.lastTerm, last?.term);
-      assert.equal(log.firstIndex, (twin[0]?.index ?? 0) + 1);
+      assert.equal(log.firstIndex, (model[0]?.index ?? 0) + 1);
       assert.equal(log.stableIndex, stable);
       for (let index = 0; index < 30; index += 1) {
-        const expected = twin.find((each) => each.index === index)?.term ?? null;
+        const expected = model.find((each) => each.index === index)?.term ?? null;
         assert.equal(log.termAt(index), expected);
       }
     }),
@@ -119,21 +119,21 @@ test('a window counts what was sent and not acknowledged, in messages and in byt
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 40 }), (steps) => {
       const window = new Inflights(4, 100);
-      let twin: { index: number; bytes: number }[] = [];
+      let model: { index: number; bytes: number }[] = [];
       let last = 0;
       for (const { free, bytes, at } of steps) {
         if (free) {
           window.freeThrough(at);
-          twin = twin.filter(({ index }) => index > at);
+          model = model.filter(({ index }) => index > at);
         } else if (!window.isFull) {
           last += 1;
           window.add(last, bytes);
-          twin.push({ index: last, bytes });
+          model.push({ index: last, bytes });
         }
-        const sum = twin.reduce((total, flight) => total + flight.bytes, 0);
-        assert.equal(window.messages, twin.length);
+        const sum = model.reduce((total, flight) => total + flight.bytes, 0);
+        assert.equal(window.messages, model.length);
         assert.equal(window.bytes, sum);
-        assert.equal(window.isFull, twin.length >= 4 || sum >= 100);
+        assert.equal(window.isFull, model.length >= 4 || sum >= 100);
       }
     }),
   );
