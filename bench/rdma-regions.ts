@@ -15,7 +15,7 @@ export interface RegionShape {
   readonly address: string;
   readonly streams: number;
   readonly sizeBytes: number;
-  readonly isDirect: boolean;
+  readonly isZeroCopy: boolean;
 }
 
 export interface RegionRun {
@@ -34,13 +34,13 @@ const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 
 /** No page is zero. Fails when the two regions differ afterwards. */
 export async function runRegions(shape: RegionShape): Promise<RegionRun> {
-  const { address, streams, sizeBytes, isDirect } = shape;
+  const { address, streams, sizeBytes, isZeroCopy } = shape;
   const from = filled('from', sizeBytes, 1);
   const to = filled('to', sizeBytes, 2);
   const [listening, dialling] = [createNativeBulkTransport(), createNativeBulkTransport()];
   try {
-    const target = opened(listening, isDirect);
-    const source = opened(dialling, isDirect);
+    const target = opened(listening, isZeroCopy);
+    const source = opened(dialling, isZeroCopy);
     const listened = listening.listen({ host: address, port: 0 }, (stream) => {
       stream.subscribe((event) => {
         if (event.type !== 'join') return;
@@ -53,12 +53,12 @@ export async function runRegions(shape: RegionShape): Promise<RegionRun> {
     for (let index = 0; index < streams; index += 1) {
       await joined(dial(dialling, address, port), source);
     }
-    target.receivePages({ ...NAME, region: to, isDirect }, () => {});
+    target.receivePages({ ...NAME, region: to, isZeroCopy }, () => {});
     await until(() => {
       const { rdma } = source.counters();
-      return (isDirect ? rdma.directStreams : rdma.streams) === streams;
+      return (isZeroCopy ? rdma.directStreams : rdma.streams) === streams;
     });
-    const seconds = await sent(source, from, isDirect);
+    const seconds = await sent(source, from, isZeroCopy);
     const pages = sizeBytes / PAGE_BYTES;
     const isEqual = Buffer.from(digestPages(from, 0, pages)).equals(digestPages(to, 0, pages));
     assert(isEqual, 'what landed is what was sent');
@@ -82,10 +82,10 @@ function filled(name: string, sizeBytes: number, seed: number): NativeRegion {
   return region;
 }
 
-function opened(transport: BulkTransport, isDirect: boolean): BulkLink {
+function opened(transport: BulkTransport, isZeroCopy: boolean): BulkLink {
   const options = { peer: 'bench', windowBytes: WINDOW_BYTES, chunkBytes: CHUNK_BYTES };
   const link = transport.openLink(options);
-  link.setRdma('require', '', isDirect);
+  link.setRdma('require', '', isZeroCopy);
   return link;
 }
 
@@ -110,11 +110,11 @@ function joined(stream: BulkStream, link: BulkLink): Promise<void> {
   });
 }
 
-function sent(link: BulkLink, region: NativeRegion, isDirect: boolean): Promise<number> {
+function sent(link: BulkLink, region: NativeRegion, isZeroCopy: boolean): Promise<number> {
   const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
   pages.addAll();
   return new Promise((resolve, reject) => {
-    const sender = link.sendPages({ ...NAME, region, isDirect }, (event) => {
+    const sender = link.sendPages({ ...NAME, region, isZeroCopy }, (event) => {
       if (event.type === 'failed') reject(event.error);
       else resolve((performance.now() - begunMs) / 1000);
     });

@@ -210,8 +210,8 @@ async function measureRegions(plan: Plan, sizeBytes: number): Promise<readonly B
   const name = `a region of ${formatBytes(sizeBytes)} over ${REGION_STREAMS} queue pairs`;
   const runs: RegionRun[] = [];
   const rings: RegionRun[] = [];
-  const take = async (isDirect: boolean, into: RegionRun[]): Promise<number> => {
-    const run = await runRegions({ ...shape, isDirect });
+  const take = async (isZeroCopy: boolean, into: RegionRun[]): Promise<number> => {
+    const run = await runRegions({ ...shape, isZeroCopy });
     into.push(run);
     return run.bytes / run.seconds;
   };

@@ -33,7 +33,7 @@ export interface SenderSurroundings {
 interface Staged {
   readonly pages: readonly number[];
   readonly named: number;
-  isDirect: boolean;
+  isZeroCopy: boolean;
 }
 
 export class RdmaSender {
@@ -107,10 +107,10 @@ export class RdmaSender {
     const released = this.#core.acked(ack.cumulative, ack.creditBytes, ack.landed);
     assert(released !== null, 'only sent chunks are acknowledged');
     for (const seq of released) {
-      const { pages, named, isDirect } = this.#staged.get(seq) as Staged;
+      const { pages, named, isZeroCopy } = this.#staged.get(seq) as Staged;
       this.#staged.delete(seq);
       this.#batches.released(pages.length, named);
-      if (isDirect) this.#batches.directEnded();
+      if (isZeroCopy) this.#batches.directEnded();
     }
     this.#batches.told(refused);
   }
@@ -144,8 +144,8 @@ export class RdmaSender {
       seq = core.pullReinjection(TCP_PATH)
     ) {
       const staged = this.#staged.get(seq) as Staged;
-      if (staged.isDirect) this.#batches.directEnded();
-      staged.isDirect = false;
+      if (staged.isZeroCopy) this.#batches.directEnded();
+      staged.isZeroCopy = false;
       this.#post(seq, staged.pages, null);
     }
     while (this.#batches.hasWork() && core.mayStage(CHUNK_BYTES)) this.#build();
@@ -158,15 +158,15 @@ export class RdmaSender {
     this.#isOnTcp = inTurn === null;
     this.#sometimes('pages fell back to TCP', this.#isOnTcp);
     const way = this.#batches.mayWriteDirectly() ? inTurn : null;
-    const isDirect = way !== null;
-    if (isDirect) this.#batches.directBegins();
+    const isZeroCopy = way !== null;
+    if (isZeroCopy) this.#batches.directBegins();
     const pages = this.#batches.take(PAGES_PER_CHUNK);
     const seq = this.#core.reserve(CHUNK_BYTES, way?.path ?? TCP_PATH);
-    if (isDirect) this.#core.bind(seq);
+    if (isZeroCopy) this.#core.bind(seq);
     this.#core.built(seq, CHUNK_BYTES);
-    const named = isDirect ? pages.length : 0;
+    const named = isZeroCopy ? pages.length : 0;
     this.#batches.built(named, seq);
-    this.#staged.set(seq, { pages, named, isDirect });
+    this.#staged.set(seq, { pages, named, isZeroCopy });
     this.#post(seq, pages, way);
   }
 

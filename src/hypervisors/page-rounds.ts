@@ -76,7 +76,7 @@ export class PageRounds {
     this.#dirty = host.createPageSet(region.sizeBytes / PAGE_BYTES);
     try {
       this.#sender = link.sendPages(
-        { transferId, epoch, digestKey, profile, region, isDirect: true },
+        { transferId, epoch, digestKey, profile, region, isZeroCopy: true },
         (event) => this.#sent(event),
       );
     } catch (error) {

@@ -62,7 +62,7 @@ export interface NativeEngine {
     receiveSecret: Uint8Array,
     bytesPerKey: number,
   ): boolean;
-  setRdma(link: number, wish: RdmaWish, why: string, isDirect: boolean): void;
+  setRdma(link: number, wish: RdmaWish, why: string, isZeroCopy: boolean): void;
   setMaxBandwidth(link: number, bytesPerSec: number): void;
   setCodecPolicy(
     link: number,
@@ -92,7 +92,7 @@ export interface NativeEngine {
     epoch: number,
     region: Region,
     profile: string,
-    isDirect: boolean,
+    isZeroCopy: boolean,
     digestKey: Uint8Array | null,
   ): HandleOrErrno;
   receivePages(
@@ -100,7 +100,7 @@ export interface NativeEngine {
     transferId: number,
     epoch: number,
     region: Region,
-    isDirect: boolean,
+    isZeroCopy: boolean,
     digestKey: Uint8Array | null,
   ): HandleOrErrno;
   /** False when a device keeps a key of the region. */

@@ -143,7 +143,7 @@ export interface BulkLink {
    * that both sides support zero-copy writes from region to region. Such writes also need an
    * unencrypted link and a transfer that allows them at both ends.
    */
-  setRdma(wish: RdmaWish, why: string, isDirect?: boolean): void;
+  setRdma(wish: RdmaWish, why: string, isZeroCopy?: boolean): void;
   /** One token bucket for all that this link sends; 0 is unlimited. Takes effect at once. */
   setMaxBandwidth(bytesPerSec: number): void;
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */

@@ -90,8 +90,8 @@ export class NativeBulkLink implements BulkLink {
     this.peer = peer;
   }
 
-  setRdma(wish: RdmaWish, why: string, isDirect = false): void {
-    this.#engine.setRdma(this.id, wish, why, isDirect);
+  setRdma(wish: RdmaWish, why: string, isZeroCopy = false): void {
+    this.#engine.setRdma(this.id, wish, why, isZeroCopy);
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
@@ -160,7 +160,7 @@ export class NativeBulkLink implements BulkLink {
       epoch,
       region,
       profile = 'v3',
-      isDirect = false,
+      isZeroCopy = false,
       digestKey = null,
     } = options;
     const handle = this.#opened(
@@ -170,7 +170,7 @@ export class NativeBulkLink implements BulkLink {
         epoch,
         region,
         profile,
-        isDirect,
+        isZeroCopy,
         keyBytes(digestKey),
       ),
     );
@@ -209,9 +209,16 @@ export class NativeBulkLink implements BulkLink {
   }
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {
-    const { transferId, epoch, region, isDirect = false, digestKey = null } = options;
+    const { transferId, epoch, region, isZeroCopy = false, digestKey = null } = options;
     const handle = this.#opened(
-      this.#engine.receivePages(this.id, transferId, epoch, region, isDirect, keyBytes(digestKey)),
+      this.#engine.receivePages(
+        this.id,
+        transferId,
+        epoch,
+        region,
+        isZeroCopy,
+        keyBytes(digestKey),
+      ),
     );
     let last: PageReceiveCounters = {
       landedPages: 0,

@@ -4,10 +4,10 @@ import { test } from 'node:test';
 import { PageBatches, RefusalLog } from '../../src/native.ts';
 
 /** Pages 1 and 2 are in chunk 1, and the receiver may refuse both. */
-function sent(isDirect = false): PageBatches {
+function sent(isZeroCopy = false): PageBatches {
   const batches = new PageBatches(8);
   batches.add([1, 2], 0);
-  if (isDirect) batches.directBegins();
+  if (isZeroCopy) batches.directBegins();
   assert.deepEqual(batches.take(4), [1, 2]);
   batches.built(2, 1);
   return batches;

@@ -33,7 +33,7 @@ export class DirectTransfer {
       fillRegion(this.from, 1, 4);
       fillRegion(this.to, 2, 0);
     }
-    const name = { transferId: 42, epoch: 1, isDirect: true };
+    const name = { transferId: 42, epoch: 1, isZeroCopy: true };
     this.receiver = pair.target.receivePages(
       { ...name, digestKey: DIGEST_KEY, region: this.to },
       (event) => {

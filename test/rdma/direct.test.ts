@@ -191,7 +191,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     const pages = createPageSet(sizeBytes / PAGE_BYTES);
     pages.addAll();
     const sent = new Promise((resolve, reject) => {
-      const name = { transferId: 42, epoch: 1, isDirect: true };
+      const name = { transferId: 42, epoch: 1, isZeroCopy: true };
       const sender = link.sendPages({ ...name, region: from }, (event) => {
         if (event.type === 'failed') reject(event.error);
         else resolve(sender);

@@ -7,12 +7,12 @@ import { createRegion, digestPages } from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 
 const [host = '', sizeBytes = '0', way = 'ring'] = process.argv.slice(2);
-const isDirect = way === 'direct';
+const isZeroCopy = way === 'direct';
 const transport = createNativeBulkTransport({ ioThreads: 2 });
 const link = transport.openLink({ peer: 'a', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });
-link.setRdma('require', '', isDirect);
+link.setRdma('require', '', isZeroCopy);
 const region = createRegion({ name: 'to', sizeBytes: Number(sizeBytes) });
-link.receivePages({ transferId: 42, epoch: 1, region, isDirect }, () => {});
+link.receivePages({ transferId: 42, epoch: 1, region, isZeroCopy }, () => {});
 const listened = transport.listen({ host, port: 0 }, (stream) => {
   stream.subscribe((event) => {
     if (event.type !== 'join') return;

@@ -59,11 +59,11 @@ test('auto takes RDMA where both have it, and says nothing where one has not', (
   const plan = rdmaPlan({}, () => null);
   assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-direct']);
   assert.deepEqual(rdmaRequired(plan), []);
-  const off = { wish: 'off', why: '', isDirect: false };
-  const ring = { wish: 'prefer', why: '', isDirect: false };
+  const off = { wish: 'off', why: '', isZeroCopy: false };
+  const ring = { wish: 'prefer', why: '', isZeroCopy: false };
   assert.deepEqual(agreedRdma(plan, 'b', AGREEMENT), ring);
   const direct = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
-  assert.deepEqual(agreedRdma(plan, 'b', direct), { ...ring, isDirect: true });
+  assert.deepEqual(agreedRdma(plan, 'b', direct), { ...ring, isZeroCopy: true });
   assert.deepEqual(agreedRdma(plan, 'b', WITHOUT), off);
   const bare = rdmaPlan({}, () => 'no device');
   assert.deepEqual(rdmaFeatures(bare), []);

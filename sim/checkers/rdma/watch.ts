@@ -31,8 +31,8 @@ export class RdmaWatch implements CardObserver {
     this.credits.opens(session, slots);
   }
 
-  posted(session: number, chunk: Chunk, isDirect: boolean): void {
-    this.paths.posted(session, chunk, isDirect);
+  posted(session: number, chunk: Chunk, isZeroCopy: boolean): void {
+    this.paths.posted(session, chunk, isZeroCopy);
     this.credits.posted(session, chunk.seq);
   }
 }

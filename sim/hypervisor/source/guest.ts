@@ -80,7 +80,7 @@ function inspectorOf(
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
     describeLaunch: (wishes, done) =>
       runSteps(clock, describeDrives(guests, process, launch, wishes), done),
-    checkSource: (_options, _isDirect, done) =>
+    checkSource: (_options, _isZeroCopy, done) =>
       ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
     checkUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),

@@ -324,8 +324,8 @@ class Link {
     const bulk = this.#keptWith(keys, agreement) ?? this.#openBulk(keys, agreement);
     if (keys !== null) wipe(keys);
     const { rdma = null } = this.#options.links;
-    const { wish, why, isDirect } = agreedRdma(rdma, this.#peer, agreement);
-    bulk.setRdma(wish, why, isDirect);
+    const { wish, why, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
+    bulk.setRdma(wish, why, isZeroCopy);
     return bulk;
   }
 

@@ -57,13 +57,13 @@ export function agreedRdma(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,
-): { readonly wish: RdmaWish; readonly why: string; readonly isDirect: boolean } {
+): { readonly wish: RdmaWish; readonly why: string; readonly isZeroCopy: boolean } {
   if (plan !== null && features.includes(RDMA_FEATURE)) {
-    const isDirect = features.includes(RDMA_DIRECT_FEATURE);
-    return { wish: plan.isRequired ? 'require' : 'prefer', why: '', isDirect };
+    const isZeroCopy = features.includes(RDMA_DIRECT_FEATURE);
+    return { wish: plan.isRequired ? 'require' : 'prefer', why: '', isZeroCopy };
   }
-  if (plan?.transport !== 'rdma') return { wish: 'off', why: '', isDirect: false };
-  return { wish: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isDirect: false };
+  if (plan?.transport !== 'rdma') return { wish: 'off', why: '', isZeroCopy: false };
+  return { wish: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isZeroCopy: false };
 }
 
 /** A link's transport, and the reason for any fallback. */

@@ -48,7 +48,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#hasBefore = options.isResumed;
     let isOpen = true;
     this.#receiver = link.receivePages(
-      { transferId, epoch, digestKey, region, isDirect: true },
+      { transferId, epoch, digestKey, region, isZeroCopy: true },
       (event) => {
         if (!this.#isResumed && isOpen) options.onFailure(event.error);
       },

@@ -15,7 +15,7 @@ export interface PageSendOptions extends TransferName {
    * RDMA NICs may read the region without a copy. `sendPages` pins the region, so it must be
    * write-protected only afterwards.
    */
-  readonly isDirect?: boolean;
+  readonly isZeroCopy?: boolean;
   readonly profile?: TransferProfile;
   /** Must be the receiver's. Without a key, no page goes as a delta or as a copy of another page. */
   readonly digestKey?: DigestKey;
@@ -72,7 +72,7 @@ export interface PageReceiveOptions extends TransferName {
    * The peer's RDMA NICs may write into the region, which is pinned. No page may be read before
    * `revoke`.
    */
-  readonly isDirect?: boolean;
+  readonly isZeroCopy?: boolean;
   /** Must be the sender's. */
   readonly digestKey?: DigestKey;
 }

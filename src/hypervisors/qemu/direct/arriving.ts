@@ -32,7 +32,7 @@ export class ArrivingMemory {
       this.#firstHoles = ram.holes();
       this.wasEmpty = this.#firstHoles.size() === this.#firstHoles.pageCount;
       this.#receiver = link.receivePages(
-        { transferId: pagesTransferId(transferId), epoch, digestKey, region, isDirect: true },
+        { transferId: pagesTransferId(transferId), epoch, digestKey, region, isZeroCopy: true },
         (event) => {
           if (!this.#isClosed) onFailure(event.error);
         },
