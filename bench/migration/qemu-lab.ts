@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
-import type { MemoryRoad } from '../../src/ports/hypervisor.ts';
+import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';
@@ -16,7 +16,7 @@ import type { BenchVm } from './qemu-vm.ts';
 export type VmContender =
   | {
       readonly type: 'agents';
-      readonly road: MemoryRoad['road'];
+      readonly dataPath: MemoryPath['dataPath'];
       readonly verify: 'strict' | 'off';
     }
   | { readonly type: 'qemu'; readonly channels: number }

@@ -115,12 +115,12 @@ export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmM
 export async function moveByAgents(
   options: RunOptions,
   cluster: DemoCluster,
-  { road, verify }: Pick<VmContender & { readonly type: 'agents' }, 'road' | 'verify'>,
+  { dataPath, verify }: Pick<VmContender & { readonly type: 'agents' }, 'dataPath' | 'verify'>,
 ): Promise<VmMove> {
   const { vm, folder, name } = options;
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
   const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const source = await startVm(vm, folder, name, road);
+  const source = await startVm(vm, folder, name, dataPath);
   try {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
@@ -138,7 +138,10 @@ export async function moveByAgents(
     const qemus = processesWith(serialArgument(folder, name));
     cpu.join(qemus);
     const cpuSeconds = cpu.seconds();
-    assert(receipt.memory === road, `it took the road that was planned: ${receipt.memoryReason}`);
+    assert(
+      receipt.memory === dataPath,
+      `it took the road that was planned: ${receipt.memoryReason}`,
+    );
     assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
     const moved = await arrived(watch);
     const guest = (await b.guests()).find((each) => each.name === name);

@@ -14,7 +14,7 @@ import {
   type RunningQemu,
 } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { MemoryRoad } from '../../src/ports/hypervisor.ts';
+import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -161,9 +161,16 @@ export async function restoreVm(
   vm: SavedVm,
   folder: string,
   name: string,
-  road: MemoryRoad['road'] = 'stream',
+  dataPath: MemoryPath['dataPath'] = 'stream',
 ): Promise<VmHandle> {
-  const handle = await launchVm(vm, folder, name, ['-S', '-incoming', 'defer'], [], ramFor(road));
+  const handle = await launchVm(
+    vm,
+    folder,
+    name,
+    ['-S', '-incoming', 'defer'],
+    [],
+    ramFor(dataPath),
+  );
   await handle.qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
   await migrated(handle.qmp);
   await handle.qmp.ask('cont');
@@ -174,10 +181,17 @@ export function startVm(
   vm: BenchVm,
   folder: string,
   name: string,
-  road: MemoryRoad['road'],
+  dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
-  if (!vm.isSparse) return restoreVm(vm, folder, name, road);
-  return launchVm(road === 'direct' ? vm : forStream(vm), folder, name, [], [], ramFor(road));
+  if (!vm.isSparse) return restoreVm(vm, folder, name, dataPath);
+  return launchVm(
+    dataPath === 'direct' ? vm : forStream(vm),
+    folder,
+    name,
+    [],
+    [],
+    ramFor(dataPath),
+  );
 }
 
 /** The QEMU that waits for QEMU's own migration: behind the words that enter a host, or on the RAM of another QEMU. */
@@ -193,8 +207,8 @@ export function launchDestination(
   return launchVm(forStream(vm), folder, destination, more, place);
 }
 
-function ramFor(road: MemoryRoad['road']): OwnRamUse | null {
-  return road === 'direct' ? {} : null;
+function ramFor(dataPath: MemoryPath['dataPath']): OwnRamUse | null {
+  return dataPath === 'direct' ? {} : null;
 }
 
 function forStream(vm: BenchVm): SavedVm {

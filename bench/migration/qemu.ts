@@ -93,15 +93,15 @@ function loopbackAims(hasHugePages: boolean): Course['aims'] {
 /** QEMU does not compare memory, so neither do we where the two are held against each other. */
 const OURS: Contender = {
   name: 'dwcp direct, memory not compared',
-  plan: { type: 'agents', road: 'direct', verify: 'off' },
+  plan: { type: 'agents', dataPath: 'direct', verify: 'off' },
 };
 const OURS_STREAM: Contender = {
   name: "dwcp within QEMU's stream, memory not compared",
-  plan: { type: 'agents', road: 'stream', verify: 'off' },
+  plan: { type: 'agents', dataPath: 'stream', verify: 'off' },
 };
 const OURS_STRICT: Contender = {
   name: 'dwcp direct, memory compared before the resume',
-  plan: { type: 'agents', road: 'direct', verify: 'strict' },
+  plan: { type: 'agents', dataPath: 'direct', verify: 'strict' },
 };
 
 const DEVICES: Contender = {

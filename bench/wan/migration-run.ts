@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
-import type { MemoryRoad } from '../../src/ports/hypervisor.ts';
+import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { VmHosts } from '../migration/qemu-run.ts';
@@ -18,7 +18,7 @@ export type SeenBefore = 'nothing' | 'image' | 'vm';
 
 export interface AgentsArm {
   readonly type: 'agents';
-  readonly road: MemoryRoad['road'];
+  readonly dataPath: MemoryPath['dataPath'];
   readonly profile: TransferProfile;
   readonly seen: SeenBefore;
 }
@@ -193,11 +193,11 @@ export async function cached(cluster: DemoCluster, node: string): Promise<void> 
 async function moveInCluster(
   options: WanRunOptions,
   cluster: DemoCluster,
-  { road, profile }: AgentsArm,
+  { dataPath, profile }: AgentsArm,
 ): Promise<WanMove> {
   const { vm, name, maxDowntimeMs } = options;
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
-  return await withSource(options, road, async (source, measured) => {
+  return await withSource(options, dataPath, async (source, measured) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
     try {
@@ -206,7 +206,10 @@ async function moveInCluster(
         const receipt = await a.migrate(name, move, ({ remainingBytes }) => {
           options.onShare(1 - Math.min(1, remainingBytes / vm.memoryBytes));
         });
-        assert(receipt.memory === road, `the move took the planned road: ${receipt.memoryReason}`);
+        assert(
+          receipt.memory === dataPath,
+          `the move took the planned road: ${receipt.memoryReason}`,
+        );
       });
     } finally {
       const guest = (await b.guests()).find((each) => each.name === name);
@@ -225,11 +228,11 @@ async function linked(cluster: DemoCluster): Promise<void> {
 /** Restores the saved guest for `work`, which passes its move to `measured` to be timed under load. */
 async function withSource(
   options: WanRunOptions,
-  road: MemoryRoad['road'],
+  dataPath: MemoryPath['dataPath'],
   work: (source: VmHandle, measured: (move: Mover) => Promise<WanMove>) => Promise<WanMove>,
 ): Promise<WanMove> {
   const { vm, folder, name, enterClient } = options;
-  const source = await restoreVm(vm, folder, name, road);
+  const source = await restoreVm(vm, folder, name, dataPath);
   const client = new LoadProcess(enterClient);
   try {
     return await work(source, (move) => measure(client, options, () => move(source)));

@@ -120,7 +120,7 @@ function contenderOf(name: string, settings: Settings): Contender {
     case 'ours':
       return agents('dwcp, memory not compared');
     case 'stream':
-      return agents("dwcp, within QEMU's stream", { road: 'stream' });
+      return agents("dwcp, within QEMU's stream", { dataPath: 'stream' });
     case 'v1':
       return agents('dwcp v1: one stream, zstd level 3, no deltas', { profile: 'v1' });
     case 'image':
@@ -143,7 +143,7 @@ function contenderOf(name: string, settings: Settings): Contender {
 }
 
 function agents(name: string, differences: Partial<AgentsArm> = {}): Contender {
-  const usual = { type: 'agents', road: 'direct', profile: 'v3', seen: 'nothing' } as const;
+  const usual = { type: 'agents', dataPath: 'direct', profile: 'v3', seen: 'nothing' } as const;
   return { name, arm: { ...usual, ...differences }, ratioMax: null };
 }
 

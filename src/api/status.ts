@@ -3,7 +3,7 @@ import type { Cipher } from '../ports/encryption.ts';
 import type { HostHealth } from '../ports/group/group.ts';
 import type {
   GuestKind,
-  MemoryRoad,
+  MemoryPath,
   TransferProgress,
   WorkloadReport,
 } from '../ports/hypervisor.ts';
@@ -80,7 +80,7 @@ export interface MigrationReceipt extends PageClasses {
    * The data path: `direct` (shared RAM) or `stream` (QEMU's migration stream). Null when the
    * migration ended before the agent's last restart.
    */
-  readonly memory: MemoryRoad['road'] | null;
+  readonly memory: MemoryPath['dataPath'] | null;
   /** Why the direct path was not used; null if it was. */
   readonly memoryReason: string | null;
   /**
@@ -159,7 +159,7 @@ export interface GuestStatus {
    * The data path that a migration would use; null before the first probe. `memoryReason` says why
    * it is not `direct`.
    */
-  readonly memory: MemoryRoad['road'] | null;
+  readonly memory: MemoryPath['dataPath'] | null;
   readonly memoryReason: string | null;
   readonly pid: number;
   readonly migrationId: string | null;

@@ -140,7 +140,7 @@ export interface Guest extends Partial<PostcopyGuest> {
    * The data path found by the last probe. Null before the first probe. Absent for kinds that
    * always use the direct path.
    */
-  readonly memory?: MemoryRoad | null;
+  readonly memory?: MemoryPath | null;
   /**
    * What the VM requires of a host, as of the last call of `state`. Absent for kinds that any host
    * can run.
@@ -289,13 +289,13 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
  * RAM itself. On the `stream` path the hypervisor's migration stream carries the RAM, and `reason`
  * says why.
  */
-export type MemoryRoad =
-  | { readonly road: 'direct'; readonly reason: null }
-  | { readonly road: 'stream'; readonly reason: string };
+export type MemoryPath =
+  | { readonly dataPath: 'direct'; readonly reason: null }
+  | { readonly dataPath: 'stream'; readonly reason: string };
 
 export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
   /** Absent for kinds of VM that always use the direct path. */
-  readonly memory?: MemoryRoad;
+  readonly memory?: MemoryPath;
   /** True when the default comparison should run before the switchover, if it fits into the downtime. */
   readonly comparesBefore?: boolean;
   /**

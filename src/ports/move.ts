@@ -1,5 +1,5 @@
 /** The options of a migration, and the result of its dry run. */
-import type { DiskDescription, DiskWishes, MemoryRoad } from './hypervisor.ts';
+import type { DiskDescription, DiskWishes, MemoryPath } from './hypervisor.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 
 /**
@@ -49,7 +49,7 @@ export interface MoveCheck {
   readonly from: string;
   readonly to: string;
   /** The data path that the source would offer. `memoryReason` says why it is not `direct`. */
-  readonly memory: MemoryRoad['road'];
+  readonly memory: MemoryPath['dataPath'];
   readonly memoryReason: string | null;
   /**
    * The disks that would be copied. The dry run checks the destination's free memory, but not its

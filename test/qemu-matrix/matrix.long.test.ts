@@ -28,8 +28,8 @@ const RELEASES = [
   { words: ['--suite', 'sid'], size: '256M' },
 ];
 const MEMORIES = [
-  { memory: 'private', backend: 'memory-backend-ram', road: 'stream' },
-  { memory: 'shared', backend: 'memory-backend-memfd,share=on', road: 'direct' },
+  { memory: 'private', backend: 'memory-backend-ram', dataPath: 'stream' },
+  { memory: 'shared', backend: 'memory-backend-memfd,share=on', dataPath: 'direct' },
 ];
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-matrix-'));
@@ -41,13 +41,13 @@ writeFileSync(noise, randomBytes(NOISE_BYTES));
 for (const { words, size } of RELEASES) {
   const found = execFileSync('node', ['scripts/qemu.mjs', ...words], { encoding: 'utf8' });
   const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
-  for (const { memory, backend, road } of MEMORIES) {
+  for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the stop is within the downtime`, async (t) => {
         const { receipt, longestGapMs } = await move(qemu, backend, size, mode);
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
-        assert.equal(receipt.memory, road, receipt.memoryReason ?? '');
+        assert.equal(receipt.memory, dataPath, receipt.memoryReason ?? '');
         assert.equal(receipt.verified, true);
         assert.ok(longestGapMs <= MAX_DOWNTIME_MS, stop);
       });

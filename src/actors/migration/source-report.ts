@@ -103,7 +103,7 @@ export class SourceReport {
       heldPages: this.#machine.receivedEqualPages,
       ...transportOf(bulk?.counters()),
       disks: movedDisks(terms, verification, this.#transfer),
-      memory: this.#outgoing === null ? null : (this.#outgoing.memory?.road ?? 'direct'),
+      memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
       ...comparisonOf(terms, verification, this.#machine.isPostcopy),
     };

@@ -330,7 +330,7 @@ export class GuestTable {
       pid,
       state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
       memoryBytes: guest.description.memoryBytes,
-      memory: guest.memory === undefined ? 'direct' : (guest.memory?.road ?? null),
+      memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
       memoryReason: guest.memory?.reason ?? null,
       migrationId,
       epoch,

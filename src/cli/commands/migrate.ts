@@ -128,7 +128,7 @@ function whole(option: string, text: string | undefined, hint: string): number {
   throw new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${text}"`, { hint });
 }
 
-function road({ memory, memoryReason }: MigrationReceipt): readonly string[] {
+function describeDataPath({ memory, memoryReason }: MigrationReceipt): readonly string[] {
   if (memory === 'stream') return [`memory went within QEMU's stream: ${memoryReason}`];
   return memory === 'direct' ? ['memory went by the direct road'] : [];
 }
@@ -153,7 +153,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
-    ...road(receipt),
+    ...describeDataPath(receipt),
     ...fallback(receipt),
     ...survived(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),

@@ -3,7 +3,7 @@ import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../..
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeCluster, describeConsensus } from '../consensus-display.ts';
-import { describeSlowRoads } from '../memory-roads.ts';
+import { describeSlowDataPaths } from '../data-paths.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 export function addStatusCommand(program: Command): void {
@@ -48,7 +48,7 @@ export function addStatusCommand(program: Command): void {
       ...describeGroup(status.group),
       ...describeCache(status.contentCache),
       `dirty tracking of memory guests: ${status.dirtyTracking}`,
-      ...describeSlowRoads(status.guests),
+      ...describeSlowDataPaths(status.guests),
       formatTable(header, peers),
       ...status.peers.flatMap(describeFallback),
       ...status.peers.flatMap(({ id, problem }) => (problem === null ? [] : describe(id, problem))),

@@ -8,7 +8,7 @@ import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeSlowRoads } from '../memory-roads.ts';
+import { describeSlowDataPaths } from '../data-paths.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addLifeCommands, listDefined } from '../vm-life.ts';
@@ -61,7 +61,7 @@ function addListCommand(vm: Command): void {
       owner: ownerOf(guest.name),
       error: waiting.find(({ migrationId }) => migrationId === guest.migrationId)?.error ?? null,
     }));
-    const table = [formatTable(header, rows), ...describeSlowRoads(guests)].join('\n');
+    const table = [formatTable(header, rows), ...describeSlowDataPaths(guests)].join('\n');
     printResult(options, document, withFaults(table, waiting));
   });
 }

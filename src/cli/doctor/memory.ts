@@ -14,7 +14,7 @@ const SHMEM_PAGES = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
 export function probeMemory(host: DoctorHost): readonly Finding[] {
   return [
     probeDirtyTracking(host),
-    probeDirectRoad(host),
+    probeDirectPath(host),
     ...[probeRoom(host), probeHugePages(host), probeLockedMemory(host)],
   ];
 }
@@ -39,7 +39,7 @@ function probeDirtyTracking(host: DoctorHost): Finding {
       );
 }
 
-function probeDirectRoad(host: DoctorHost): Finding {
+function probeDirectPath(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const problem = trackingProblem(host);
   return problem === null

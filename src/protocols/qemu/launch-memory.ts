@@ -1,7 +1,7 @@
 /** The launch term `memory`: the data path that the source asks for. The wire key is shared with earlier releases. */
-import type { GuestDescription, MemoryRoad } from '../../ports/hypervisor.ts';
+import type { GuestDescription, MemoryPath } from '../../ports/hypervisor.ts';
 
-export type DataPathName = MemoryRoad['road'];
+export type DataPathName = MemoryPath['dataPath'];
 
 export function launchMemory(path: DataPathName): GuestDescription['launch'] {
   return { memory: path };

@@ -8,6 +8,7 @@ import {
   AGENT_BACK_WITHIN_MS,
   comesTo,
   countsOn,
+  type DataPathName,
   type Hosts,
   LOUD,
   linked,
@@ -15,7 +16,6 @@ import {
   PAGES,
   processesOf,
   qemuFolders,
-  type Road,
   start,
   states,
   WAYS,
@@ -28,10 +28,10 @@ import {
  */
 async function moveUnderWay(
   hosts: Hosts,
-  road: Road,
+  dataPath: DataPathName,
 ): Promise<{ readonly rejected: Promise<void>; readonly saidWhileStopped: readonly string[] }> {
   const { a } = hosts;
-  await start(hosts, NOISY, road);
+  await start(hosts, NOISY, dataPath);
   let hasStarted = (): void => {};
   const started = new Promise<void>((resolve) => {
     hasStarted = resolve;
@@ -66,8 +66,8 @@ async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
   assert.deepEqual(qemuFolders(cluster, 0), [], 'the source left nothing behind');
 }
 
-async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
-  const { rejected, saidWhileStopped } = await moveUnderWay(hosts, road);
+async function destinationDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
+  const { rejected, saidWhileStopped } = await moveUnderWay(hosts, dataPath);
   await hosts.cluster.crash('b');
   await rejected;
   // A stopped guest waits for its allowed downtime, which is under a second. The link's grace is two seconds.
@@ -81,8 +81,8 @@ async function destinationDies(hosts: Hosts, road: Road): Promise<void> {
   await moveSucceeds(hosts);
 }
 
-async function sourceDies(hosts: Hosts, road: Road): Promise<void> {
-  const { rejected } = await moveUnderWay(hosts, road);
+async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
+  const { rejected } = await moveUnderWay(hosts, dataPath);
   await hosts.cluster.crash('a');
   await rejected;
   const [destination] = processesOf(hosts.cluster, 1);
@@ -100,20 +100,20 @@ function ramOf(pid = 0): readonly number[] {
   return sharedFiles(pid).map(({ inode }) => inode);
 }
 
-async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
+async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   const { cluster, a, b, watch } = hosts;
-  await start(hosts, LOUD, road);
+  await start(hosts, LOUD, dataPath);
   await a.setMaxBandwidth('b', 500_000);
   let crashing: Promise<void> | null = null;
   // A busy machine may load too slowly for less.
   const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
   const moving = a.migrate('vm', terms, ({ migrationId, phase, ackedBytes }) => {
-    if (road === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;
+    if (dataPath === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
   await comesTo(() => crashing !== null, 'pages come');
   await crashing;
-  const ram = road === 'direct' ? ramOf(processesOf(cluster, 1)[0]) : null;
+  const ram = dataPath === 'direct' ? ramOf(processesOf(cluster, 1)[0]) : null;
   await countsOn(watch, 10);
   await a.setMaxBandwidth('b', 0);
   await cluster.restart('b');
@@ -123,7 +123,7 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
     { restarts: 1, verified: true, comparedPages: PAGES },
   );
   const [arrived] = await b.guests();
-  if (road === 'direct') {
+  if (dataPath === 'direct') {
     assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
     assert.ok(filledBytes(arrived?.pid ?? 0) < 48 * 2 ** 20, 'its holes are holes still');
   }
@@ -132,14 +132,14 @@ async function destinationComesBack(hosts: Hosts, road: Road): Promise<void> {
   assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
 }
 
-for (const { road, mode } of WAYS) {
-  const way = `${road}, ${mode}`;
+for (const { dataPath, mode } of WAYS) {
+  const way = `${dataPath}, ${mode}`;
   test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, the destination QEMU is removed, the next move succeeds`, () =>
-    withHosts((hosts) => destinationDies(hosts, road), mode));
+    withHosts((hosts) => destinationDies(hosts, dataPath), mode));
   test(`kill -9 of a destination that comes back (${way}): the same move sends the guest to a fresh destination QEMU`, () =>
-    withHosts((hosts) => destinationComesBack(hosts, road), mode, AGENT_BACK_WITHIN_MS));
+    withHosts((hosts) => destinationComesBack(hosts, dataPath), mode, AGENT_BACK_WITHIN_MS));
   test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh destination QEMU`, () =>
-    withHosts((hosts) => sourceDies(hosts, road), mode, AGENT_BACK_WITHIN_MS));
+    withHosts((hosts) => sourceDies(hosts, dataPath), mode, AGENT_BACK_WITHIN_MS));
 }
 
 test("a guest whose agent died right after its start is its operator's to pause", () =>

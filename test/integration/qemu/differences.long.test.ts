@@ -70,10 +70,10 @@ function migration({ a }: Hosts, options: Partial<MigrateOptions>) {
   return () => a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, ...options }, () => {});
 }
 
-for (const { road, mode } of WAYS) {
-  test(`a lost write is found before and after the switchover (${road}, ${mode})`, () =>
+for (const { dataPath, mode } of WAYS) {
+  test(`a lost write is found before and after the switchover (${dataPath}, ${mode})`, () =>
     withHosts(async (hosts) => {
-      await start(hosts, LOUD, road);
+      await start(hosts, LOUD, dataPath);
       await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), damageSource), {
         code: 'ERR_DWCP_VERIFY_FAILED',
         message: `1 of ${PAGES} pages differ, first ${FIRST_NOISE_PAGE}`,
@@ -81,14 +81,17 @@ for (const { road, mode } of WAYS) {
       await countsOn(hosts.watch, 10);
 
       // With post-copy allowed, QEMU's stream passes through whole.
-      const allowPostcopy = road === 'stream' && mode === 'datacenter';
+      const allowPostcopy = dataPath === 'stream' && mode === 'datacenter';
       const receipt = await disturbed(
         hosts,
         migration(hosts, { verify: 'after', allowPostcopy }),
         damageSource,
       );
       const { memory, verified, differentPages, comparison } = receipt;
-      assert.deepEqual([memory, verified, differentPages, comparison], [road, false, 1, 'keyed']);
+      assert.deepEqual(
+        [memory, verified, differentPages, comparison],
+        [dataPath, false, 1, 'keyed'],
+      );
       const status = (await hosts.a.migrations()).find(({ phase }) => phase === 'completed');
       assert.equal(status?.error?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
     }, mode));

@@ -9,21 +9,21 @@ import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import {
   comesTo,
   countsOn,
+  type DataPathName,
   endlessMove,
   type Hosts,
   LOUD,
   PAGES,
   processesOf,
   qemuFolders,
-  type Road,
   start,
   states,
   withHosts,
 } from './hosts.ts';
 
-async function destinationIsKilled(hosts: Hosts, road: Road): Promise<void> {
+async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   const { cluster, a, b, watch } = hosts;
-  await start(hosts, LOUD, road);
+  await start(hosts, LOUD, dataPath);
   const killed: number[] = [];
   const killDestination = (): void => {
     const [pid] = processesOf(cluster, 1);
@@ -38,7 +38,8 @@ async function destinationIsKilled(hosts: Hosts, road: Road): Promise<void> {
   await a.setMaxBandwidth('b', 300_000);
   const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
   // The direct road sends the devices only once, so their destination QEMU must be connected by then.
-  const isNext = (pid: number) => !killed.includes(pid) && (road === 'stream' || isConnected(pid));
+  const isNext = (pid: number) =>
+    !killed.includes(pid) && (dataPath === 'stream' || isConnected(pid));
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
   await Promise.race([moving, comesTo(thirdWaits, 'the third destination QEMU waits')]);
   await a.setMaxBandwidth('b', 0);
@@ -52,9 +53,9 @@ async function destinationIsKilled(hosts: Hosts, road: Road): Promise<void> {
   assert.ok(guest !== undefined && !killed.includes(guest.pid ?? 0));
 }
 
-for (const road of ['direct', 'stream'] as const) {
-  test(`a destination QEMU that is killed while pages come (${road}) is started anew, and its source never notices`, () =>
-    withHosts((hosts) => destinationIsKilled(hosts, road), 'internet'));
+for (const dataPath of ['direct', 'stream'] as const) {
+  test(`a destination QEMU that is killed while pages come (${dataPath}) is started anew, and its source never notices`, () =>
+    withHosts((hosts) => destinationIsKilled(hosts, dataPath), 'internet'));
 }
 
 async function killDestinations(cluster: DemoCluster, count: number): Promise<readonly number[]> {

@@ -58,12 +58,12 @@ export interface Hosts {
  * stream goes as it is in `datacenter`.
  */
 export type Mode = 'internet' | 'datacenter';
-export type Road = 'direct' | 'stream';
-export const WAYS: readonly { readonly road: Road; readonly mode: Mode }[] = [
-  { road: 'direct', mode: 'internet' },
-  { road: 'direct', mode: 'datacenter' },
-  { road: 'stream', mode: 'internet' },
-  { road: 'stream', mode: 'datacenter' },
+export type DataPathName = 'direct' | 'stream';
+export const WAYS: readonly { readonly dataPath: DataPathName; readonly mode: Mode }[] = [
+  { dataPath: 'direct', mode: 'internet' },
+  { dataPath: 'direct', mode: 'datacenter' },
+  { dataPath: 'stream', mode: 'internet' },
+  { dataPath: 'stream', mode: 'datacenter' },
 ];
 /** On however busy a machine. */
 export const AGENT_BACK_WITHIN_MS = 300_000;
@@ -72,9 +72,9 @@ export const AGENT_BACK_WITHIN_MS = 300_000;
 export async function start(
   { cluster, a, watch }: Hosts,
   args: readonly string[],
-  road: Road = 'direct',
+  dataPath: DataPathName = 'direct',
 ): Promise<void> {
-  if (road === 'direct') await a.startGuest('qemu', 'vm', { args });
+  if (dataPath === 'direct') await a.startGuest('qemu', 'vm', { args });
   else {
     // Its destination QEMUs have the same file, by the name that it has here.
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];

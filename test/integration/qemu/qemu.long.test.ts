@@ -8,6 +8,7 @@ import { kill } from '../../hypervisors/waiting.ts';
 import {
   COUNTER,
   countsOn,
+  type DataPathName,
   folder,
   GUEST,
   type Hosts,
@@ -18,23 +19,22 @@ import {
   operatorsGuest,
   PAGES,
   qemu,
-  type Road,
   start,
   states,
   WAYS,
   withHosts,
 } from './hosts.ts';
 
-for (const { road, mode } of WAYS) {
-  test(`a QEMU guest moves there (${road}) and back in ${mode} mode, compared page by page, and counts on without a gap`, () =>
-    withHosts((hosts) => movesThereAndBack(hosts, road, mode), mode));
+for (const { dataPath, mode } of WAYS) {
+  test(`a QEMU guest moves there (${dataPath}) and back in ${mode} mode, compared page by page, and counts on without a gap`, () =>
+    withHosts((hosts) => movesThereAndBack(hosts, dataPath, mode), mode));
 }
 
-async function movesThereAndBack(hosts: Hosts, road: Road, mode: Mode): Promise<void> {
+async function movesThereAndBack(hosts: Hosts, dataPath: DataPathName, mode: Mode): Promise<void> {
   const { a, b, watch } = hosts;
-  await start(hosts, GUEST, road);
+  await start(hosts, GUEST, dataPath);
   for (const [from, to, name, by] of [
-    [a, b, 'b', road],
+    [a, b, 'b', dataPath],
     // Its destination QEMU was started by dwcp.
     [b, a, 'a', 'direct'],
   ] as const) {

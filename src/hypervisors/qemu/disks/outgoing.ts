@@ -2,7 +2,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
-  MemoryRoad,
+  MemoryPath,
   OutgoingMigration,
   OutgoingOptions,
   RoundReport,
@@ -38,7 +38,7 @@ export interface OutgoingWithDisksParts {
 }
 
 export class OutgoingWithDisks implements OutgoingMigration {
-  readonly memory: MemoryRoad;
+  readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
   readonly #parts: OutgoingWithDisksParts;
@@ -54,7 +54,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   constructor(parts: OutgoingWithDisksParts) {
     const { memory, senders, description, process, clock } = parts;
     this.#parts = parts;
-    this.memory = memory.memory ?? { road: 'direct', reason: null };
+    this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
     this.#stretches = stretchesOf({ ...description, disks: senders.map(({ disk }) => disk) });

@@ -1,5 +1,5 @@
 /** Describes a QEMU VM for a migration, and remembers what was last found out about its data path. */
-import type { GuestDescription, MemoryRoad, MoveWishes } from '../../../ports/hypervisor.ts';
+import type { GuestDescription, MemoryPath, MoveWishes } from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
@@ -29,7 +29,7 @@ export class Describer {
   }
 
   /** The data path of a migration without options. Null before the first probe. */
-  get memory(): MemoryRoad | null {
+  get memory(): MemoryPath | null {
     if (this.#found === null) return null;
     const plain = { mayThrottle: false, mayPostcopy: false, prepared: null };
     return chooseDataPath({ ...this.#found, ...plain }).memory;
@@ -59,13 +59,18 @@ export class Describer {
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };
-    const { road } = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared: null }).memory;
+    const { dataPath } = chooseDataPath({
+      ...found,
+      mayThrottle,
+      mayPostcopy,
+      prepared: null,
+    }).memory;
     this.#found = { ...found, isFlagOn: () => flag ?? true };
     return {
       ...description,
       // Memory modules count only on the direct path, where they travel like all other RAM.
-      ...(road === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
-      launch: { ...launch, settings, ...launchMemory(road) },
+      ...(dataPath === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
+      launch: { ...launch, settings, ...launchMemory(dataPath) },
       ...(copiesDisks ? { disks } : {}),
     };
   }

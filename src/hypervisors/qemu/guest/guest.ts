@@ -5,7 +5,7 @@ import type {
   GuestNeeds,
   GuestReference,
   GuestState,
-  MemoryRoad,
+  MemoryPath,
   MoveWishes,
   OutgoingMigration,
   OutgoingOptions,
@@ -63,7 +63,7 @@ export class QemuGuest implements Guest {
     this.#runner.listen();
   }
 
-  get memory(): MemoryRoad | null {
+  get memory(): MemoryPath | null {
     return this.#describer.memory;
   }
 
@@ -259,7 +259,7 @@ export class QemuGuest implements Guest {
 
   #offersDirect(launchJson = '{}'): boolean {
     const launch = JSON.parse(launchJson) as GuestDescription['launch'];
-    return (readLaunchMemory(launch) ?? this.memory?.road) === 'direct';
+    return (readLaunchMemory(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
   #noteOwn(noteMore: () => void = () => {}): void {

@@ -64,7 +64,8 @@ function* openMemory(
     };
     const path = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared });
     const opening = { vm, options, stopNaming };
-    if (path.memory.road === 'stream') return yield* openStream(opening, path, found.copiesDisks);
+    if (path.memory.dataPath === 'stream')
+      return yield* openStream(opening, path, found.copiesDisks);
     return yield* openDirect(opening, offer.path === 'direct' && offer.isEmpty);
   } catch (error) {
     stopNaming();

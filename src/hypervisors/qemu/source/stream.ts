@@ -1,6 +1,6 @@
 /** The shell of the source of a migration by QEMU's stream. It connects the machine with the carrier. */
 import type {
-  MemoryRoad,
+  MemoryPath,
   OutgoingMigration,
   RoundReport,
   TransferProgress,
@@ -21,7 +21,7 @@ import { converse } from '../converse.ts';
 import { type SourceParts, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
-  readonly memory: MemoryRoad;
+  readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
   readonly #parts: SourceParts;

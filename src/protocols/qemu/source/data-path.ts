@@ -1,5 +1,5 @@
 /** The source's choice of the data path for a VM's memory. */
-import type { MemoryRoad } from '../../../ports/hypervisor.ts';
+import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
 import { stagingBytes } from '../staging.ts';
 
@@ -30,19 +30,19 @@ export interface PreparedFacts {
 }
 
 export interface DataPath {
-  readonly memory: MemoryRoad;
+  readonly memory: MemoryPath;
   /** Pages are taken out of QEMU's stream, and staged on both hosts. */
   readonly byPages: boolean;
 }
 
-const DIRECT: DataPath = { memory: { road: 'direct', reason: null }, byPages: false };
+const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, byPages: false };
 const NOT_OFFERED =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { obstacle, prepared } = facts;
   const stream = (reason: string): DataPath => ({
-    memory: { road: 'stream', reason },
+    memory: { dataPath: 'stream', reason },
     byPages: prepared !== null && !facts.mayPostcopy && stagesPages(prepared),
   });
   if (prepared?.offer.path === 'direct') return DIRECT;

@@ -1,7 +1,7 @@
 /** One line for each guest that cannot take the direct road, with the reason. */
 import type { GuestStatus } from '../api.ts';
 
-export function describeSlowRoads(guests: readonly GuestStatus[]): readonly string[] {
+export function describeSlowDataPaths(guests: readonly GuestStatus[]): readonly string[] {
   return guests
     .filter(({ memory }) => memory === 'stream')
     .map(({ name, memoryReason }) => `${name} moves within QEMU's own stream: ${memoryReason}`);

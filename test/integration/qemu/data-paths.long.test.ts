@@ -22,7 +22,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     const program = join(folder, 'tracer');
     execFileSync('g++', ['-o', program, 'test/integration/qemu/tracer.cc']);
     await start(hosts, LOUD);
-    const isListed = (road: string) => async () => (await a.guests())[0]?.memory === road;
+    const isListed = (dataPath: string) => async () => (await a.guests())[0]?.memory === dataPath;
     await comesTo(isListed('direct'), 'the agent has tried the direct road');
     const tracer = spawn(program, [String((await a.guests())[0]?.pid)]);
     t.after(() => tracer.kill('SIGKILL'));
