@@ -347,7 +347,7 @@ export class MigrationRun {
       }
       if (outcome.value.resumed) return;
       this.#world.sometimes('a VM was started again by another owner');
-      this.agents.log.beginsAnew(vm);
+      this.agents.log.restarts(vm);
       this.#launch(slot, host, outcome.value.epoch);
     };
     node.actor.tell({

@@ -81,7 +81,7 @@ export class GuestLog {
   }
 
   /** The VM boots again, because its memory was lost with its last copy. */
-  beginsAnew(name: string): void {
+  restarts(name: string): void {
     const history = this.vm(name);
     history.last = null;
     history.done = 0;

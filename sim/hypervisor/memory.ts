@@ -57,7 +57,7 @@ export class SimMemory {
   }
 
   /** A new tracker starts from nothing, so its first scan tells of every page. */
-  trackAnew(): void {
+  restartTracking(): void {
     this.#written.fill(1);
   }
 

@@ -6,7 +6,7 @@ import type { SimPageSet } from './memory.ts';
 
 export function trackWrites(process: GuestProcess): DirtyTracker {
   const { memory } = living(process);
-  memory.trackAnew();
+  memory.restartTracking();
   return {
     backend: 'pagemap-scan',
     scan: (into) => {

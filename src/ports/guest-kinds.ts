@@ -16,10 +16,10 @@ export interface GuestAbilities {
    * The destination process survives an agent restart. A QEMU does not: it exits when its migration
    * stream breaks.
    */
-  readonly regain: boolean;
+  readonly canReattach: boolean;
 }
 
 export const ABILITIES: Readonly<Record<GuestKind, GuestAbilities>> = {
-  memory: { postcopy: false, regain: true },
-  qemu: { postcopy: true, regain: false },
+  memory: { postcopy: false, canReattach: true },
+  qemu: { postcopy: true, canReattach: false },
 };

@@ -20,7 +20,7 @@ export class RamSender {
     this.#qemu = qemu;
     this.#channel = channel;
     this.#isIgnored = qemu.ram !== null && qemu.settings.has('x-ignore-shared');
-    if (!this.#isIgnored) qemu.memory.trackAnew();
+    if (!this.#isIgnored) qemu.memory.restartTracking();
   }
 
   /** Begins a pass: adds the pages that the guest has written since the last one. */

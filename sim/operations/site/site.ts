@@ -124,7 +124,7 @@ export class Site {
       }
       this.journal.note('booting', host, { vm, spec });
       this.agents.log.vm(vm).isPausedByOperator = false;
-      this.agents.log.beginsAnew(vm);
+      this.agents.log.restarts(vm);
       const epoch = this.agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
       bootGuest(this.agents.guests(host), guestSpecOf(vm, spec, epoch), done);
     });

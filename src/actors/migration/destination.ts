@@ -207,7 +207,8 @@ export class DestinationSession {
           toInput({ type: 'hashReceived', firstPage, outcome }),
         );
         const { hashReceived } = prepared(incoming);
-        if (hashReceived === undefined) return context.effect(() => done(failed(notRegainable())));
+        if (hashReceived === undefined)
+          return context.effect(() => done(failed(notReattachable())));
         return context.effect(() =>
           prepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
         );
@@ -260,7 +261,7 @@ export class DestinationSession {
     const options = this.#incomingOptions(terms, context);
     const resume = (guest: Guest): void => {
       const { hypervisor } = this.#options;
-      if (hypervisor === null || options === null) return done(failed(notRegainable()));
+      if (hypervisor === null || options === null) return done(failed(notReattachable()));
       const opening = this.#end.opening(done);
       if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, opening);
       this.#returns = new ReturnLog();
@@ -269,7 +270,7 @@ export class DestinationSession {
     const left = this.#left;
     if (left !== null) return context.effect(() => resume(left));
     const { suspend } = prepared(this.#incoming);
-    if (suspend === undefined) return context.effect(() => done(failed(notRegainable())));
+    if (suspend === undefined) return context.effect(() => done(failed(notReattachable())));
     context.effect(() =>
       this.#incoming?.suspend?.((guest) => (guest.ok ? resume(guest.value) : done(guest))),
     );
@@ -371,7 +372,7 @@ export class DestinationSession {
   }
 }
 
-function notRegainable(): DwcpError {
+function notReattachable(): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', 'nothing of this guest can be regained', {
     hint: 'Start the migration anew.',
   });

@@ -85,7 +85,7 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
   preparing: 'preflight',
   opening: 'preflight',
   precopy: 'precopy',
-  regaining: 'precopy',
+  reattaching: 'precopy',
   stopAndCopy: 'stopAndCopy',
   awaitLoaded: 'stopAndCopy',
   strictVerify: 'verifying',

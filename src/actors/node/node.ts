@@ -284,8 +284,8 @@ export class NodeState {
     for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
     for (const fence of recovery.fences) this.#settleFence(fence, context);
     for (const arrival of recovery.arrivals) this.#settleArrival(arrival, context);
-    for (const incoming of recovery.incoming) this.#regainIncoming(incoming, context);
-    for (const outgoing of recovery.outgoing) this.#regainOutgoing(outgoing, context);
+    for (const incoming of recovery.incoming) this.#reattachIncoming(incoming, context);
+    for (const outgoing of recovery.outgoing) this.#reattachOutgoing(outgoing, context);
     this.#queue.restore(recovery.waiting, context);
     for (const { guest } of recovery.guests) {
       const managed = this.#guests.get(guest.reference.name);
@@ -326,7 +326,7 @@ export class NodeState {
   }
 
   /** An earlier agent received part of the guest, and the source may continue. */
-  #regainIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
+  #reattachIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
     const { from, terms } = record;
     const { migrationId } = terms;
     const begin = { type: 'partial', record } as const;
@@ -334,7 +334,7 @@ export class NodeState {
   }
 
   /** An earlier agent died during the rounds of this move. */
-  #regainOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
+  #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
     const { to, terms, reference } = record;
     // The move's own limit was not stored, so the host's default applies.
     this.#bandwidth.setMigration(terms.migrationId, to, this.#options.migrationBandwidth ?? 0);

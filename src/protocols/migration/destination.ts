@@ -8,7 +8,6 @@
  */
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import { beginAnew, cleared } from './destination/anew.ts';
 import { load, loaded, prepare, prepared, replaced } from './destination/arrival.ts';
 import {
   answerQuery,
@@ -29,7 +28,13 @@ import {
   linkUp as linkIsBack,
   reattach,
 } from './destination/interruption.ts';
-import { hashReceived, receivedHashed, regain, restorePartial } from './destination/regain.ts';
+import {
+  hashReceived,
+  reattachAfterRestart,
+  receivedHashed,
+  restorePartial,
+} from './destination/reattach.ts';
+import { cleared, restartArrival } from './destination/restart.ts';
 import { arrivalForgotten, comparisonOver } from './destination/settlement.ts';
 import { DestinationState } from './destination/state.ts';
 import type {
@@ -158,7 +163,7 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'reattach':
       return reattach(state);
     case 'regain':
-      return regain(state);
+      return reattachAfterRestart(state);
     case 'heldRequest':
       return hashReceived(state, message);
     case 'fenced':
@@ -170,7 +175,7 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'digestBlock':
       return takeBlock(state, message);
     case 'prepareRequest':
-      return beginAnew(state);
+      return restartArrival(state);
     case 'roundDone':
       return;
     default: {

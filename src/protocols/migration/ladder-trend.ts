@@ -55,7 +55,7 @@ export class RoundTrend {
   }
 
   /** Resets the stall count, so that a new step of the ladder has rounds to take effect. */
-  anew(): void {
+  restart(): void {
     this.#best = null;
     this.#stalledRounds = 0;
   }

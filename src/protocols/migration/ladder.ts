@@ -140,7 +140,7 @@ export class ConvergenceLadder {
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
     this.#steps.push(text);
     if (!outcome.ok) return { text, next: this.#climb(stalled, again) };
-    this.#trend.anew();
+    this.#trend.restart();
     return { text, next: null };
   }
 
@@ -170,7 +170,7 @@ export class ConvergenceLadder {
       this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
       const step = `${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`;
       this.#steps.push(step);
-      this.#trend.anew();
+      this.#trend.restart();
       const decision = again();
       const action = decision.action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
       return { action, reason: `${step}: ${reason}`, etaMs };

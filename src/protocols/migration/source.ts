@@ -48,7 +48,7 @@ import {
   roundDone,
   written,
 } from './source/precopy.ts';
-import { receivedCompared, receivedPages, resume } from './source/regain.ts';
+import { receivedCompared, receivedPages, resume } from './source/reattach.ts';
 import { fenceForgotten, guestSettled } from './source/settlement.ts';
 import { SourceState, timedOut, unreachablePeer } from './source/state.ts';
 import type {
@@ -296,7 +296,7 @@ function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): voi
 
 function timer(state: SourceState, id: string): void {
   const { to } = state.options;
-  const isAsking = state.phase === 'preparing' || state.phase === 'regaining';
+  const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
   // While the link is down, the grace timer decides instead.
   if (id === 'prepare' && isAsking && state.cut === null) {
     return fail(state, timedOut(`${to} did not answer the preflight`));

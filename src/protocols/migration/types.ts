@@ -225,8 +225,8 @@ export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
 }
 
 /** Whether the pages that arrived outlive the agents, too; else all pages are sent anew. */
-export function isRegainable(terms: MigrationTerms): boolean {
-  return ABILITIES[terms.guestKind].regain && outlivesAgents(terms);
+export function isReattachable(terms: MigrationTerms): boolean {
+  return ABILITIES[terms.guestKind].canReattach && outlivesAgents(terms);
 }
 
 /** What the log says about a peer that knows no keyed digests. */

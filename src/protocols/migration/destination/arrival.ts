@@ -1,11 +1,11 @@
 /** From `prepareRequest` until the guest could run here: make room, receive memory, load. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
-import { isRegainable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
+import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
 import { discardNow, fail } from './discard.ts';
 import { memoryCame } from './postcopy.ts';
-import { noteIncoming } from './regain.ts';
+import { noteIncoming } from './reattach.ts';
 import { finish } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 import type { PreparedGuest } from './types.ts';
@@ -21,7 +21,7 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.busy = null;
   const { terms } = state;
   // A regained guest exists already, so a failure must discard that guest.
-  const isHere = state.isRegaining && state.keepsPages;
+  const isHere = state.isReattaching && state.keepsPages;
   if (!outcome.ok && isHere) {
     return state.wantDiscard ? discardNow(state) : fail(state, outcome.error);
   }
@@ -32,11 +32,11 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
     return finish(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
   const { reference, keepsPages = false } = outcome.value;
-  state.keepsPages = terms !== null && (keepsPages ? outlivesAgents(terms) : isRegainable(terms));
+  state.keepsPages = terms !== null && (keepsPages ? outlivesAgents(terms) : isReattachable(terms));
   noteIncoming(state, reference);
   if (state.wantDiscard) return discardNow(state);
-  state.isRegaining = false;
-  state.needsRegain = false;
+  state.isReattaching = false;
+  state.needsReattach = false;
   state.enter('receiving', 'receiving memory');
   // The link broke meanwhile. The source will ask again and must get only one reply.
   if (state.isCut) return;

@@ -1,6 +1,6 @@
 /** Giving up before any commit: the incoming guest is removed. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isRegainable } from '../types.ts';
+import { isReattachable } from '../types.ts';
 import { loseTransfer } from './loss.ts';
 import { finish, forgetArrival } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -21,7 +21,7 @@ export function incomingFailed(state: DestinationState, error: DwcpError): void 
   // A transfer that died with its link is not fatal: the source may regain or begin anew. QEMU may
   // report a lost stream first, under another error code.
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  const isKept = state.terms !== null && isRegainable(state.terms);
+  const isKept = state.terms !== null && isReattachable(state.terms);
   if (state.isCut && (isNamed || !isKept)) return loseTransfer(state);
   fail(state, error);
 }

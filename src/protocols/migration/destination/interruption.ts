@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
-import { isRegainable } from '../types.ts';
+import { isReattachable } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
 import { loseTransfer, mayHandOn } from './loss.ts';
 import type { DestinationState } from './state.ts';
@@ -18,7 +18,7 @@ export function linkDown(state: DestinationState, error: DwcpError, isRefusal: b
   if (!state.isUndecided) return;
   state.failure = error;
   // No page has arrived yet, so nothing is worth keeping.
-  const isEarly = state.phase === 'preparing' && !state.isRegaining;
+  const isEarly = state.phase === 'preparing' && !state.isReattaching;
   if (isEarly || isRefusal || state.resumeGraceMs === 0) return beginDiscard(state, error.message);
   state.note('interrupted', error.message);
   waitForSource(state);
@@ -47,12 +47,12 @@ export function graceOver(state: DestinationState): void {
 /** The source has reconnected and may have missed our last message. */
 export function reattach(state: DestinationState): void {
   // The stream is lost, but the source wants to continue that stream.
-  const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isRegainable(state.terms);
-  if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsRegain) {
+  const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
+  if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
     const what = 'what came of the guest was lost while the link was down';
     return fail(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what));
   }
-  if (state.isCut && !state.needsRegain) {
+  if (state.isCut && !state.needsReattach) {
     state.isCut = false;
     state.failure = null;
     state.emit({ type: 'cancelTimer', id: 'grace' });

@@ -2,12 +2,12 @@
  * The transfer died with its link, and the chunks in flight are lost. Pages that landed in shared
  * memory are kept for the source to regain. A QEMU that loads a stream is removed at once.
  */
-import { isRegainable } from '../types.ts';
+import { isReattachable } from '../types.ts';
 import type { DestinationState } from './state.ts';
 
 export function loseTransfer(state: DestinationState): void {
-  state.needsRegain = true;
-  const isKept = (state.terms !== null && isRegainable(state.terms)) || mayHandOn(state);
+  state.needsReattach = true;
+  const isKept = (state.terms !== null && isReattachable(state.terms)) || mayHandOn(state);
   if (!isKept) clear(state);
 }
 
@@ -21,7 +21,7 @@ export function clear(state: DestinationState): void {
   // A guest that is still being prepared has no stream to lose.
   if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
   state.keepsPages = false;
-  state.isRegaining = true;
+  state.isReattaching = true;
   state.forgetComparison();
   state.enter('preparing', 'the stream was lost, waiting for the source to begin anew');
   state.busy = 'clearing';

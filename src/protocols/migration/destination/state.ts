@@ -60,10 +60,10 @@ export class DestinationState {
   /** The pages that arrived outlive a lost transfer. */
   keepsPages = false;
   /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
-  needsRegain = false;
-  isRegaining = false;
+  needsReattach = false;
+  isReattaching = false;
   /** A new `prepareRequest` waits until the earlier incoming guest is removed. */
-  isAskedAnew = false;
+  isRestartAsked = false;
   receivedInFlight = 0;
 
   // the commit

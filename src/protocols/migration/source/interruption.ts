@@ -6,10 +6,10 @@
  * while the guest is stopped. A peer whose certificate is refused ends the wait at once.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { isRegainable, outlivesAgents } from '../types.ts';
+import { isReattachable, outlivesAgents } from '../types.ts';
 import { fail } from './abort.ts';
 import { sendFenced } from './fence.ts';
-import { askReceivedAgain, regain } from './regain.ts';
+import { askReceivedAgain, reattachAfterRestart } from './reattach.ts';
 import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
@@ -18,7 +18,7 @@ import type { SourcePhase } from './types.ts';
 const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'opening',
   'precopy',
-  'regaining',
+  'reattaching',
   'stopAndCopy',
   'awaitLoaded',
   'fencing',
@@ -75,9 +75,11 @@ export function reattached(state: SourceState, peerRestarted: boolean): void {
   // This agent restarted, and asks the log first.
   if (state.phase === 'proposing') return;
   if (peerRestarted || state.isTransferLost) {
-    return goesOnIn(state) ? regain(state) : fail(state, unreachablePeer(state.options.to));
+    return goesOnIn(state)
+      ? reattachAfterRestart(state)
+      : fail(state, unreachablePeer(state.options.to));
   }
-  if (state.phase === 'regaining') return askReceivedAgain(state);
+  if (state.phase === 'reattaching') return askReceivedAgain(state);
   const downMs = (state.nowUs - cut.sinceUs) / 1000;
   state.note('resumed', `the link was down for ${seconds(downMs)} s`);
   state.send({ type: 'reattach' });
@@ -86,13 +88,13 @@ export function reattached(state: SourceState, peerRestarted: boolean): void {
   if (state.phase === 'precopy' && state.busy === null) nextRound(state);
 }
 
-function holdsOut({ phase, isRegaining }: SourceState): boolean {
-  return HOLDS_OUT.has(phase) || (phase === 'proposing' && isRegaining);
+function holdsOut({ phase, isReattaching }: SourceState): boolean {
+  return HOLDS_OUT.has(phase) || (phase === 'proposing' && isReattaching);
 }
 
 /** Whether the migration survives an agent's restart now. A stopped guest cannot wait that long. */
 function goesOnIn({ phase, options }: SourceState): boolean {
-  return outlivesAgents(options.terms) && (phase === 'precopy' || phase === 'regaining');
+  return outlivesAgents(options.terms) && (phase === 'precopy' || phase === 'reattaching');
 }
 
 /**
@@ -102,7 +104,7 @@ function goesOnIn({ phase, options }: SourceState): boolean {
 export function isOfLink(state: SourceState, error: DwcpError): boolean {
   if (state.cut === null || !goesOnIn(state)) return false;
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  if (!isNamed && isRegainable(state.options.terms)) return false;
+  if (!isNamed && isReattachable(state.options.terms)) return false;
   state.isTransferLost = true;
   return true;
 }

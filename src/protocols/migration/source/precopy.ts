@@ -4,7 +4,7 @@ import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import type { LadderDecision } from '../ladder.ts';
 import {
-  isRegainable,
+  isReattachable,
   type MigrationMessage,
   olderPeer,
   outlivesAgents,
@@ -15,7 +15,7 @@ import { fence } from './fence.ts';
 import { interrupted, isOfLink, limitWait } from './interruption.ts';
 import { prepareCommand, refusedPrepare } from './log.ts';
 import { beginPostcopy } from './postcopy.ts';
-import { askReceived, beginAgain, resumeApplied } from './regain.ts';
+import { askReceived, beginAgain, resumeApplied } from './reattach.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.ts';
 import type { SourceInput } from './types.ts';
@@ -43,7 +43,7 @@ export function proposePrepare(state: SourceState): void {
 
 export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'proposing') return;
-  if (state.isRegaining) {
+  if (state.isReattaching) {
     // A peer that has not connected since the restart is awaited as after a broken link.
     const isAlone = !state.linkIsUp && state.cut === null;
     if (isAlone) interrupted(state, unreachablePeer(state.options.to));
@@ -71,12 +71,12 @@ export function prepared(
   state: SourceState,
   { outcome, usesDigestKey }: MigrationMessage & { type: 'prepareReply' },
 ): void {
-  const isExpected = state.phase === 'preparing' || state.phase === 'regaining';
+  const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!isExpected || state.isOpen || state.busy !== null) return;
   state.cancelTimer('prepare');
-  if (!outcome.ok) return abort(state, outcome.error, state.isRegaining);
-  if (!state.isRegaining) state.enter('opening', 'the destination is ready');
-  state.isPeerHolding = isRegainable(state.options.terms) || outcome.value['holdsPages'] === true;
+  if (!outcome.ok) return abort(state, outcome.error, state.isReattaching);
+  if (!state.isReattaching) state.enter('opening', 'the destination is ready');
+  state.isPeerHolding = isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
@@ -100,8 +100,8 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // The incoming guest was lost during the open. If the link is down, `reattached` begins again.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  if (state.isRegaining && state.isPeerHolding) return askReceived(state);
-  state.isRegaining = false;
+  if (state.isReattaching && state.isPeerHolding) return askReceived(state);
+  state.isReattaching = false;
   state.enter('precopy', 'sending all memory');
   nextRound(state);
 }

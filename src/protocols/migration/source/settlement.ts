@@ -4,7 +4,7 @@ import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { verdictOf } from '../verdict.ts';
 import { abortNow, forgetFence } from './abort.ts';
-import { guestGoesOn } from './regain.ts';
+import { guestGoesOn } from './reattach.ts';
 import type { SourceState } from './state.ts';
 import type { PlainOperation, Verification } from './types.ts';
 
@@ -28,7 +28,7 @@ export function guestSettled(
   operation: Exclude<PlainOperation, 'fence' | 'postcopy'>,
   outcome: Outcome<void>,
 ): void {
-  if (state.phase === 'regaining') return guestGoesOn(state, outcome);
+  if (state.phase === 'reattaching') return guestGoesOn(state, outcome);
   if (state.wantAbort !== null && operation === 'unfence') return abortNow(state);
   if (!outcome.ok) {
     // The guest stands where it is; its record stays, so a restarted agent tries again.

@@ -77,7 +77,7 @@ export class SourceState {
   // an agent that died
   /** The transfer died with its link, and the chunks in flight are lost. */
   isTransferLost = false;
-  isRegaining = false;
+  isReattaching = false;
   /** The destination has pages of an earlier attempt. */
   isPeerHolding = false;
   restarts = 0;

@@ -19,7 +19,7 @@ export type SourcePhase =
   | 'opening'
   | 'precopy'
   /** An agent died. The source finds out which pages the destination holds. */
-  | 'regaining'
+  | 'reattaching'
   | 'stopAndCopy'
   | 'awaitLoaded'
   | 'strictVerify'

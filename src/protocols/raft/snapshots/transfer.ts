@@ -48,7 +48,7 @@ export function snapshotProgress(
   if (message.index !== snapshot.index || message.digest !== snapshot.digest) return false;
   const offset = message.receivedBytes;
   if (offset === 0 && transfer.acknowledgedBytes > 0) {
-    beginAnew(state, peer);
+    restartTransfer(state, peer);
     return false;
   }
   transfer.acknowledgedBytes = offset;
@@ -64,7 +64,7 @@ export function snapshotProgress(
  * The snapshot is unreadable here, or the follower discarded bytes that did not match their name.
  * The local copy may be damaged. A newer snapshot may exist by now.
  */
-function beginAnew(state: ReplicaState, peer: Progress): void {
+function restartTransfer(state: ReplicaState, peer: Progress): void {
   peer.probeFrom(peer.matchIndex + 1);
   releasePinned(state);
 }
@@ -79,7 +79,7 @@ export function snapshotRead(
   const { snapshot } = transfer;
   if (snapshot.digest !== input.digest || snapshot.index !== input.index) return;
   if (transfer.requestedOffset !== input.offset) return;
-  if (input.data === null) return beginAnew(state, peer);
+  if (input.data === null) return restartTransfer(state, peer);
   transfer.lastSentUs = state.nowUs;
   const { offset, data } = input;
   const { term } = state;

@@ -15,7 +15,7 @@ import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import {
-  isRegainable,
+  isReattachable,
   type MigrationMessage,
   RECEIVED_BLOCK_PAGES,
   RECEIVED_REQUESTS_MAX,
@@ -29,7 +29,7 @@ import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
 export function resume(state: SourceState): void {
   state.isProposed = true;
   state.hasOutgoingRecord = true;
-  state.isRegaining = true;
+  state.isReattaching = true;
   state.enter('proposing', 'asking the log whether the migration still holds');
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, patienceMs: null });
@@ -43,17 +43,17 @@ export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnsw
   }
   state.restarts += 1;
   // The dead agent may have left the guest stopped. The log has just confirmed our ownership.
-  state.enter('regaining', 'the agent restarted, the guest goes on');
+  state.enter('reattaching', 'the agent restarted, the guest goes on');
   state.busy = 'unfence';
   state.emit({ type: 'unfence' });
 }
 
 /** The link is back, but the transfer is lost. The old outgoing migration is closed first. */
-export function regain(state: SourceState): void {
-  state.isRegaining = true;
+export function reattachAfterRestart(state: SourceState): void {
+  state.isReattaching = true;
   state.restarts += 1;
   state.cancelTimer('prepare');
-  state.enter('regaining', `${state.options.to} restarted, asking it to go on`);
+  state.enter('reattaching', `${state.options.to} restarted, asking it to go on`);
   beginAgain(state);
 }
 
@@ -62,7 +62,7 @@ export function beginAgain(state: SourceState): void {
   // An open in flight targets the peer's old endpoint. `opened` calls this function again.
   state.isTransferLost = state.busy === 'openOutgoing';
   if (state.isTransferLost || isGoingOn(state)) return;
-  if (!state.isOpen) return askToRegain(state);
+  if (!state.isOpen) return askToReattach(state);
   state.busy = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }
@@ -75,10 +75,10 @@ function isGoingOn({ busy }: SourceState): boolean {
 export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
   state.isOpen = false;
   if (!outcome.ok) return fail(state, outcome.error);
-  askToRegain(state);
+  askToReattach(state);
 }
 
-function askToRegain(state: SourceState): void {
+function askToReattach(state: SourceState): void {
   if (!state.linkIsUp) return;
   state.receivedAskedPages = 0;
   state.receivedPages = 0;
@@ -86,7 +86,7 @@ function askToRegain(state: SourceState): void {
   state.receivedEqualPages = 0;
   state.receivedBlocks = [];
   const { terms } = state.options;
-  state.send(isRegainable(terms) ? { type: 'regain' } : { type: 'prepareRequest', terms });
+  state.send(isReattachable(terms) ? { type: 'regain' } : { type: 'prepareRequest', terms });
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
@@ -120,7 +120,7 @@ export function receivedPages(
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
   // A repeated request may be answered twice.
-  if (state.phase !== 'regaining' || firstPage !== state.receivedPages) return;
+  if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
   const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
   if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent hashes that nobody asked for`;
@@ -149,7 +149,7 @@ export function receivedCompared(state: SourceState, outcome: Outcome<number>): 
   state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, left);
   state.receivedEqualPages += outcome.value;
   if (state.receivedComparedPages < state.pageCount) return compareReceived(state);
-  state.isRegaining = false;
+  state.isReattaching = false;
   state.cancelTimer('prepare');
   const reason = `${state.receivedEqualPages} of ${state.pageCount} pages are at ${state.options.to} already`;
   state.note('regained', reason);

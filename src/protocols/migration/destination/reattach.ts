@@ -8,7 +8,7 @@ import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import {
   type IncomingRecord,
-  isRegainable,
+  isReattachable,
   type MigrationMessage,
   type MigrationTerms,
   RECEIVED_BLOCK_PAGES,
@@ -24,7 +24,7 @@ export function restorePartial(state: DestinationState, { reference }: IncomingR
   state.reference = reference;
   state.hasIncomingRecord = true;
   state.keepsPages = true;
-  state.needsRegain = true;
+  state.needsReattach = true;
   state.enter('receiving', 'this agent restarted, waiting for the source');
   waitForSource(state);
 }
@@ -43,12 +43,12 @@ export function noteIncoming(state: DestinationState, reference: GuestReference)
 }
 
 /** The source asks to continue after a restart of either agent. */
-export function regain(state: DestinationState): void {
+export function reattachAfterRestart(state: DestinationState): void {
   const { terms } = state;
-  const isAnswering = state.isRegaining && state.busy === 'prepareIncoming';
+  const isAnswering = state.isReattaching && state.busy === 'prepareIncoming';
   const isHere = state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
   if (state.phase === 'discarding') return reattach(state);
-  if (!isHere || terms === null || !isRegainable(terms)) {
+  if (!isHere || terms === null || !isReattachable(terms)) {
     const what = `nothing can be regained while ${state.phase}`;
     return fail(state, new DwcpError('ERR_DWCP_GUEST_STATE', what));
   }
@@ -63,7 +63,7 @@ export function resumeIncoming(state: DestinationState, terms: MigrationTerms): 
   state.receivedInFlight = 0;
   state.forgetComparison();
   state.enter('preparing', 'finding what is here already');
-  state.isRegaining = true;
+  state.isReattaching = true;
   state.busy = 'prepareIncoming';
   state.emit({ type: 'resumeIncoming', terms });
 }
@@ -73,7 +73,7 @@ export function hashReceived(
   request: MigrationMessage & { type: 'heldRequest' },
 ): void {
   const { firstPage, pageCount, key } = request;
-  if (state.phase !== 'receiving' || state.needsRegain) return;
+  if (state.phase !== 'receiving' || state.needsReattach) return;
   const fits =
     pageCount > 0 &&
     pageCount <= RECEIVED_BLOCK_PAGES &&

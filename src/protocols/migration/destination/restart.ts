@@ -3,26 +3,26 @@
  * new waiting QEMU takes the memory of the former over, or receives all memory again.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { isRegainable } from '../types.ts';
+import { isReattachable } from '../types.ts';
 import { prepare } from './arrival.ts';
 import { afterDiscard, fail } from './discard.ts';
 import { reattach } from './interruption.ts';
 import { clear, mayHandOn } from './loss.ts';
-import { resumeIncoming } from './regain.ts';
+import { resumeIncoming } from './reattach.ts';
 import type { DestinationState } from './state.ts';
 
 /** Handles a repeated `prepareRequest` in the session of the earlier attempt. */
-export function beginAnew(state: DestinationState): void {
+export function restartArrival(state: DestinationState): void {
   if (state.phase === 'discarding') return reattach(state);
   const { terms } = state;
-  if (!state.isUndecided || terms === null || isRegainable(terms)) return;
+  if (!state.isUndecided || terms === null || isReattachable(terms)) return;
   state.isCut = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   // An earlier request is still being prepared, and its reply answers this request too.
   if (state.busy === 'prepareIncoming') return;
   if (mayHandOn(state)) return resumeIncoming(state, terms);
-  state.isAskedAnew = true;
+  state.isRestartAsked = true;
   // The waiting QEMU may hold part of an earlier agent's stream, so it is replaced.
   if (state.phase !== 'preparing') clear(state);
   makeRoom(state);
@@ -37,7 +37,7 @@ export function cleared(state: DestinationState, outcome: Outcome<void>): void {
 }
 
 function makeRoom(state: DestinationState): void {
-  if (!state.isAskedAnew || state.busy !== null || state.terms === null) return;
-  state.isAskedAnew = false;
+  if (!state.isRestartAsked || state.busy !== null || state.terms === null) return;
+  state.isRestartAsked = false;
   prepare(state, state.terms);
 }
