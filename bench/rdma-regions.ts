@@ -28,7 +28,7 @@ export interface RegionRun {
 const WINDOW_BYTES = 2 ** 24;
 const CHUNK_BYTES = 2 ** 20;
 const PAGE_BYTES = 4096;
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** Pages are digested under a key, as in a migration. */
 const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 
@@ -94,7 +94,7 @@ function dial(transport: BulkTransport, host: string, port: number): BulkStream 
     address: { host, port },
     localAddress: null,
     congestionControl: 'reno',
-    connectTimeoutMs: PATIENCE_MS,
+    connectTimeoutMs: TIMEOUT_MS,
   });
 }
 
@@ -124,7 +124,7 @@ function sent(link: BulkLink, region: NativeRegion, isZeroCopy: boolean): Promis
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  const deadlineMs = performance.now() + PATIENCE_MS;
+  const deadlineMs = performance.now() + TIMEOUT_MS;
   while (!condition()) {
     assert(performance.now() < deadlineMs, 'queue pairs come about in time');
     await new Promise((resolve) => setTimeout(resolve, 1));

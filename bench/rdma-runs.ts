@@ -24,7 +24,7 @@ export interface WriteShape {
 }
 
 const CHANNEL_BENCH = join(checkout, 'build/rdma/channel-bench');
-const PATIENCE_MS = 300_000;
+const TIMEOUT_MS = 300_000;
 const TURNS = 200;
 /** So many queue pairs have room for fewer writes each: a completion queue holds 32,767. */
 const MANY_PAIRS = 33;
@@ -32,7 +32,7 @@ const MANY_PAIRS_DEPTH = 16;
 const DEPTH = 64;
 /** perftest compares two clocks first, and on a busy machine sometimes ends with nothing, with infinity or not at all. */
 const TRIES_MAX = 25;
-const PERFTEST_PATIENCE_MS = 60_000;
+const PERFTEST_TIMEOUT_MS = 60_000;
 const HINT = 'Install it: apt-get install -y perftest';
 
 /** The sender's counters. */
@@ -130,7 +130,7 @@ async function perftestPair(
   const server = spawn(program, common, { stdio: 'ignore' });
   try {
     await listening(server, nextPort);
-    return await output(program, [...common, address], PERFTEST_PATIENCE_MS);
+    return await output(program, [...common, address], PERFTEST_TIMEOUT_MS);
   } finally {
     server.kill('SIGKILL');
     if (server.exitCode === null && server.signalCode === null) await once(server, 'exit');
@@ -138,7 +138,7 @@ async function perftestPair(
 }
 
 async function listening(server: ChildProcess, port: number): Promise<void> {
-  const deadlineMs = performance.now() + PATIENCE_MS;
+  const deadlineMs = performance.now() + TIMEOUT_MS;
   const entry = new RegExp(`:${port.toString(16).toUpperCase()} [0-9A-F]+:0000 0A `);
   while (!['tcp', 'tcp6'].some((file) => entry.test(readFileSync(`/proc/net/${file}`, 'utf8')))) {
     assert(server.exitCode === null && performance.now() < deadlineMs, 'perftest does not listen');
@@ -149,7 +149,7 @@ async function listening(server: ChildProcess, port: number): Promise<void> {
 async function output(
   program: string,
   args: readonly string[],
-  timeout: number = PATIENCE_MS,
+  timeout: number = TIMEOUT_MS,
 ): Promise<string> {
   const limits = { timeout, killSignal: 'SIGKILL', maxBuffer: 2 ** 24 } as const;
   return (await promisify(execFile)(program, args, limits)).stdout;

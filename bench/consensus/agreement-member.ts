@@ -47,7 +47,7 @@ export type MemberAnswer =
     };
 
 const VALUE = Buffer.alloc(1 << 16, 'what every member must have run');
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** Counts the commands, and the bytes of those that arrived right. */
 class Counter {
@@ -76,7 +76,7 @@ async function start({ engine, ...plan }: MemberPlan): Promise<MemberAnswer> {
   const options = { ...plan, group: 'bench', application };
   running = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
   // An answered proposal proves that the group works.
-  await running.propose(VALUE.subarray(0, 1), PATIENCE_MS);
+  await running.propose(VALUE.subarray(0, 1), TIMEOUT_MS);
   return { type: 'started' };
 }
 
@@ -90,7 +90,7 @@ async function load(
   const client = async (): Promise<void> => {
     do {
       const askedMs = performance.now();
-      await member.propose(command, PATIENCE_MS);
+      await member.propose(command, TIMEOUT_MS);
       latenciesMs.push(performance.now() - askedMs);
     } while (performance.now() < startedMs + forMs);
   };

@@ -48,7 +48,7 @@ export type MemberAnswer =
   | { readonly type: 'failed'; readonly error: string };
 
 const GROUP = 'bench';
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 const DIAL_AGAIN_MS = 20;
 
 async function runMember({ identity, members, dataDir }: MemberPlan): Promise<void> {
@@ -145,7 +145,7 @@ async function obey(
     replica.tell({
       type: 'propose',
       command,
-      patienceMs: PATIENCE_MS,
+      timeoutMs: TIMEOUT_MS,
       done: (outcome) => done(outcome.ok ? null : outcome.error),
     });
   };
@@ -170,7 +170,7 @@ async function obey(
         replica.tell({
           type: 'read',
           guarantee: order.guarantee,
-          patienceMs: PATIENCE_MS,
+          timeoutMs: TIMEOUT_MS,
           done: (outcome) => {
             if (!outcome.ok) done(outcome.error);
             else done(store.get(keyOf(operation)) === null ? new Error('nothing is there') : null);

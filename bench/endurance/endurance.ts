@@ -15,7 +15,7 @@ const GUEST = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 /** A sample for each quarter at least, and a document of the same size however long the run. */
 const SAMPLES = { min: 4, max: 100 };
 /** The machine may be busy with other work: no election or refused stop is to end a run of hours. */
-const PATIENCE_MS = 1000;
+const TIMEOUT_MS = 1000;
 
 export const enduranceBench: Bench = {
   name: 'endurance',
@@ -24,7 +24,7 @@ export const enduranceBench: Bench = {
   run: async (options) => {
     const settings = chosen({ seconds: options.quick ? '2' : '600' }, options.settings);
     const seconds = accept(real({ min: 1, max: 365 * 86_400 }), 'seconds', settings.seconds);
-    const cluster = await startDemoCluster({ settings: { group: { electionMs: PATIENCE_MS } } });
+    const cluster = await startDemoCluster({ settings: { group: { electionMs: TIMEOUT_MS } } });
     return benchDocument(
       'endurance',
       await cleanedUp(cluster.stop, () => endure(cluster, seconds, options)),
@@ -52,7 +52,7 @@ async function endure(
   for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
     // Whole circles, so that every sample finds the guest on the same host.
     do {
-      const { verified } = await carousel.turn('vm', { maxDowntimeMs: PATIENCE_MS });
+      const { verified } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
       moves += 1;
       assert(verified === true, `the memory of move ${moves} is equal on both hosts`);
     } while (moves % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);

@@ -13,7 +13,7 @@ import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
 import { INTERVAL_US } from '../../src/protocols/membership/membership.ts';
-import { CONFIRMATIONS, patienceUs } from '../../src/protocols/membership/suspicion.ts';
+import { CONFIRMATIONS, suspicionTimeoutUs } from '../../src/protocols/membership/suspicion.ts';
 import { processCpuUs } from '../../src/system/cpu.ts';
 import { hostFigures } from '../../src/system/host-figures.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -111,10 +111,10 @@ function tableBytesPerSec(hosts: number): number {
 }
 
 function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): BenchResult {
-  const patienceSeconds = (accusers: number): number =>
-    patienceUs(fleet.members.size, accusers, INTERVAL_US) / 1e6;
-  const boundSeconds = patienceSeconds(1) + NOTICE_SECONDS.most;
-  const usualSeconds = patienceSeconds(1 + CONFIRMATIONS) + NOTICE_SECONDS.usual;
+  const timeoutSeconds = (accusers: number): number =>
+    suspicionTimeoutUs(fleet.members.size, accusers, INTERVAL_US) / 1e6;
+  const boundSeconds = timeoutSeconds(1) + NOTICE_SECONDS.most;
+  const usualSeconds = timeoutSeconds(1 + CONFIRMATIONS) + NOTICE_SECONDS.usual;
   const samples = fleet.world.hosts.slice(0, repetitions).map((host) => {
     host.crash();
     return fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 2 * boundSeconds);

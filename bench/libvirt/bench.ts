@@ -52,9 +52,9 @@ export const libvirtBench: Bench = {
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
     const asked = chosen(quick ? QUICK : FULL, settings);
-    const [runs, patienceMs] = [Number(asked.runs), Number(asked.patience) * 1000];
+    const [runs, timeoutMs] = [Number(asked.runs), Number(asked.patience) * 1000];
     const [diskBytes, usedBytes] = [parseBytes(asked.disk), parseBytes(asked.used)];
-    if (!(runs >= 1 && patienceMs > 0 && usedBytes > 0 && usedBytes <= diskBytes)) {
+    if (!(runs >= 1 && timeoutMs > 0 && usedBytes > 0 && usedBytes <= diskBytes)) {
       throw new DwcpError(
         'ERR_DWCP_USAGE',
         'runs, patience and used must be above 0, and used within disk',
@@ -73,7 +73,7 @@ export const libvirtBench: Bench = {
       };
       const name = `${link} memory=${asked.memory} disk=${asked.disk} used=${asked.used} writes=${writesPerSec}/s`;
       const turns = await withLibvirtLab(link, guest, (lab) =>
-        takeTurns(lab, runs, timeRatio === null ? patienceMs : null, (line) =>
+        takeTurns(lab, runs, timeRatio === null ? timeoutMs : null, (line) =>
           onProgress(`${name}: ${line}`),
         ),
       );
@@ -97,7 +97,7 @@ function caseOf(name: string): Case {
 async function takeTurns(
   lab: LibvirtLab,
   runs: number,
-  patienceMs: number | null,
+  timeoutMs: number | null,
   say: BenchRunOptions['onProgress'],
 ): Promise<Turns> {
   const congestion = await lab.source.run('cat', '/proc/sys/net/ipv4/tcp_congestion_control');
@@ -107,7 +107,7 @@ async function takeTurns(
     await lab.startRelays();
     for (const way of ['relay', 'direct'] as const) {
       await lab.restoreHoles();
-      const move = await moveWithin(lab, way === 'relay' ? 'sockets' : way, patienceMs);
+      const move = await moveWithin(lab, way === 'relay' ? 'sockets' : way, timeoutMs);
       const end = move.error === null ? `downtime ${Math.round(move.downtimeMs)} ms` : 'given up';
       say(
         `${way} run ${run}: ${Math.round(move.totalMs)} ms, ${formatBytes(move.linkBytes)}, ${end}`,
@@ -118,7 +118,7 @@ async function takeTurns(
   return turns;
 }
 
-async function moveWithin(lab: LibvirtLab, way: Way, patienceMs: number | null): Promise<Move> {
+async function moveWithin(lab: LibvirtLab, way: Way, timeoutMs: number | null): Promise<Move> {
   const { source } = lab;
   let isGivenUp = false;
   const giveUp = (): void => {
@@ -126,7 +126,7 @@ async function moveWithin(lab: LibvirtLab, way: Way, patienceMs: number | null):
     // The move may have ended in this very moment.
     source.virsh('domjobabort', VM).catch(() => {});
   };
-  const timer = patienceMs === null ? undefined : setTimeout(giveUp, patienceMs);
+  const timer = timeoutMs === null ? undefined : setTimeout(giveUp, timeoutMs);
   const move = await lab.move(way).finally(() => clearTimeout(timer));
   assert(move.error === null || isGivenUp, `a move failed: ${move.error}`);
   return move;

@@ -12,7 +12,7 @@ import { checkout } from '../harness.ts';
 const run = promisify(execFile);
 const RELAY_PORT = 7100;
 const PORTS_PER_HOST = 4;
-const PATIENCE_MS = 300_000;
+const TIMEOUT_MS = 300_000;
 const LOOK_MS = 20;
 
 export interface HostPlan {
@@ -137,7 +137,7 @@ export const DWCP: readonly string[] = [
 ];
 
 export async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  const endMs = performance.now() + PATIENCE_MS;
+  const endMs = performance.now() + TIMEOUT_MS;
   while (!(await holds())) {
     if (performance.now() > endMs) throw new Error(`waited in vain until ${what}`);
     await delay(LOOK_MS);

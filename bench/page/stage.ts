@@ -9,7 +9,7 @@ import { STIR } from './crowd.ts';
 const CROWDED_AGENT = fileURLToPath(new URL('./crowded-agent.js', import.meta.url));
 const GUEST = { memoryBytes: 128 * 2 ** 20, dirtyBytesPerSec: 8 * 2 ** 20 };
 /** A browser shares the processors, and must cause no election and no refused stop. */
-const PATIENCE_MS = 1000;
+const TIMEOUT_MS = 1000;
 
 export interface Stage {
   readonly pid: number;
@@ -25,12 +25,12 @@ export async function onStage<T>(work: (stage: Stage) => Promise<T>): Promise<T>
   const cluster = await startDemoCluster({
     nodes: ['a', 'b'],
     program: (node) => (node === 'a' ? CROWDED_AGENT : null),
-    settings: { group: { electionMs: PATIENCE_MS } },
+    settings: { group: { electionMs: TIMEOUT_MS } },
   });
   const carousel = new Carousel(cluster);
   const pid = cluster.pid('a');
   const move = async (): Promise<number> => {
-    const { verified, totalMs } = await carousel.turn('vm', { maxDowntimeMs: PATIENCE_MS });
+    const { verified, totalMs } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
     assert(verified === true, 'the memory is equal on both hosts');
     return totalMs;
   };

@@ -23,7 +23,7 @@ const PASSING_VM = 'vm-passing';
 const PASS_EVERY = 10;
 /** The crowd comes before one of so many operations, which about a third of all worlds reach. */
 const CROWD_AMONG = 4_000;
-const PATIENCE_MS = 600;
+const TIMEOUT_MS = 600;
 const ANSWERS_AFTER_HEALING = 5;
 const HOSTS = [3, 3, 3, 4, 5];
 const MODELS: readonly (readonly FaultKind[])[] = [
@@ -86,7 +86,7 @@ class ClusterRun {
       if (this.#heard.has(from)) return;
       this.#heard.add(from);
       if (input.op === 'read') return this.#read(host, member, input.vm, from);
-      member.ownership.propose(input.command, PATIENCE_MS, (outcome) => {
+      member.ownership.propose(input.command, TIMEOUT_MS, (outcome) => {
         if (outcome.ok) host.send(from, outputOf(outcome.value));
       });
     });
@@ -96,7 +96,7 @@ class ClusterRun {
     member.replica.tell({
       type: 'read',
       guarantee: { kind: 'linearizable' },
-      patienceMs: PATIENCE_MS,
+      timeoutMs: TIMEOUT_MS,
       done: (outcome: Outcome<unknown>) => {
         if (outcome.ok) host.send(from, stateOf(null, member.ownership.get(vm)));
       },
@@ -135,9 +135,9 @@ class ClusterRun {
     const vm = PASSING_VM;
     const known = ownership.get(vm);
     if (known === null)
-      return ownership.propose({ type: 'register', vm, host }, PATIENCE_MS, () => {});
+      return ownership.propose({ type: 'register', vm, host }, TIMEOUT_MS, () => {});
     const { owner, epoch } = known;
-    ownership.propose({ type: 'unregister', vm, host: owner, epoch }, PATIENCE_MS, (outcome) => {
+    ownership.propose({ type: 'unregister', vm, host: owner, epoch }, TIMEOUT_MS, (outcome) => {
       this.#world.sometimes('a VM was unregistered', outcome.ok && outcome.value.ok);
     });
   }

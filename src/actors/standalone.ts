@@ -46,8 +46,8 @@ export interface StandaloneParts {
 /** See `ReplicaCommand` for the errors of each call. */
 export interface StandaloneMember {
   readonly ports: ListeningPorts;
-  propose(command: Uint8Array, patienceMs: number | null): Promise<Uint8Array>;
-  read(guarantee: ReadGuarantee, patienceMs: number | null): Promise<ReadPoint>;
+  propose(command: Uint8Array, timeoutMs: number | null): Promise<Uint8Array>;
+  read(guarantee: ReadGuarantee, timeoutMs: number | null): Promise<ReadPoint>;
   status(): Promise<ReplicaStatus>;
   stop(): Promise<void>;
 }
@@ -121,9 +121,8 @@ function memberOf(
     });
   return {
     ports,
-    propose: (command, patienceMs) =>
-      ask((done) => ({ type: 'propose', command, patienceMs, done })),
-    read: (guarantee, patienceMs) => ask((done) => ({ type: 'read', guarantee, patienceMs, done })),
+    propose: (command, timeoutMs) => ask((done) => ({ type: 'propose', command, timeoutMs, done })),
+    read: (guarantee, timeoutMs) => ask((done) => ({ type: 'read', guarantee, timeoutMs, done })),
     status: () => ask((done) => ({ type: 'status', done })),
     stop: () => {
       stopped ??= close();

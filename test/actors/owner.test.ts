@@ -93,9 +93,9 @@ async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): P
 function propose(
   { ownership }: TestOwner,
   command: OwnershipCommand,
-  patienceMs: number | null = null,
+  timeoutMs: number | null = null,
 ): Promise<Outcome<OwnershipAnswer>> {
-  return new Promise((resolve) => ownership.propose(command, patienceMs, resolve));
+  return new Promise((resolve) => ownership.propose(command, timeoutMs, resolve));
 }
 
 const stop = ({ host }: TestOwner): Promise<void> => new Promise((done) => host.shutdown(done));

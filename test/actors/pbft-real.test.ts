@@ -15,7 +15,7 @@ import { realGroup } from './real-group.ts';
 
 const NAMES = ['a', 'b', 'c', 'd'];
 const LINEARIZABLE = { kind: 'linearizable' } as const;
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 
 describe('four hosts that do not trust each other, over TLS links, with their logs in files', () => {
   const machines = new Map<string, OwnershipMachine>();
@@ -26,7 +26,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   });
 
   async function propose(name: string, command: OwnershipCommand): Promise<OwnershipAnswer> {
-    const answer = await memberOf(name).propose(encodeCommand(command), PATIENCE_MS);
+    const answer = await memberOf(name).propose(encodeCommand(command), TIMEOUT_MS);
     const decoded = decodeAnswer(answer);
     assert.ok(decoded);
     return decoded;
@@ -38,7 +38,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.deepEqual(lie.ok ? null : lie.code, 'otherOwner');
     const claim = { type: 'claim', vm: 'vm1', epoch: 1, host: 'b', operator: 'b' } as const;
     assert.equal((await propose('b', claim)).ok, false);
-    await memberOf('d').read(LINEARIZABLE, PATIENCE_MS);
+    await memberOf('d').read(LINEARIZABLE, TIMEOUT_MS);
     assert.equal(machines.get('d')?.get('vm1')?.owner, 'a');
   });
 
@@ -49,7 +49,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.ok((await propose(other, { type: 'register', vm: 'vm2', host: other })).ok);
     assert.notEqual((await memberOf(other).status()).leader, primary);
     await start(primary);
-    await memberOf(primary).read(LINEARIZABLE, PATIENCE_MS);
+    await memberOf(primary).read(LINEARIZABLE, TIMEOUT_MS);
     assert.equal(machines.get(primary)?.get('vm2')?.owner, other);
     assert.equal(machines.get(primary)?.get('vm1')?.owner, 'a');
   });
@@ -57,13 +57,13 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   it('refuse a command that no batch holds, and go on', async () => {
     const member = memberOf('c');
     await assert.rejects(member.propose(new Uint8Array(600_000), null), { code: 'ERR_DWCP_LIMIT' });
-    await member.read(LINEARIZABLE, PATIENCE_MS);
+    await member.read(LINEARIZABLE, TIMEOUT_MS);
   });
 
   it('stop a host that lost its log and kept its key, and say how it comes back', async () => {
     // Without c, both others need the votes of d.
     await stop('c');
-    for (const name of ['a', 'b']) await memberOf(name).read(LINEARIZABLE, PATIENCE_MS);
+    for (const name of ['a', 'b']) await memberOf(name).read(LINEARIZABLE, TIMEOUT_MS);
     await stop('d');
     await rm(join(placeOf('d').dataDir, 'pbft'), { recursive: true });
     await start('d');
@@ -89,9 +89,9 @@ describe('four hosts, one of which lies', () => {
   it('convict it, and a third party can check why', async () => {
     const { authorityPem } = placeOf('c').identity;
     const command = encodeCommand({ type: 'register', vm: 'vm1', host: 'c' });
-    const answer = decodeAnswer(await memberOf('c').propose(command, PATIENCE_MS));
+    const answer = decodeAnswer(await memberOf('c').propose(command, TIMEOUT_MS));
     assert.equal(answer?.vm?.owner, 'c');
-    while (found.length < 3) await memberOf('c').read(LINEARIZABLE, PATIENCE_MS);
+    while (found.length < 3) await memberOf('c').read(LINEARIZABLE, TIMEOUT_MS);
     for (const evidence of found) {
       const text = JSON.stringify(evidenceDocument(evidence));
       assert.equal(checkEvidence(text, authorityPem).accused, 'a');

@@ -77,10 +77,10 @@ describe('replicas on nact, with timers of the kernel', () => {
     await new Promise<void>((done) => node.host.shutdown(done));
   }
 
-  function propose(name: string, text: string, patienceMs: number | null): Promise<string> {
+  function propose(name: string, text: string, timeoutMs: number | null): Promise<string> {
     const command = new TextEncoder().encode(text);
     return promised<Uint8Array>((done) => {
-      const told = nodes.get(name)?.ref.tell({ type: 'propose', command, patienceMs, done });
+      const told = nodes.get(name)?.ref.tell({ type: 'propose', command, timeoutMs, done });
       assert.equal(told, 'accepted');
     }).then((bytes) => new TextDecoder().decode(bytes));
   }

@@ -5,7 +5,7 @@ import { realGroup } from './real-group.ts';
 import { Recorder } from './replica-world.ts';
 
 const NAMES = ['a', 'b', 'c'];
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 
 describe('replicas over TLS links, with their logs in files', () => {
   const applications = new Map<string, Recorder>();
@@ -17,7 +17,7 @@ describe('replicas over TLS links, with their logs in files', () => {
 
   async function propose(name: string, text: string): Promise<string> {
     const command = new TextEncoder().encode(text);
-    return new TextDecoder().decode(await memberOf(name).propose(command, PATIENCE_MS));
+    return new TextDecoder().decode(await memberOf(name).propose(command, TIMEOUT_MS));
   }
 
   it('answer commands of all of them, large ones and many at a time', async () => {
@@ -40,7 +40,7 @@ describe('replicas over TLS links, with their logs in files', () => {
     assert.match(await propose(other, 'meanwhile'), /meanwhile$/);
     await start(leader);
     assert.match(await propose(leader, 'back'), /back$/);
-    const { index } = await memberOf(leader).read({ kind: 'linearizable' }, PATIENCE_MS);
+    const { index } = await memberOf(leader).read({ kind: 'linearizable' }, TIMEOUT_MS);
     assert.ok(index > 0);
     const [own, others] = [leader, other].map((name) => applications.get(name)?.commands ?? []);
     assert.deepEqual(own?.slice(-3), ['before', 'meanwhile', 'back']);

@@ -201,13 +201,13 @@ export class ReplicaWorld {
     return name;
   }
 
-  propose(name: string, text: string, patienceMs: number | null = null): Proposed {
+  propose(name: string, text: string, timeoutMs: number | null = null): Proposed {
     const life = this.life(name);
     const proposed: Proposed = { text, outcome: null, isLost: () => this.lives.get(name) !== life };
     const told = life.ref.tell({
       type: 'propose',
       command: new TextEncoder().encode(text),
-      patienceMs,
+      timeoutMs,
       done: (outcome) => {
         assert.equal(proposed.outcome, null, `${text} is answered once`);
         proposed.outcome = outcome.ok

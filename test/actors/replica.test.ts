@@ -178,7 +178,7 @@ describe('reads of a replica', () => {
           if (guarantee.kind === 'stale') return;
           assert.deepEqual(world.life(name).application.commands, ['x']);
         };
-        world.life(name).ref.tell({ type: 'read', guarantee, patienceMs: 1_000, done });
+        world.life(name).ref.tell({ type: 'read', guarantee, timeoutMs: 1_000, done });
         world.await('the read', () => outcome !== null);
         assert.ok((outcome as unknown as Outcome<ReadPoint>).ok);
       }
@@ -190,9 +190,9 @@ describe('reads of a replica', () => {
     const world = new ReplicaWorld(3);
     const outcomes: Outcome<ReadPoint>[] = [];
     const guarantee = { kind: 'linearizable' } as const;
-    const read = (patienceMs: number | null): void => {
+    const read = (timeoutMs: number | null): void => {
       const done = (outcome: Outcome<ReadPoint>): void => void outcomes.push(outcome);
-      world.life('host-0').ref.tell({ type: 'read', guarantee, patienceMs, done });
+      world.life('host-0').ref.tell({ type: 'read', guarantee, timeoutMs, done });
     };
     read(null);
     world.await('the read', () => outcomes.length === 1);

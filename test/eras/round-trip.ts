@@ -18,7 +18,7 @@ import { assertNoDifference } from '../util/no-difference.ts';
 const HOSTS = ['a', 'b', 'c', 'd'];
 const VM = 'vm';
 const KILL_WITHIN_MS = 400;
-const PATIENCE_MS = 90_000;
+const TIMEOUT_MS = 90_000;
 const POLL_MS = 100;
 
 export interface RoundTrip {
@@ -144,7 +144,7 @@ function hostAt(place: number): string {
 async function until(what: string, attempt: () => Promise<unknown>): Promise<void> {
   let last = 'no error';
   for (
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     performance.now() < endMs;
     await delay(POLL_MS)
   ) {

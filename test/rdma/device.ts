@@ -12,4 +12,4 @@ export const NO_RDMA: string | false =
   RDMA_ADDRESS === null ? `needs an RDMA device: ${rdmaPorts().why || 'none is active'}` : false;
 
 /** For what the guest does in its own time: it is emulated, and this machine may have other work. */
-export const PATIENCE_MS = 60_000;
+export const TIMEOUT_MS = 60_000;

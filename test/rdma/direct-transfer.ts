@@ -9,7 +9,7 @@ import {
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
 import { DIGEST_KEY, type Pair, type PairOptions, pairUp, until } from '../transports/bulk-pair.ts';
-import { PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
+import { RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 
 const PAGE_BYTES = 4096;
 
@@ -77,14 +77,14 @@ export class DirectTransfer {
 /** Every stream of the source knows where its card may write. */
 export async function granted(pair: Pair): Promise<void> {
   const { length } = pair.streams;
-  await until(() => pair.source.counters().rdma.directStreams === length, PATIENCE_MS);
+  await until(() => pair.source.counters().rdma.directStreams === length, TIMEOUT_MS);
 }
 
 /** A queue pair comes about after its stream has joined. A sender that opens earlier pins nothing. */
 export async function upgraded({ source, target }: Pair, streams: number): Promise<void> {
   await until(
     () => [source, target].every((end) => end.counters().rdma.streams === streams),
-    PATIENCE_MS,
+    TIMEOUT_MS,
   );
 }
 

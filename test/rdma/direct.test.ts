@@ -10,7 +10,7 @@ import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { dialJoined, MIB, someKeys, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 import { DirectTransfer, directPair, granted } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 
@@ -75,7 +75,7 @@ test('what may not be pinned goes through the ring, and both sides say why', {
     const transfer = DirectTransfer.open(pair, 2304 * MIB, false);
     await transfer.send(64);
     transfer.assertEqual(64);
-    await until(() => pair.source.counters().rdma.directFallback.includes('peer'), PATIENCE_MS);
+    await until(() => pair.source.counters().rdma.directFallback.includes('peer'), TIMEOUT_MS);
     assert.match(pair.source.counters().rdma.directFallback, /pinned.*; the peer says: .*pinned/);
     for (const { rdma } of [pair.source.counters(), pair.target.counters()]) {
       assert.match(rdma.directFallback, /would be pinned/);
@@ -99,7 +99,7 @@ test('once it is revoked no card writes, and what is sent all the same is landed
     const { directChunks } = pair.source.counters().rdma;
     assert.ok(directChunks > 0);
     assert.equal(transfer.receiver.revoke(), true);
-    await until(() => pair.source.counters().rdma.directStreams === 0, PATIENCE_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 0, TIMEOUT_MS);
     fillRegion(transfer.from, 3, 4);
     await transfer.send();
     transfer.assertEqual();
@@ -120,7 +120,7 @@ test('pages that are written while they go are refused where they tore, and come
     const transfer = DirectTransfer.open(pair, 8 * MIB);
     await granted(pair);
     // A page tears only if the scheduler runs the writer between the page's digest and the card's read.
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     let seed = 10;
     while (pair.target.counters().rdma.directRefusedPages === 0) {
       assert.ok(performance.now() < endMs, 'no page was refused');
@@ -154,7 +154,7 @@ test('what a lost queue pair carried goes another way once the peer says that it
     const sent = transfer.send();
     // One end here, another one there: either side may be the first to know.
     for (const [index, end] of [pair.streams[0], pair.accepted[1]].entries()) {
-      await until(() => pair.source.counters().rdma.directChunks > 8 * (index + 1), PATIENCE_MS);
+      await until(() => pair.source.counters().rdma.directChunks > 8 * (index + 1), TIMEOUT_MS);
       end?.close();
     }
     pair.source.setMaxBandwidth(0);
@@ -187,7 +187,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     await dialJoined(transport, link, port, host);
     const from = createRegion({ name: 'from', sizeBytes });
     fillRegion(from, 1, 4);
-    await until(() => link.counters().rdma.directStreams === 2, PATIENCE_MS);
+    await until(() => link.counters().rdma.directStreams === 2, TIMEOUT_MS);
     const pages = createPageSet(sizeBytes / PAGE_BYTES);
     pages.addAll();
     const sent = new Promise((resolve, reject) => {
@@ -203,7 +203,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     peer.kill('SIGSTOP');
     const { pid = 0 } = peer;
     const identity = { pid, startTicks: readStartTicks(pid) ?? 0 };
-    await until(() => allThreadsStopped(identity), PATIENCE_MS);
+    await until(() => allThreadsStopped(identity), TIMEOUT_MS);
     // These chunks stay unacknowledged. The window has room for about thirty.
     const { directChunks } = link.counters().rdma;
     await stepUntil(link, () => link.counters().rdma.directChunks > directChunks + 8);

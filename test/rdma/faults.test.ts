@@ -8,7 +8,7 @@ import type { BulkDialOptions, BulkStream } from '../../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { assertEqualMemory, MIB, move, pairUp, someKeys, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 import { upgraded } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 
@@ -71,7 +71,7 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
         else into.push(event.error);
       });
     }
-    await until(() => link.counters().rdma.streams === 2, PATIENCE_MS);
+    await until(() => link.counters().rdma.streams === 2, TIMEOUT_MS);
     const region = createRegion({ name: 'from', sizeBytes });
     fillRegion(region, 1, 0);
     const pages = createPageSet(sizeBytes / 4096);
@@ -79,9 +79,9 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
     link.setMaxBandwidth(4 * MIB);
     const sender = link.sendPages({ transferId: 42, epoch: 1, region }, () => {});
     sender.send(pages);
-    await until(() => link.counters().chunksSent > 8, PATIENCE_MS);
+    await until(() => link.counters().chunksSent > 8, TIMEOUT_MS);
     peer.kill('SIGKILL');
-    await until(() => ended.length === 2, PATIENCE_MS);
+    await until(() => ended.length === 2, TIMEOUT_MS);
     for (const error of ended) assert.equal(error?.code, 'ERR_DWCP_PEER_UNREACHABLE');
     const { streams, rdma } = link.counters();
     assert.equal(streams + rdma.streams, 0);
@@ -99,7 +99,7 @@ test('sixty-four queue pairs of one link share what they pin, and all carry', {
   const pair = await pairUp({ streams: 64, host, rdma: 'require', chunkBytes: 16_384 });
   try {
     // A queue pair comes about after its stream has joined.
-    await until(() => pair.source.counters().rdma.streams === 64, PATIENCE_MS);
+    await until(() => pair.source.counters().rdma.streams === 64, TIMEOUT_MS);
     assertEqualMemory(await move(pair, 8 * MIB));
     assert.equal(pair.source.counters().rdma.streams, 64);
     assert.ok(pair.source.lanes().lanes.filter((lane) => lane.ackedBytes > 0).length > 8);
@@ -113,6 +113,6 @@ function dialOf(port: number): BulkDialOptions {
     address: { host, port },
     localAddress: null,
     congestionControl: 'reno',
-    connectTimeoutMs: PATIENCE_MS,
+    connectTimeoutMs: TIMEOUT_MS,
   };
 }

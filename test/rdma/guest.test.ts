@@ -14,7 +14,7 @@ import type {
 } from '../../src/ports/hypervisor.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { DIGEST_KEY, MIB, pairUp, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, PATIENCE_MS, RDMA_ADDRESS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 
 const timeout = 200_000;
 const MEMORY_BYTES = 16 * MIB;
@@ -64,7 +64,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
       const options = { ...name, link: pair.target, description, onReturn: () => {} };
       hypervisor.prepareIncoming(options, done);
     });
-    await until(() => pair.source.counters().rdma.directStreams === 2, PATIENCE_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 2, TIMEOUT_MS);
     const outgoing = await ask<OutgoingMigration>((done) => {
       const { endpoint } = incoming;
       const options = { ...name, endpoint, maxDowntimeMs: 300, profile: 'v3' } as const;
@@ -82,7 +82,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     // A page that tore comes again as a copy, and nothing else does.
     const copiedPages = target.regionCopiedBytes / 4096;
     assert.ok(copiedPages <= target.directRefusedPages, `${copiedPages} pages were copied`);
-    await until(() => pair.source.counters().rdma.directStreams === 0, PATIENCE_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 0, TIMEOUT_MS);
     const sent = await ask<Uint8Array>((done) => outgoing.digests(0, PAGES, done));
     const moved = await ask<Guest>((done) => incoming.resume(done));
     const landed = await ask<Uint8Array>((done) => incoming.digests(0, PAGES, done));

@@ -1,7 +1,7 @@
 /** A transfer that advances only while the test watches, so that no stall lets the transfer end undisturbed. */
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { until } from '../transports/bulk-pair.ts';
-import { PATIENCE_MS } from './device.ts';
+import { TIMEOUT_MS } from './device.ts';
 
 /** A new limit clears the bucket's debt, so each call lets about one chunk go. The link is held afterwards. */
 export function step(link: BulkLink): void {
@@ -13,5 +13,5 @@ export function stepUntil(link: BulkLink, condition: () => boolean): Promise<voi
     if (condition()) return true;
     step(link);
     return false;
-  }, PATIENCE_MS);
+  }, TIMEOUT_MS);
 }

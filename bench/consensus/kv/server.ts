@@ -6,7 +6,7 @@ import { serveUnary, type UnaryMethod } from './grpc-unary.ts';
 import type { KvStore } from './store.ts';
 import { decodeRange, encodeRangeAnswer, PUT, RANGE } from './wire.ts';
 
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 /** etcd's answer to a Put is a header; ours says no more than that it is done. */
 const DONE = Buffer.alloc(0);
 
@@ -16,7 +16,7 @@ export function serveKv(replica: ActorRef<ReplicaMessage>, store: KvStore): Prom
     replica.tell({
       type: 'propose',
       command,
-      patienceMs: PATIENCE_MS,
+      timeoutMs: TIMEOUT_MS,
       done: (outcome) => answer(outcome.ok ? null : outcome.error, DONE),
     });
   };
@@ -25,7 +25,7 @@ export function serveKv(replica: ActorRef<ReplicaMessage>, store: KvStore): Prom
     replica.tell({
       type: 'read',
       guarantee: { kind: request.isSerializable ? 'stale' : 'linearizable' },
-      patienceMs: PATIENCE_MS,
+      timeoutMs: TIMEOUT_MS,
       done: (outcome) => {
         if (!outcome.ok) return answer(outcome.error, DONE);
         const { revision } = store.count;

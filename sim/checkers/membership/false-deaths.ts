@@ -1,6 +1,6 @@
 /** No host is declared dead that was not away for at least as long as a suspected one may take to object. */
 import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
-import { CONFIRMATIONS, patienceUs } from '../../../src/protocols/membership/suspicion.ts';
+import { CONFIRMATIONS, suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 
@@ -8,7 +8,7 @@ import type { Finding } from '../../world/violation.ts';
 const ALONE_MAX_US = 25 * INTERVAL_US;
 
 export function falseDeath({ members, watch }: Fleet): Finding | null {
-  const leastUs = patienceUs(members.size, 1 + CONFIRMATIONS, INTERVAL_US);
+  const leastUs = suspicionTimeoutUs(members.size, 1 + CONFIRMATIONS, INTERVAL_US);
   for (const death of watch.deaths.splice(0)) {
     const { member, by, absentUs, wasCut, aloneUs } = death;
     if (aloneUs > ALONE_MAX_US)

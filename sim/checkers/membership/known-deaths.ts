@@ -1,13 +1,13 @@
 /** A host that is gone is dead to all others within the longest time that it could have had to object, and 10 s. */
 import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
-import { patienceUs } from '../../../src/protocols/membership/suspicion.ts';
+import { suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 
 const NOTICED_WITHIN_US = 10_000_000;
 
 function knownWithinUs(hosts: number): number {
-  return patienceUs(hosts, 1, INTERVAL_US) + NOTICED_WITHIN_US;
+  return suspicionTimeoutUs(hosts, 1, INTERVAL_US) + NOTICED_WITHIN_US;
 }
 
 export function unknownDeath(fleet: Fleet): Finding | null {

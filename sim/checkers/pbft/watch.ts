@@ -17,7 +17,7 @@ import { enoughCulprits } from './enough-culprits.ts';
 import type { Observer, PbftChecker, PbftFacts } from './facts.ts';
 import { LiesConvicted } from './lies-convicted.ts';
 import { nobodyHonestAccused } from './nobody-honest-accused.ts';
-import { Patience } from './patience.ts';
+import { ViewTimeouts } from './view-timeouts.ts';
 import { Views } from './views.ts';
 
 type Findings = Pick<World, 'violate' | 'sometimes'>;
@@ -48,7 +48,7 @@ export class PbftWatch {
     const observers: readonly Observer[] = [
       new Views(facts, pbft),
       new CatchingUp(facts, pbft),
-      new Patience(facts, pbft),
+      new ViewTimeouts(facts, pbft),
       new LiesConvicted(facts, pbft),
     ];
     return {

@@ -72,7 +72,7 @@ interface UnderWay {
 
 type ChangesContext = ActorContext<ChangesMessage>;
 
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 /** How long to wait for a change. A learner must fetch a snapshot, but an operator is waiting. */
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 50_000;
@@ -207,7 +207,7 @@ class Changes {
     const answered = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'answered', outcome };
     });
-    context.effect(() => this.#options.ownership.propose(command, PATIENCE_MS, answered));
+    context.effect(() => this.#options.ownership.propose(command, TIMEOUT_MS, answered));
   }
 
   #answered(outcome: Outcome<OwnershipAnswer>, context: ChangesContext): void {

@@ -29,14 +29,14 @@ export type ReplicaCommand =
   | {
       readonly type: 'propose';
       readonly command: Uint8Array;
-      readonly patienceMs: number | null;
+      readonly timeoutMs: number | null;
       readonly done: Completion<Uint8Array>;
     }
   /** Completes once the local state machine can be read with the requested guarantee. */
   | {
       readonly type: 'read';
       readonly guarantee: ReadGuarantee;
-      readonly patienceMs: number | null;
+      readonly timeoutMs: number | null;
       readonly done: Completion<ReadPoint>;
     }
   /** Leader only, and `to` must be a voter. Completes when `to` leads, or fails with the reason. */

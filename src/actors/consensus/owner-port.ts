@@ -36,7 +36,7 @@ export class OwnerPort implements Ownership {
 
   propose(
     command: OwnershipCommand,
-    patienceMs: number | null,
+    timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void {
     const refusal = this.#refusalOf(command);
@@ -46,7 +46,7 @@ export class OwnerPort implements Ownership {
       const late = this.#distrustOf(command);
       done(late === null ? outcome : failed(late));
     };
-    const told = this.#parts.owner.tell({ type: 'propose', command, patienceMs, done: answered });
+    const told = this.#parts.owner.tell({ type: 'propose', command, timeoutMs, done: answered });
     if (told === 'accepted') return;
     const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
     done(failed(new DwcpError(code, `the owner of this host is ${told}`)));

@@ -42,7 +42,7 @@ export type OwnerMessage =
   | {
       readonly type: 'propose';
       readonly command: OwnershipCommand;
-      readonly patienceMs: number | null;
+      readonly timeoutMs: number | null;
       readonly done: Completion<OwnershipAnswer>;
     }
   | {
@@ -145,11 +145,11 @@ class Owner {
   }
 
   #propose(message: OwnerMessage & { type: 'propose' }, context: Context): void {
-    const { command, patienceMs, done } = message;
+    const { command, timeoutMs, done } = message;
     const error = this.#error ?? this.#full();
     if (error !== null) return context.effect(() => done(failed(error)));
     this.#proposals += 1;
-    const deadlineUs = patienceMs === null ? null : context.nowUs() + patienceMs * 1000;
+    const deadlineUs = timeoutMs === null ? null : context.nowUs() + timeoutMs * 1000;
     const proposal = { id: this.#proposals, command, deadlineUs, done };
     if (this.#phase === 'begun') return this.#send(proposal, context);
     this.#waiting.set(proposal.id, proposal);
@@ -167,7 +167,7 @@ class Owner {
   #send(proposal: Proposal, context: Context): void {
     const { command, deadlineUs } = proposal;
     const leftUs = deadlineUs === null ? null : Math.max(0, deadlineUs - context.nowUs());
-    const patienceMs = leftUs === null ? null : Math.ceil(leftUs / 1000);
+    const timeoutMs = leftUs === null ? null : Math.ceil(leftUs / 1000);
     this.#sent += 1;
     const done = context.completion<Uint8Array>((outcome) => {
       return { type: 'answered', proposal, outcome };
@@ -175,7 +175,7 @@ class Owner {
     context.effect(() => {
       const { replica } = this.#options;
       const bytes = encodeCommand(command);
-      const told = replica.tell({ type: 'propose', command: bytes, patienceMs, done });
+      const told = replica.tell({ type: 'propose', command: bytes, timeoutMs, done });
       if (told === 'accepted') return;
       const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
       done(failed(new DwcpError(code, `the replica of this host is ${told}`)));

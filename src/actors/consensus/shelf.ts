@@ -26,7 +26,7 @@ export interface DocumentKind<T> {
   readonly seconds?: (own: T, draft: T, voter: string) => boolean;
 }
 
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 export class Shelf<T> {
   readonly #parts: ShelfParts;
@@ -109,7 +109,7 @@ export class Shelf<T> {
   }
 
   #propose(command: DocumentCommand, done: Completion<void>): void {
-    this.#parts.ownership.propose(command, PATIENCE_MS, (outcome) => {
+    this.#parts.ownership.propose(command, TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
       done(answer.ok ? succeeded(undefined) : failed(this.#explain(answer.code, command)));

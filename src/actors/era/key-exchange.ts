@@ -37,7 +37,7 @@ export type KeyExchangeMessage =
 type Context = ActorContext<KeyExchangeMessage>;
 
 const AGAIN_US = 500_000;
-const PATIENCE_US = 5_000_000;
+const TIMEOUT_US = 5_000_000;
 /** An empty body requests the peer's key. Any other body carries a key. */
 const QUESTION = new Uint8Array();
 
@@ -76,7 +76,7 @@ class KeyExchange {
     if (message.type === 'envelope') this.#hear(message.peer, message.envelope.body ?? QUESTION);
     if (message.type === 'collect') {
       const nowUs = context.nowUs();
-      this.#asked = { ...message, heard: new Map(), untilUs: nowUs + PATIENCE_US, againUs: nowUs };
+      this.#asked = { ...message, heard: new Map(), untilUs: nowUs + TIMEOUT_US, againUs: nowUs };
     }
     if (message.type === 'keys') {
       if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);

@@ -76,7 +76,7 @@ interface UnderWay {
 type Context = ActorContext<StewardMessage>;
 
 /** Long enough for a view change to replace an unresponsive primary. */
-const PATIENCE_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 20_000;
 const REVIEW_EVERY_US = 2_000_000;
@@ -220,7 +220,7 @@ class Steward {
   }
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
-    this.#options.ownership.propose(command, PATIENCE_MS, (outcome: Outcome<OwnershipAnswer>) => {
+    this.#options.ownership.propose(command, TIMEOUT_MS, (outcome: Outcome<OwnershipAnswer>) => {
       if (!outcome.ok) return done(outcome);
       done(outcome.value.ok ? succeeded(undefined) : failed(notTaken(outcome.value.code)));
     });

@@ -51,19 +51,19 @@ export class WaryOwnership implements Ownership {
 
   propose(
     command: OwnershipCommand,
-    patienceMs: number | null,
+    timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void {
     const repute = this.reputes.find(
       ({ host }) => command.type === 'prepare' && host === command.to,
     );
     if (repute?.isQuarantined === true) return done(failed(quarantined(repute)));
-    this.#inner.propose(command, patienceMs, (outcome) => {
+    this.#inner.propose(command, timeoutMs, (outcome) => {
       const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
       if (code === 'notVouched' && command.type === 'claim')
         return done(failed(this.#notVouched(command.vm)));
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
-      this.#commits.add({ ...command, again: () => this.propose(command, patienceMs, done) });
+      this.#commits.add({ ...command, again: () => this.propose(command, timeoutMs, done) });
       this.#releaseCommits();
     });
   }

@@ -52,7 +52,7 @@ interface Carrying {
 /** A verdict needs ten samples, which this interval provides in under 2 s of traffic. */
 const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
-const PATIENCE_US = 10_000_000;
+const TIMEOUT_US = 10_000_000;
 /** The interval and the time limit for polling the effect of a change. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
@@ -91,7 +91,7 @@ export class LinkModes {
     const mode = links.mode === 'auto' ? ASSUMED : links.mode;
     this.#judge = new ModeJudge(links.modeRules ?? MODE_THRESHOLDS);
     this.#governor = new ModeGovernor(mode, links.modeRules ?? MODE_LIMITS);
-    this.#switch = new ModeSwitch(mode, PATIENCE_US);
+    this.#switch = new ModeSwitch(mode, TIMEOUT_US);
     this.#settings = settingsOf(mode, links);
     this.#chunks = new ChunkTuner(this.#settings.chunk);
   }

@@ -5,7 +5,7 @@
 import type { LinkNeedsParts } from './link-needs.ts';
 
 /** Well above the timeout of `host join`. */
-const PATIENCE_US = 60_000_000;
+const TIMEOUT_US = 60_000_000;
 
 export class Strangers {
   readonly #parts: LinkNeedsParts;
@@ -29,7 +29,7 @@ export class Strangers {
     );
     this.#silentUs = new Map(silent.map(({ id }) => [id, this.#silentUs.get(id) ?? nowUs]));
     return [...this.#silentUs].flatMap(([id, sinceUs]) =>
-      nowUs - sinceUs >= PATIENCE_US ? [id] : [],
+      nowUs - sinceUs >= TIMEOUT_US ? [id] : [],
     );
   }
 }

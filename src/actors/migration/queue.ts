@@ -260,8 +260,8 @@ export class MoveQueue {
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
     if (move.isEarly) return this.#isStarting(context);
     move.cutAtUs ??= context.nowUs();
-    const patienceMs = Math.max(CUT_MS_MIN, resumeGraceMs);
-    return context.nowUs() - move.cutAtUs < patienceMs * 1000;
+    const timeoutMs = Math.max(CUT_MS_MIN, resumeGraceMs);
+    return context.nowUs() - move.cutAtUs < timeoutMs * 1000;
   }
 
   #isEarly(

@@ -136,11 +136,11 @@ export class MigrationShell<M> {
         return context.effect(() => this.sendEnvelope(envelope));
       }
       case 'propose': {
-        const { command, patienceMs, token } = effect;
+        const { command, timeoutMs, token } = effect;
         const done = context.completion<OwnershipAnswer>((outcome) =>
           toMessage({ type: 'proposed', token, outcome }),
         );
-        return context.effect(() => this.#parts.ownership.propose(command, patienceMs, done));
+        return context.effect(() => this.#parts.ownership.propose(command, timeoutMs, done));
       }
       case 'insist':
         return context.effect(() => this.#parts.insist(effect.command));

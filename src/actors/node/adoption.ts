@@ -16,7 +16,7 @@ import type { NodeMessage } from './messages.ts';
 import type { NodeView } from './view.ts';
 
 /** An election takes under a second, but links may need several seconds to come up. */
-const REGISTER_PATIENCE_MS = 10_000;
+const REGISTER_TIMEOUT_MS = 10_000;
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface AdoptionParts {
@@ -111,7 +111,7 @@ export class Adoption {
   #register(candidate: Candidate, mayRenew: boolean, done: Completion<Registered>): void {
     const { name: vm, adoptsProcess = false } = candidate;
     const { host, ownership } = this.#parts;
-    ownership.propose({ type: 'register', vm, host }, REGISTER_PATIENCE_MS, (answered) => {
+    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, (answered) => {
       const entry = entryOf(vm, host, answered);
       if (!entry.ok) return done(entry);
       const { epoch } = entry.value;
@@ -125,7 +125,7 @@ export class Adoption {
         return done(succeeded({ epoch, isKnownOff: false }));
       }
       if (verdict === 'mayRun' || !mayRenew) return done(failed(unrecorded(vm, host)));
-      ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_PATIENCE_MS, (freed) => {
+      ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_TIMEOUT_MS, (freed) => {
         if (freed.ok) this.#register(candidate, false, done);
         else done(freed);
       });

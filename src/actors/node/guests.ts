@@ -36,7 +36,7 @@ const POLL_INTERVAL_US = 200_000;
 /** More looks at a silent QEMU would fill its queue, and leave no room for the command that resumes the VM. */
 const OPEN_LOOKS_MAX = 4;
 /** A release waits this long for the log, and succeeds without it. */
-const RELEASE_PATIENCE_MS = 2_000;
+const RELEASE_TIMEOUT_MS = 2_000;
 
 export type Insist = (command: OwnershipCommand, context: NodeContext) => void;
 
@@ -155,7 +155,7 @@ export class GuestTable {
     }
     this.#insist(unregister, context);
     // The caller may use the name on another host next.
-    context.effect(() => ownership.propose(unregister, RELEASE_PATIENCE_MS, onReleased));
+    context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, onReleased));
   }
 
   /** For a guest that has a durable record. `state` is shown until the guest has answered. */

@@ -32,7 +32,7 @@ const MAILBOX_LIMIT = 16_384;
  */
 const BODY_BYTES_MAX = 2 ** 20 - 1024;
 const INTRODUCE_US = 500_000;
-const PATIENCE_US = 50_000;
+const TIMEOUT_US = 50_000;
 
 export function spawnPbftReplica(
   spawner: Spawner,
@@ -207,15 +207,15 @@ class PbftReplica {
 
   #propose(
     command: Uint8Array,
-    { patienceMs, done }: Pick<Told<'propose'>, 'patienceMs' | 'done'>,
+    { timeoutMs, done }: Pick<Told<'propose'>, 'timeoutMs' | 'done'>,
     context: Context,
   ): void {
     if (this.#haltedBy !== null) return done(failed(this.#haltedBy));
     const nowUs = context.nowUs();
-    const deadlineUs = patienceMs === null ? null : nowUs + Math.ceil(patienceMs * 1000);
+    const deadlineUs = timeoutMs === null ? null : nowUs + Math.ceil(timeoutMs * 1000);
     const queued = this.#running?.pbft.status().waiting ?? 0;
     if (!this.#proposals.add({ command, deadlineUs, done }, queued)) return;
-    if (patienceMs !== null) this.#watchPatience(context);
+    if (timeoutMs !== null) this.#watchDeadlines(context);
     if (this.#running === null || this.#isFlushing) return;
     this.#isFlushing = true;
     // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
@@ -231,21 +231,21 @@ class PbftReplica {
   /**
    * A linearizable read orders an empty command. Once it has executed, so have all earlier writes.
    */
-  #read({ guarantee, patienceMs, done }: Told<'read'>, context: Context): void {
+  #read({ guarantee, timeoutMs, done }: Told<'read'>, context: Context): void {
     const index = (): number => this.#running?.pbft.status().executed ?? 0;
     if (guarantee.kind === 'stale') {
       return done(succeeded({ index: index(), guarantee: 'stale' }));
     }
     const answer: Completion<Uint8Array> = (outcome) =>
       done(outcome.ok ? succeeded({ index: index(), guarantee: 'linearizable' }) : outcome);
-    this.#propose(new Uint8Array(), { patienceMs, done: answer }, context);
+    this.#propose(new Uint8Array(), { timeoutMs, done: answer }, context);
   }
 
-  #watchPatience(context: Context): void {
+  #watchDeadlines(context: Context): void {
     if (this.#isWatching) return;
     this.#isWatching = true;
     const message = { type: 'timer', id: 'patience' } as const;
-    context.setTimer('patience', context.nowUs() + PATIENCE_US, message);
+    context.setTimer('patience', context.nowUs() + TIMEOUT_US, message);
   }
 
   #onTimer(id: Told<'timer'>['id'], context: Context): void {
@@ -256,7 +256,7 @@ class PbftReplica {
     this.#proposals.expire(context.nowUs(), () =>
       why === null ? noQuorum(this.#status()) : stuck(why),
     );
-    if (this.#proposals.hasDeadline) this.#watchPatience(context);
+    if (this.#proposals.hasDeadline) this.#watchDeadlines(context);
   }
 
   // ---- from peers ---------------------------------------------------------------------------------

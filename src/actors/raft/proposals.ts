@@ -352,8 +352,8 @@ function tooLarge(bytes: number, most: number): DwcpError {
 }
 
 /** Null waits for ever. */
-export function deadlineUs(patienceMs: number | null, nowUs: number): number | null {
-  return patienceMs === null ? null : nowUs + Math.ceil(patienceMs * 1000);
+export function deadlineUs(timeoutMs: number | null, nowUs: number): number | null {
+  return timeoutMs === null ? null : nowUs + Math.ceil(timeoutMs * 1000);
 }
 
 export function makeNonce(bytes: (count: number) => Uint8Array): Uint8Array {

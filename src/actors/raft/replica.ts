@@ -219,15 +219,15 @@ class Replica {
   // ---- from this host -----------------------------------------------------------------------------
 
   #propose(message: Told<'propose'>, context: ReplicaContext): void {
-    const { command, patienceMs, done } = message;
+    const { command, timeoutMs, done } = message;
     if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
-    this.#proposals.add(command, deadlineUs(patienceMs, context.nowUs()), done);
+    this.#proposals.add(command, deadlineUs(timeoutMs, context.nowUs()), done);
   }
 
   #read(message: Told<'read'>, context: ReplicaContext): void {
-    const { guarantee, patienceMs, done } = message;
+    const { guarantee, timeoutMs, done } = message;
     if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
-    const input = this.#reads.add(guarantee, deadlineUs(patienceMs, context.nowUs()), done);
+    const input = this.#reads.add(guarantee, deadlineUs(timeoutMs, context.nowUs()), done);
     if (input === null) return;
     if (this.#phase === 'running') this.#step(input);
     else this.#reads.rejected(input.requestId);

@@ -12,7 +12,7 @@ export const SEATING_REQUEST = -1;
 
 /** The check interval while a change is in progress. */
 const LOOK_EVERY_US = 100_000;
-const PATIENCE_US = 5_000_000;
+const TIMEOUT_US = 5_000_000;
 /** A peer counts as down after this many election timeouts, the longest that a follower waits. */
 const HEARD_WITHIN_ELECTIONS = 2;
 
@@ -59,7 +59,7 @@ export class ReplicaSeats {
     }
     if (step.type === 'propose' && !this.#isAsked) {
       this.#isAsked = true;
-      this.#options.proposals.add(encodeCommand(step.command), nowUs + PATIENCE_US, () => {
+      this.#options.proposals.add(encodeCommand(step.command), nowUs + TIMEOUT_US, () => {
         this.#isAsked = false;
       });
     }

@@ -19,7 +19,7 @@ export type AskAgent = () => Promise<{
 }>;
 
 /** The timeout for the agent's reply. Short, because the VM is paused during the second check. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
 export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
   return {
@@ -54,7 +54,7 @@ function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): Look {
 /** The reason to refuse these VMs, or null. The promise never rejects. */
 async function objection(vms: readonly ListeningVm[], askAgent: AskAgent): Promise<string | null> {
   try {
-    const status = await Promise.race([askAgent(), delay(PATIENCE_MS, null, { ref: false })]);
+    const status = await Promise.race([askAgent(), delay(TIMEOUT_MS, null, { ref: false })]);
     if (status === null) return shut('the agent did not answer in time');
     const { node, group, owners } = status;
     if (group.problem !== null) return shut(group.problem);

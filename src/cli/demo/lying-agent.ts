@@ -16,7 +16,7 @@ import { equivocator } from './equivocator.ts';
 /** The host that gets the false votes. */
 const DECEIVED = 'b';
 const CLAIM_EVERY_MS = 300;
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 
 async function lyingLibrary(): Promise<Library> {
   const library = await loadLibrary();
@@ -46,11 +46,7 @@ function claimAll(host: string, ownership: Ownership): void {
   const timer = setInterval(() => {
     for (const { vm, owner, epoch } of ownership.list()) {
       if (owner === host) continue;
-      ownership.propose(
-        { type: 'claim', vm, epoch, host, operator: 'liar' },
-        PATIENCE_MS,
-        () => {},
-      );
+      ownership.propose({ type: 'claim', vm, epoch, host, operator: 'liar' }, TIMEOUT_MS, () => {});
     }
   }, CLAIM_EVERY_MS);
   timer.unref();

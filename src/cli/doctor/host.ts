@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { probeWriteTracking, type RdmaPorts, rdmaPorts } from '../../native.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 
 export interface DoctorHost {
   readonly nodeVersion: string;
@@ -92,7 +92,7 @@ function accessOf(path: string): 'usable' | 'denied' | 'absent' {
 function runProgram(program: Program): ProgramEnd {
   const result = spawnSync(program.command, program.args, {
     encoding: 'utf8',
-    timeout: PATIENCE_MS,
+    timeout: TIMEOUT_MS,
     killSignal: 'SIGKILL',
     input: program.input ?? '',
     env: { ...process.env, ...program.environment },

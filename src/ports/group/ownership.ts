@@ -20,7 +20,7 @@ export interface Ownership {
    */
   propose(
     command: OwnershipCommand,
-    patienceMs: number | null,
+    timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void;
   /**

@@ -13,7 +13,7 @@ export interface KnownLane {
 }
 
 /** The time a lane may take to connect before it counts as carrying nothing. */
-const PATIENCE_US = 3_000_000;
+const TIMEOUT_US = 3_000_000;
 const IDLE_AFTER_US = 3_000_000;
 
 export class LaneMeter {
@@ -69,6 +69,6 @@ export class LaneMeter {
   #missing(lane: number, nowUs: number): boolean {
     const sinceUs = this.#missingSinceUs.get(lane) ?? nowUs;
     this.#missingSinceUs.set(lane, sinceUs);
-    return nowUs - sinceUs < PATIENCE_US;
+    return nowUs - sinceUs < TIMEOUT_US;
   }
 }

@@ -72,16 +72,16 @@ interface Work {
 }
 
 export class ModeSwitch {
-  readonly #patienceUs: number;
+  readonly #timeoutUs: number;
   #mode: LinkMode;
   #work: Work | null = null;
   #asking: ModeChange | null = null;
   #attempt = 0;
   #nowUs = 0;
 
-  constructor(mode: LinkMode, patienceUs: number) {
+  constructor(mode: LinkMode, timeoutUs: number) {
     this.#mode = mode;
-    this.#patienceUs = patienceUs;
+    this.#timeoutUs = timeoutUs;
   }
 
   get mode(): LinkMode {
@@ -167,7 +167,7 @@ export class ModeSwitch {
     return [
       { type: 'inForce', change },
       { type: 'tell', attempt: this.#attempt, to: change.to, reason: change.reason },
-      { type: 'waitUntil', atUs: this.#nowUs + this.#patienceUs },
+      { type: 'waitUntil', atUs: this.#nowUs + this.#timeoutUs },
     ];
   }
 

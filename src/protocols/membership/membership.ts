@@ -17,7 +17,7 @@ import { incarnationText, isProven } from './incarnation.ts';
 import { Members } from './members.ts';
 import { PROBE_STEPS, type Probe, Turns } from './probe.ts';
 import { Rings } from './rings.ts';
-import { CONFIRMATIONS, patienceUs } from './suspicion.ts';
+import { CONFIRMATIONS, suspicionTimeoutUs } from './suspicion.ts';
 import type {
   Health,
   MembershipEffect,
@@ -291,7 +291,7 @@ export class Membership {
     if (this.#nowUs - this.#heardUs > ALONE_INTERVALS * this.#intervalUs) return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;
-      const waitUs = patienceUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
+      const waitUs = suspicionTimeoutUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
       if (this.#nowUs - sinceUs < waitUs) continue;
       this.#take(this.#about(member, 'dead'), null);
     }
@@ -366,7 +366,7 @@ export class Membership {
     const { member, health } = statement;
     if (health !== 'dead' || member === this.#self) return statement;
     const { suspicion } = this.#members.get(member);
-    const waitUs = patienceUs(this.#rings.hosts.size, 1 + CONFIRMATIONS, this.#intervalUs);
+    const waitUs = suspicionTimeoutUs(this.#rings.hosts.size, 1 + CONFIRMATIONS, this.#intervalUs);
     const hadTime = suspicion !== null && this.#nowUs - suspicion.sinceUs >= waitUs;
     return hadTime ? statement : { ...statement, health: 'suspect' };
   }

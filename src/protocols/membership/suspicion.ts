@@ -12,7 +12,7 @@ const FACTOR = 4;
 const MAX_FACTOR = 6;
 
 /** `hosts` counts the whole group; after Lifeguard (Dadgar, Phillips, Currey: arXiv 1707.00788). */
-export function patienceUs(hosts: number, accusers: number, intervalUs: number): number {
+export function suspicionTimeoutUs(hosts: number, accusers: number, intervalUs: number): number {
   const least = FACTOR * Math.max(1, Math.log10(hosts)) * intervalUs;
   const wanted = Math.min(CONFIRMATIONS, Math.max(0, hosts - 2));
   const confirmed = Math.max(0, accusers - 1);

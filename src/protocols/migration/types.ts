@@ -192,7 +192,7 @@ export type CommonEffect =
       readonly type: 'propose';
       readonly token: string;
       readonly command: OwnershipCommand;
-      readonly patienceMs: number | null;
+      readonly timeoutMs: number | null;
     }
   /** Proposes the command until it is applied, even after this session ends. Has no answer. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }

@@ -19,7 +19,7 @@ import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
 import { take } from './take.ts';
 import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
-import { awaitOldest } from './views/patience.ts';
+import { awaitOldest } from './views/primary-timeout.ts';
 import { leaveView } from './views/view-change.ts';
 
 export function createPbft(options: PbftOptions): Pbft {

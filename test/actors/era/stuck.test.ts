@@ -55,11 +55,11 @@ test('a group in which every proposal fails says so after four views, and recove
   }
   world.run(2_000_000);
   const answers: string[] = [];
-  for (const patienceMs of [600_000, null]) {
+  for (const timeoutMs of [600_000, null]) {
     const proposal: ReplicaCommand = {
       type: 'propose',
       command: Uint8Array.of(1),
-      patienceMs,
+      timeoutMs,
       done: (outcome) => answers.push(outcome.ok ? 'ran' : outcome.error.code),
     };
     world.hostNamed('b').receive('pbft-g', proposal, 'b');

@@ -23,7 +23,7 @@ type Listener = (vm: string, now: VmOwnership | null) => void;
 
 interface Waiting {
   readonly command: OwnershipCommand;
-  readonly patienceMs: number | null;
+  readonly timeoutMs: number | null;
   readonly done: Completion<OwnershipAnswer>;
 }
 
@@ -75,8 +75,8 @@ export class InstantOwnership {
   portOf(host: string): Ownership {
     assert(this.#hosts.includes(host), `${host} is of the group`);
     return {
-      propose: (command, patienceMs, done) => {
-        this.#defer(() => this.#run({ command, patienceMs, done }));
+      propose: (command, timeoutMs, done) => {
+        this.#defer(() => this.#run({ command, timeoutMs, done }));
       },
       get: (vm) => this.#machine.get(vm),
       list: () => this.#machine.list(),
@@ -89,7 +89,7 @@ export class InstantOwnership {
 
   #run(one: Waiting): void {
     if (this.#hasQuorum) return one.done(succeeded(this.apply(one.command)));
-    if (one.patienceMs === null) {
+    if (one.timeoutMs === null) {
       this.#waiting.push(one);
       return;
     }

@@ -9,11 +9,11 @@ import {
   type ModeSwitchInput,
 } from '../../../src/protocols/link/mode-switch.ts';
 
-const PATIENCE_US = 1000;
+const TIMEOUT_US = 1000;
 
 /** One side: does every step, unless it shall fail, and remembers what it was told to do. */
 class Side {
-  readonly core = new ModeSwitch('datacenter', PATIENCE_US);
+  readonly core = new ModeSwitch('datacenter', TIMEOUT_US);
   readonly mode = new Map<ModeStep, LinkMode>(MODE_STEPS.map((step) => [step, 'datacenter']));
   readonly steps: string[] = [];
   readonly said: ModeSwitchEffect[] = [];
@@ -123,7 +123,7 @@ test('a peer that does not answer in time is told to go back, though it may have
   const first = lead.take('tell');
   follow.run({ type: 'told', nowUs: 0, attempt: first.attempt, to: first.to, reason: '' });
   const lateAnswer = follow.take('answer');
-  lead.run({ type: 'late', nowUs: PATIENCE_US });
+  lead.run({ type: 'late', nowUs: TIMEOUT_US });
   lead.run({ type: 'answered', nowUs: 0, attempt: lateAnswer.attempt, error: null });
   assert.equal(lead.core.mode, 'datacenter', 'the late answer is of another attempt');
   deliver(lead, follow);

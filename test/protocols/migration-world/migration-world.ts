@@ -194,7 +194,7 @@ export class MigrationWorld {
   fireTimers(): void {
     const due = this.agenda.takeTimers();
     this.#nowUs += 600_000_000;
-    this.log.runOutOfPatience();
+    this.log.primaryTimedOut();
     for (const fire of due) fire();
   }
 
@@ -288,8 +288,8 @@ export class MigrationWorld {
         return this.send(host, effect.message);
       }
       case 'propose': {
-        const { command, patienceMs, token } = effect;
-        return this.log.propose(host, command, patienceMs, (outcome) =>
+        const { command, timeoutMs, token } = effect;
+        return this.log.propose(host, command, timeoutMs, (outcome) =>
           step({ type: 'proposed', token, outcome }),
         );
       }

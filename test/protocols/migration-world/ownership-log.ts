@@ -21,7 +21,7 @@ interface Entry {
 
 interface Proposal {
   readonly command: OwnershipCommand;
-  readonly isPatient: boolean;
+  readonly hasNoTimeout: boolean;
   readonly host: HostName;
   answered: Answered | null;
 }
@@ -65,10 +65,10 @@ export class OwnershipLog {
   propose(
     host: HostName,
     command: OwnershipCommand,
-    patienceMs: number | null,
+    timeoutMs: number | null,
     answered: Answered,
   ): void {
-    const proposal = { command, isPatient: patienceMs === null, host, answered };
+    const proposal = { command, hasNoTimeout: timeoutMs === null, host, answered };
     this.#proposals.push(proposal);
     this.#count += 1;
     // A lane of its own: proposals overtake each other.
@@ -84,9 +84,9 @@ export class OwnershipLog {
   }
 
   /** Without a majority for so long: told so, and perhaps applied all the same later on. */
-  runOutOfPatience(): void {
+  primaryTimedOut(): void {
     for (const proposal of this.#proposals) {
-      if (proposal.isPatient) continue;
+      if (proposal.hasNoTimeout) continue;
       const { answered } = proposal;
       proposal.answered = null;
       answered?.(failed(new DwcpError('ERR_DWCP_NO_QUORUM', 'no majority')));

@@ -99,8 +99,8 @@ class Follower {
   receive(message: ReplicaMessage, context: FollowerContext): void {
     switch (message.type) {
       case 'propose': {
-        const { command, patienceMs, done } = message;
-        this.#proposals.add(command, deadlineUs(patienceMs, context.nowUs()), done);
+        const { command, timeoutMs, done } = message;
+        this.#proposals.add(command, deadlineUs(timeoutMs, context.nowUs()), done);
         return this.#propose(context);
       }
       case 'read':

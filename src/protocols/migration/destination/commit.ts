@@ -93,7 +93,7 @@ function proposeAbort(state: DestinationState, reason: string): void {
 
 function propose(state: DestinationState, command: OwnershipCommand): void {
   state.command = command;
-  state.emit({ type: 'propose', token: command.type, command, patienceMs: null });
+  state.emit({ type: 'propose', token: command.type, command, timeoutMs: null });
 }
 
 export function proposeAgain(state: DestinationState): void {

@@ -47,7 +47,7 @@ export function ask(state: SourceState): void {
   const cause =
     state.cause ?? new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the outcome is asked for');
   const command = abortCommand(state, cause);
-  state.emit({ type: 'propose', token: 'abort', command, patienceMs: null });
+  state.emit({ type: 'propose', token: 'abort', command, timeoutMs: null });
 }
 
 export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {

@@ -22,7 +22,7 @@ import type { SourceInput } from './types.ts';
 import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
 /** The wait for a majority. Afterwards the migration fails and the guest runs on. */
-const PROPOSE_PATIENCE_MS = 5_000;
+const PROPOSE_TIMEOUT_MS = 5_000;
 const BUSY_US = 100_000;
 const LOADED_TIMEOUT_US = 60_000_000;
 
@@ -30,7 +30,7 @@ export function propose(state: SourceState): void {
   const { to } = state.options;
   if (!state.linkIsUp) return state.finish({ type: 'stayed', error: unreachablePeer(to) });
   state.enter('proposing', 'noting the migration in the log of the group');
-  state.proposeUntilUs = state.nowUs + PROPOSE_PATIENCE_MS * 1000;
+  state.proposeUntilUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
 }
 
@@ -38,7 +38,7 @@ export function proposePrepare(state: SourceState): void {
   if (state.phase !== 'proposing') return;
   state.isProposed = true;
   const command = prepareCommand(state);
-  state.emit({ type: 'propose', token: 'prepare', command, patienceMs: PROPOSE_PATIENCE_MS });
+  state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: PROPOSE_TIMEOUT_MS });
 }
 
 export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {

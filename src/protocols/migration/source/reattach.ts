@@ -32,7 +32,7 @@ export function resume(state: SourceState): void {
   state.isReattaching = true;
   state.enter('proposing', 'asking the log whether the migration still holds');
   const command = prepareCommand(state);
-  state.emit({ type: 'propose', token: 'prepare', command, patienceMs: null });
+  state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
 
 export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {

@@ -49,9 +49,9 @@ const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
 };
 
 /** Only the source can move its VMs, so the source is given time to restart. */
-const SOURCE_PATIENCE_US = 60_000_000;
+const SOURCE_TIMEOUT_US = 60_000_000;
 /** Another host can stand in for a destination. */
-const DESTINATION_PATIENCE_US = 15_000_000;
+const DESTINATION_TIMEOUT_US = 15_000_000;
 /** Figures of hosts lag behind moves, and a group needs a moment to elect a leader. */
 const SETTLE_US = 2_000_000;
 const RETRIES_MAX = 3;
@@ -132,7 +132,7 @@ export class PlanRun {
     if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
     if (host !== from) return this.#change(vm, { state: 'moved', to: host, problem: null });
-    if (this.#silenceUs(from) < SOURCE_PATIENCE_US) return;
+    if (this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
     this.#fail(vm, 'ERR_DWCP_PEER_UNREACHABLE', `"${from}", where "${vm}" was, does not answer`);
   }
 
@@ -187,7 +187,7 @@ export class PlanRun {
   }
 
   #isLost(destination: string): boolean {
-    return this.#silenceUs(destination) >= DESTINATION_PATIENCE_US;
+    return this.#silenceUs(destination) >= DESTINATION_TIMEOUT_US;
   }
 
   #inState(wanted: PlannedMove['state']): readonly PlannedMove[] {

@@ -7,7 +7,7 @@
 
 import { STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
 import type { RandomStream } from '../../../ports/random.ts';
-import { Chain, PATIENCE_US } from './chain.ts';
+import { Chain, TIMEOUT_US } from './chain.ts';
 import { Fetch } from './fetch.ts';
 import { Supply } from './supply.ts';
 import {
@@ -118,7 +118,7 @@ export class BulkState {
     this.#offer();
     for (const [key, fetch] of this.#fetches) {
       fetch.beat();
-      if (this.#around.nowUs - fetch.offeredUs < PATIENCE_US) continue;
+      if (this.#around.nowUs - fetch.offeredUs < TIMEOUT_US) continue;
       fetch.abandon();
       this.#fetches.delete(key);
     }

@@ -17,7 +17,7 @@ interface Receiver {
 
 const SILENT_US = 3_000_000;
 /** Long enough for an agent to restart. */
-export const PATIENCE_US = 30_000_000;
+export const TIMEOUT_US = 30_000_000;
 
 export class Chain {
   readonly held: ReadonlyMap<string, StateChunk>;
@@ -51,7 +51,7 @@ export class Chain {
     const { origin, name, chunks } = this.#manifest;
     let supplier = origin;
     for (const [host, receiver] of this.#receivers) {
-      if (!receiver.isDone && nowUs - receiver.advancedUs >= PATIENCE_US)
+      if (!receiver.isDone && nowUs - receiver.advancedUs >= TIMEOUT_US)
         receiver.error ??= stalled();
       if (receiver.error !== null) continue;
       const message = { type: 'offer', name, run: this.#run, chunks, supplier } as const;
@@ -96,5 +96,5 @@ export class Chain {
 }
 
 function stalled(): DwcpError {
-  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${PATIENCE_US / 1e6} s`);
+  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`);
 }

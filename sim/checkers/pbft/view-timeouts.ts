@@ -6,7 +6,7 @@ import type { Observer, PbftFacts } from './facts.ts';
 const AMPLE_US = 10_000_000;
 
 /** A member gives up on a primary only with a reason, waits longer each time, and says when nothing helps. */
-export class Patience implements Observer {
+export class ViewTimeouts implements Observer {
   readonly name = 'patience';
   readonly #facts: PbftFacts;
   readonly #pbft: Pbft;
