@@ -8,12 +8,14 @@
 // not only in a checksum outside. Kernel command line: dwcp.fill=PERCENT of RAM,
 // dwcp.dirty=BYTES_PER_SEC of distinct pages, dwcp.seed=NUMBER; to work on a disk as well,
 // dwcp.disk=BYTES of it, dwcp.disk-dirty=BYTES_PER_SEC and dwcp.disk-cached=BYTES.
+// With dwcp.ip=ADDRESS (of a /24) the first network card gets that address.
 #include <sys/mman.h>
 
 #include <cstring>
 
 #include "disk-work.h"
 #include "guest.h"
+#include "network.h"
 
 namespace {
 
@@ -207,6 +209,10 @@ int main() {
   open_serial();
   say("ready\n");
   const std::string asked = text_of("/proc/cmdline");
+  if (asked.find("dwcp.ip=") != std::string::npos) {
+    dwcp::guest::load_modules();
+    dwcp::guest::bring_up(dwcp::guest::word_after(asked, "dwcp.ip="));
+  }
   const uint64_t disk_bytes = number_after(asked, "dwcp.disk=", 0);
   if (disk_bytes > 0) {
     DiskWork::start(number_after(asked, "dwcp.disk-dirty=", 1 << 20), disk_bytes);

@@ -34,6 +34,7 @@ const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
 const GUESTS = {
   counter: { source: 'linux-init.cc', modules: [] },
   disk: { source: 'linux-init.cc', modules: ['virtio_pci', 'virtio_blk'] },
+  tutorial: { source: 'linux-init.cc', modules: ['virtio_pci', 'virtio_net'] },
   kv: { source: 'kv-init.cc', modules: ['virtio_pci', 'virtio_net'] },
   reader: { source: 'reader-init.cc', modules: ['virtio_pci', 'virtio_blk'] },
   lab: {

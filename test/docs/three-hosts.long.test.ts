@@ -1,4 +1,4 @@
-/** The playground of docs/commands.md: its first commands, as they stand there. */
+/** examples/three-hosts.mjs starts three agents and a VM that can be adopted and migrated. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
