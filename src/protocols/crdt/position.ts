@@ -1,12 +1,13 @@
 /**
- * The place of an item in a list. Positions are totally ordered, and another fits between any two. An item so needs
- * neither its predecessor nor a tombstone, and deltas may come in any order.
+ * The position of an item in a list CRDT. Positions are totally ordered, and there is always
+ * another between any two. An item therefore needs neither a predecessor nor a tombstone, and
+ * deltas may arrive in any order.
  */
 import { compareDots, type Dot } from './causal-context.ts';
 
 type Step = readonly [digit: number, by: Dot];
 
-/** Compared step by step. A position comes before all that it is the beginning of. */
+/** Compared lexicographically: a position sorts before any position that it is a prefix of. */
 export type Position = readonly Step[];
 
 export function comparePositions(a: Position, b: Position): number {
@@ -18,7 +19,7 @@ export function comparePositions(a: Position, b: Position): number {
   return a.length - b.length;
 }
 
-/** An empty position stands for the end of the list on its side. */
+/** A position between two others. An empty bound means the start or the end of the list. */
 export function positionBetween(
   [low, ...lower]: Position,
   [high, ...higher]: Position,

@@ -3,8 +3,8 @@ import { acceptDelta, type Delta, type Json } from './delta.ts';
 import { Counter, Field, List, OrSet, Register } from './fields.ts';
 
 /**
- * An observed-remove map. A key exists while something is written under it. Types under the same key do not see each
- * other.
+ * An observed-remove map. A key exists while it holds a live write. Different data types under the
+ * same key are independent of each other.
  */
 export class OrMap extends Field {
   /** Sorted. */
@@ -34,8 +34,8 @@ export class OrMap extends Field {
   }
 
   /**
-   * Removes all that this replica has seen under `key`. Concurrent writes stay. A replica that adds to a counter
-   * concurrently keeps its whole share of that counter.
+   * Removes every write under `key` that this replica has seen. Concurrent writes survive. A
+   * replica that increments a counter concurrently keeps its entire contribution to that counter.
    */
   delete(key: string): Delta {
     return this.store.remove(this.store.under(this.#pathTo(key)));
@@ -48,15 +48,18 @@ export class OrMap extends Field {
 
 export class Replica extends OrMap {
   /**
-   * Takes in a delta or a whole state, in any order and any number of times. True when a write came or went.
-   * Throws, and changes nothing: `ERR_DWCP_PROTOCOL` for what is no delta, `ERR_DWCP_IDENTITY` for a delta with writes
-   * under this replica's id that this replica has not made.
+   * Merges a delta or a full state. Merging is commutative and idempotent. Returns true if a write
+   * was added or removed. Throws without changing anything: `ERR_DWCP_PROTOCOL` for a malformed
+   * delta, and `ERR_DWCP_IDENTITY` if it has writes under this replica's id that this replica did
+   * not make.
    */
   merge(delta: Delta): boolean {
     return this.store.merge(acceptDelta(delta));
   }
 
-  /** All deltas so far as one. Replicas that have seen the same give the same JSON text. */
+  /**
+   * The full state, as one delta. Replicas that have seen the same writes give the same JSON text.
+   */
   state(): Delta {
     return this.store.state();
   }

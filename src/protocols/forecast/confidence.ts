@@ -1,28 +1,28 @@
 /**
- * How far off forecasts of a link are: adaptive conformal intervals (Gibbs and Candes, 2021) over errors as ratios. Where too
- * little is known the interval is unknown, never invented.
+ * Prediction intervals for bandwidth forecasts, by adaptive conformal inference (Gibbs and Candes,
+ * 2021) on relative errors. With too few samples, no interval is reported.
  */
 import type { Interval } from '../../ports/placement.ts';
 
 const SCORES_MAX = 200;
-/** How quickly the width follows what was missed. More would widen intervals beyond use. */
+/** The learning rate for the interval's width. A higher rate makes intervals uselessly wide. */
 const PACE = 0.02;
 
 export class Confidence {
-  /** The share of actual values that the interval is to miss. */
+  /** The target fraction of actual values that fall outside the interval. */
   readonly #missed: number;
-  /** Errors as |ln(actual / forecast)|, the oldest first, and the same sorted. */
+  /** Errors as |ln(actual / forecast)|, oldest first. `#sorted` has the same values in order. */
   readonly #scores: number[] = [];
   readonly #sorted: number[] = [];
   #level: number;
 
-  /** `wanted`: the share that is to lie within, such as 0.9. */
+  /** `wanted` is the target coverage, such as 0.9. */
   constructor(wanted: number) {
     this.#missed = 1 - wanted;
     this.#level = this.#missed;
   }
 
-  /** Null while it is unknown. */
+  /** Null while there are too few samples. */
   interval(forecast: number): Interval | null {
     const width = this.#width();
     return width === null
@@ -41,7 +41,10 @@ export class Confidence {
     this.#sorted.splice(placeOf(this.#scores.shift() as number, this.#sorted), 1);
   }
 
-  /** Never wider than the worst error that was seen, once there are enough of them to speak of a share. */
+  /**
+   * The error quantile, at most the worst error seen. Null if there are too few errors to estimate
+   * it.
+   */
   #width(): number | null {
     const count = this.#sorted.length;
     if (Math.ceil((1 - this.#missed) * (count + 1)) > count) return null;

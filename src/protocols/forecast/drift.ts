@@ -1,9 +1,12 @@
-/** Tells a link that has changed from a link that wavers: several samples in a row lie far outside all that came before. */
+/**
+ * Detects a lasting change in a link's rate, as opposed to noise: several consecutive samples lie
+ * far outside the range of the earlier ones.
+ */
 
-/** One outlier, or two, is no drift. */
+/** How many consecutive outliers count as a lasting change. */
 const RUN = 3;
 const FACTOR = 1.5;
-/** From two minutes of samples to five. */
+/** The window holds between two and five minutes of samples. */
 const SAMPLES_MIN = 24;
 const SAMPLES_MAX = 60;
 

@@ -1,21 +1,22 @@
 /**
- * How long a move takes. Rounds send what the one before left, and meanwhile the guest writes: a page that is written often
- * travels once a round, so what counts is how much memory is touched in the time of a round, not how fast.
+ * Estimates the duration of a pre-copy migration. Each round sends the pages dirtied during the
+ * previous one. A page is sent once per round however often it is written, so what matters is how
+ * much distinct memory is dirtied during a round, not the write rate.
  */
 import type { Interval } from '../../ports/placement.ts';
 
 export interface MoveToCome {
-  /** That travel at first. */
+  /** The bytes to send in the first round. */
   readonly bytes: number;
   readonly bytesPerSec: number;
-  /** Distinct memory that the guest writes in so many seconds. */
+  /** How many distinct bytes the guest dirties within `seconds`. */
   readonly dirtied: (seconds: number) => number;
   readonly maxDowntimeMs: number;
 }
 
 const ROUNDS_MAX = 40;
 
-/** Milliseconds, the pause included; null for a guest that rounds alone do not catch up with. */
+/** The total time in milliseconds, including downtime. Null if pre-copy would not converge. */
 export function moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs }: MoveToCome): number | null {
   if (bytesPerSec <= 0) return null;
   let left = bytes;
@@ -23,7 +24,7 @@ export function moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs }: MoveToCom
   for (let round = 0; round < ROUNDS_MAX; round += 1) {
     const lasts = left / bytesPerSec;
     seconds += lasts;
-    // A round this short fits into the pause.
+    // A round this short fits within the allowed downtime, so it is the last one.
     if (lasts * 1000 <= maxDowntimeMs) return seconds * 1000;
     const next = dirtied(lasts);
     if (next >= left && next > (maxDowntimeMs / 1000) * bytesPerSec) return null;
@@ -38,8 +39,9 @@ export function evenly(dirtyBytesPerSec: number, memoryBytes: number): MoveToCom
 }
 
 /**
- * The time left of a running move. `low` assumes no further writes, `high` writes until the last
- * byte. Null when the guest writes as fast as the link carries.
+ * The remaining time of a running migration. `low` assumes that the guest stops writing, and `high`
+ * that it keeps writing until the end. Null if it dirties memory at least as fast as the link
+ * sends.
  */
 export function timeLeftMs(
   remainingBytes: number,

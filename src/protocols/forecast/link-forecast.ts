@@ -1,6 +1,7 @@
 /**
- * A link's mean rate over the next half minute, forecast from five-second samples of a full link. Other samples
- * would measure the sender. Both predictors run all the time, weighted by their errors in the last hour.
+ * Forecasts a link's mean rate over the next 30 seconds, from five-second samples taken while it
+ * was saturated. Other samples would measure the sender instead. Two predictors run in parallel,
+ * weighted by their errors in the last hour.
  */
 import type { LinkForecast } from '../../ports/placement.ts';
 import { Confidence } from './confidence.ts';
@@ -8,13 +9,16 @@ import { Drift } from './drift.ts';
 import { Ar1, Ewma, type Predictor } from './predictors.ts';
 
 export const SAMPLE_SECONDS = 5;
-/** Samples whose mean is forecast. */
+/** The forecast is the mean of this many future samples. */
 export const HORIZON = 6;
 /** An hour of samples. */
 const ERRORS_MAX = 720;
-/** Far below what any link carries: a rate of 0 has no ratio to anything. */
+/** A floor for samples, because errors are ratios and a rate of 0 would break them. */
 const BYTES_PER_SEC_MIN = 1;
-/** A predictor with a third more error has a tenth of the weight. Near equals are averaged, which beats either of them. */
+/**
+ * With this exponent, a third more error gives a tenth of the weight. Predictors with similar
+ * errors are averaged, which beats either one alone.
+ */
 const WEIGHT_POWER = 8;
 
 interface Contender {
@@ -23,7 +27,7 @@ interface Contender {
   errorSum: number;
 }
 
-/** Made when the samples up to then were known, and judged when those of its horizon are. */
+/** A forecast that waits to be scored, once the samples of its horizon have arrived. */
 interface Open {
   readonly forecasts: readonly number[];
   readonly spoken: number;
@@ -39,7 +43,7 @@ export class LinkForecaster {
   readonly #open: Open[] = [];
   readonly #last: number[] = [];
 
-  /** The mean of five seconds in which the link was full. */
+  /** Adds the mean rate of five seconds during which the link was saturated. */
   add(bytesPerSec: number): void {
     const value = Math.max(BYTES_PER_SEC_MIN, bytesPerSec);
     this.#last.push(value);

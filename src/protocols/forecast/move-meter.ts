@@ -1,6 +1,6 @@
 /**
- * A move's measurements of its guest and its link, for the estimate of the next move. Dirty pages
- * are taken from the move's own scans: a second tracker would slow the guest down.
+ * Measures the guest and the link during a migration, to estimate the next one. The dirty rate
+ * comes from the migration's own scans, because a second tracker would slow the guest down.
  */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 
@@ -15,21 +15,24 @@ export interface MoveSample extends TransferProgress {
 export interface GuestProfile {
   /** Memory that is not zero. */
   readonly filledBytes: number;
-  /** Bytes of memory that a byte on the wire carries; at least 1. */
+  /** The compression ratio: bytes of memory per byte on the wire. At least 1. */
   readonly codecGain: number;
   readonly dirtyBytesPerSec: number;
-  /** The most that the guest dirties, however long a round lasts. */
+  /** The write working set: the most that the guest dirties, however long a round lasts. */
   readonly hotBytes: number;
-  /** The time of a move in which nothing is copied: starting the twin, committing, comparing. */
+  /** The migration's fixed overhead: starting the destination QEMU, committing and verifying. */
   readonly fixedMs: number;
 }
 
 const PAGE_BYTES = 4096;
-/** A first round that saw less than this share of the later dirty rate met the same pages again. */
+/**
+ * If the first round's dirty rate is below this fraction of the later rate, the guest kept
+ * rewriting the same pages, which reveals its working set.
+ */
 const HOT_SHARE = 0.7;
-/** Fewer bytes measure round trips and buffers rather than a rate. */
+/** A smaller transfer would measure latency and buffers rather than bandwidth. */
 const RATE_BYTES_MIN = 4 * 2 ** 20;
-/** A rate this close to a limit measures the limit. */
+/** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
 const LIMIT_SHARE = 0.8;
 
 export class MoveMeter {
@@ -56,7 +59,7 @@ export class MoveMeter {
     if (rate !== this.#firstRound.rate) this.#laterRate ||= rate;
   }
 
-  /** Valid once the move has completed. */
+  /** Valid once the migration has completed. */
   profile(): GuestProfile {
     const { totalBytes, zeroPages, wireBytes, nowUs } = this.#last;
     const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#last;
@@ -72,7 +75,7 @@ export class MoveMeter {
     };
   }
 
-  /** Bytes per second on the wire; null where the move proves nothing about the link. */
+  /** Bytes per second on the wire, or null if the migration was too small or was rate-limited. */
   linkRate(): number | null {
     const { wireBytes } = this.#last;
     if (wireBytes < RATE_BYTES_MIN || this.#copyingUs === 0) return null;

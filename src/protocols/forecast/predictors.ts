@@ -1,6 +1,7 @@
 /**
- * Two forecasts of what a link will carry on average over the next steps: a fading mean, and a return from the last value to
- * the mean. Trends and harmonic means did worse on every set of traces.
+ * Two predictors of a link's mean rate over the next samples: an exponentially weighted moving
+ * average, and a mean-reverting AR(1) model. Trend models and harmonic means did worse on every set
+ * of traces.
  */
 import type { LinkForecast } from '../../ports/placement.ts';
 
@@ -59,7 +60,7 @@ export class Ar1 implements Predictor {
   }
 }
 
-/** Between each value and the one before, from 0 to 0.99. */
+/** The lag-1 autocorrelation, clamped to between 0 and 0.99. */
 function correlation(values: readonly number[], mean: number): number {
   let [together, alone] = [0, 0];
   for (const [at, value] of values.entries()) {

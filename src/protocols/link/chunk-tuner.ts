@@ -1,7 +1,7 @@
 /**
- * Chooses a link's chunk size, before encoding. The guess is the page bytes that one stream carries
- * in a tenth of a second. Segment loss lowers the guess, because a whole chunk waits for a lost
- * segment. A guess is undone if goodput falls. Pure.
+ * Chooses a link's chunk size, before encoding. The target is the page bytes that one stream
+ * carries in 100 ms. Packet loss lowers the target, because one lost segment delays a whole chunk.
+ * A change is undone if goodput falls.
  */
 import { assert } from '../../util/assert.ts';
 import type { ChunkBounds } from './mode-settings.ts';
@@ -20,7 +20,7 @@ const USUAL_GAIN = 3;
 const SOME_LOSS = 0.01;
 const MUCH_LOSS = 0.03;
 const SAMPLES = 5;
-/** A new size is undone if goodput falls below this share. */
+/** A new size is undone if goodput falls below this fraction of its previous value. */
 const WORSE = 0.95;
 const REST_US = 30_000_000;
 

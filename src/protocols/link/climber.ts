@@ -22,7 +22,7 @@ export interface ClimberInput {
   readonly elapsedUs: number;
   /** The lanes, oldest first. */
   readonly lanes: readonly LaneSample[];
-  /** There was always something to send; otherwise the sample says nothing about the wire. */
+  /** The sender always had data. If not, the sample says nothing about the network's capacity. */
   readonly saturated: boolean;
 }
 
@@ -41,7 +41,7 @@ export class StreamClimber {
   readonly #options: ClimberOptions;
   readonly #lanes = new Map<number, number[]>();
   #samples: number[] = [];
-  /** Goodput before the last lanes were added, or null when none is on trial. */
+  /** The goodput before the latest lanes were added, or null if no trial is running. */
   #beforeTrial: number | null = null;
   #onTrial = 0;
   #restUntilUs = 0;

@@ -24,7 +24,10 @@ export interface HandshakeOptions {
   readonly keyRandom: Uint8Array;
   /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
   readonly introduction?: Uint8Array | undefined;
-  /** Judges the peer's introduction, once the rest of its hello is in order. */
+  /**
+   * Returns a reason to reject the peer's introduction, or null. Called after all other checks
+   * pass.
+   */
   readonly objectionTo?: (introduction: Uint8Array) => DwcpError | null;
 }
 
@@ -47,11 +50,14 @@ export interface LinkAgreement {
   readonly peerRestarted: boolean;
   /** The peer's address for bulk streams. */
   readonly peerBulk: HostPort;
-  /** Null when neither side wants its frames sealed. */
+  /** Null if neither side wants its frames encrypted. */
   readonly sealing: Sealing | null;
 }
 
-/** One control channel's handshake: each side says hello first, and judges the other's alone. */
+/**
+ * The handshake of one control channel. Both sides send a hello at once, and each validates the
+ * other's independently.
+ */
 export class LinkHandshake {
   readonly #options: HandshakeOptions;
   #settled = false;
@@ -163,7 +169,7 @@ export class LinkHandshake {
   }
 }
 
-/** Tells the peer why, and ends the channel. */
+/** Sends the peer the reason for a refusal, and closes the channel. */
 export function refusal(error: DwcpError): readonly HandshakeEffect[] {
   const linkRefused = { code: error.code, message: error.message };
   return [
@@ -176,14 +182,17 @@ function secondHello(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', `${peer} said hello twice on one channel`);
 }
 
-/** Codes of ours keep their meaning; a code from a newer peer becomes a protocol error. */
+/**
+ * Known error codes are passed through. An unknown one, from a newer peer, becomes a protocol
+ * error.
+ */
 function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
   const known = ['ERR_DWCP_VERSION', 'ERR_DWCP_FEATURE', 'ERR_DWCP_IDENTITY'] as const;
   const code = known.find((name) => name === refused.code) ?? 'ERR_DWCP_PROTOCOL';
   return new DwcpError(code, `refused by ${peer}: ${refused.message ?? 'no reason given'}`);
 }
 
-/** Takes as long for a wrong byte at the start as for one at the end. */
+/** Compares in constant time. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;
   let difference = 0;

@@ -5,7 +5,9 @@
 import type { BulkLinkLanes } from '../../ports/transport.ts';
 import type { ClimberInput, LaneSample } from './climber.ts';
 
-/** A lane is a stream's place: the stream in it may break and come back under another id. */
+/**
+ * A lane is a slot for one bulk stream. The stream may reconnect under a new id in the same lane.
+ */
 export interface KnownLane {
   readonly lane: number;
   /** Null before its first join. */

@@ -1,14 +1,14 @@
 /**
- * The secrets that seal the bulk frames of one session, one secret per direction: HKDF-SHA-256 (RFC
- * 5869) over the control channel's exporter secret. Every reconnect yields new secrets. The salt
- * holds fresh bytes of both sides, so neither side can force an old secret on the other.
+ * Derives one session's secrets for encrypting bulk frames, one per direction, with HKDF-SHA-256
+ * (RFC 5869) over the control channel's TLS exporter secret. Every reconnect yields new secrets.
+ * Both sides contribute random bytes to the salt, so neither can force the reuse of an old secret.
  */
 import type { Hmac } from './stream-join.ts';
 
 export const KEY_RANDOM_BYTES = 32;
 const SECRET_BYTES = 32;
 
-/** The sealing parameters agreed in the handshake. */
+/** The encryption parameters agreed in the handshake. */
 export interface Sealing {
   readonly keyBits: 128 | 256;
   readonly ownRandom: Uint8Array;

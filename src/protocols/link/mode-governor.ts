@@ -38,7 +38,10 @@ export class ModeGovernor {
   /** The time of the last change; null in the initial mode, to which `minStayMs` does not apply. */
   #chosenUs: number | null = null;
   #coolUntilUs = 0;
-  /** The end of the pause after a failed change. The pause holds for a forced policy, too. */
+  /**
+   * When the cool-down after a failed change ends. It also applies to a mode that an operator
+   * forces.
+   */
   #failedUntilUs = 0;
   /** The times of the automatic changes within the last minute. */
   #changedUs: number[] = [];
@@ -60,7 +63,7 @@ export class ModeGovernor {
       const by = own.policy === forced ? 'an operator here' : 'an operator at the peer';
       return { to: forced, forced: true, reason: `forced by ${by}`, sinceUs: null };
     }
-    // A path is as bad as its worse direction.
+    // Choose the more conservative of the two directions' verdicts.
     const to = mostCautious(
       [own, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
     );

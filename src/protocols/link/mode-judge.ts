@@ -7,13 +7,13 @@ import { assert } from '../../util/assert.ts';
 import type { Bounds, PathSample } from './mode-path.ts';
 
 export interface ModeThresholds {
-  /** A shorter round trip on a wide path means `datacenter`. */
+  /** A round-trip time below this, on a high-bandwidth path, means `datacenter`. */
   readonly nearUs: number;
-  /** A longer round trip means `internet`. */
+  /** A round-trip time above this means `internet`. */
   readonly farUs: number;
-  /** A lower rate means `internet`. */
+  /** A rate below this means `internet`. */
   readonly wideBytesPerSec: number;
-  /** The share by which a threshold must be passed to leave a mode. */
+  /** To leave the current mode, a threshold must be exceeded by this fraction. */
   readonly hysteresis: number;
   /** The share of the conclusive samples that must agree. */
   readonly confidence: number;
@@ -45,7 +45,7 @@ export interface Verdict {
   readonly reason: string;
 }
 
-/** A window of an idle link may reach far back: older samples say nothing about now. */
+/** Samples expire, because an idle link produces few and its window could otherwise be very old. */
 const AGE_MAX_US = 30_000_000;
 
 export class ModeJudge {

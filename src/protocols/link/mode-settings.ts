@@ -27,9 +27,9 @@ export interface LinkSettings {
   readonly congestionControl: CongestionControl;
   readonly chunk: ChunkBounds;
   readonly codec: CodecPolicy;
-  /** Bytes that the peer's host left unacknowledged for so long end their stream. */
+  /** A stream is closed if sent data stays unacknowledged for this long. */
   readonly unreadTimeoutMs: number;
-  /** A link whose peer says nothing for so long is lost. */
+  /** The link is considered lost if nothing is received from the peer for this long. */
   readonly silenceMs: number;
 }
 
@@ -42,9 +42,10 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     streams: { start: 4, min: 1, max: 64 },
     // On short paths loss means congestion, and every kernel has CUBIC.
     congestionControl: 'cubic',
-    // Few, large chunks: a chunk costs a turn of a thread, and a lost stream costs little here.
+    // Large chunks, because each costs a thread wake-up, and resending one is cheap on this
+    // network.
     chunk: { startBytes: MIB, minBytes: 256 * KIB, maxBytes: MIB },
-    // The wire is faster than a codec: pages go as they are.
+    // The network is faster than compression, so pages are sent raw.
     codec: { kind: 'raw' },
     unreadTimeoutMs: 15_000,
     silenceMs: 5_000,
@@ -69,7 +70,7 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     // chunks encode badly: groups of 16 KiB take a quarter more bytes.
     chunk: { startBytes: 256 * KIB, minBytes: 256 * KIB, maxBytes: MIB },
     codec: { kind: 'adaptive' },
-    // A route may change and heal in that time, and the streams carry on where they were.
+    // Long enough for a routing change to settle, after which the streams simply continue.
     unreadTimeoutMs: 30_000,
     silenceMs: 15_000,
   },

@@ -1,11 +1,12 @@
 /**
- * One change of a link's mode, step by step, on both sides. The side that dials leads:
+ * Changes a link's mode, step by step, on both hosts. The side that dials is the leader:
  *
- *   lead:    steady -> its own steps -> asking (the peer is told) -> steady in the new mode
- *   follow:  told -> its own steps -> says how that went
+ *   leader:    steady -> applies its steps -> tells the peer and waits -> steady in the new mode
+ *   follower:  is told -> applies its steps -> reports the result
  *
- * Settings are each sender's own and chunks are named whatever they are, so the two sides need not change at
- * one instant. A step that fails, here or there, takes back those before it, in reverse, on both sides.
+ * The two sides need not switch at the same instant, because settings affect only the sender and
+ * chunks are self-describing. If a step fails on either side, both undo their steps in reverse
+ * order.
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
@@ -39,7 +40,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
     }
   | { readonly type: 'answered'; readonly attempt: number; readonly error: string | null }
   | { readonly type: 'late' }
-  /** The leader repeats its mode when the link is back. */
+  /** The link went down. The leader announces its mode again after reconnecting. */
   | { readonly type: 'linkLost' }
 );
 
@@ -57,7 +58,7 @@ export type ModeSwitchEffect =
   | { readonly type: 'inForce'; readonly change: ModeChange }
   | { readonly type: 'agreed'; readonly change: ModeChange }
   | { readonly type: 'rolledBack'; readonly change: ModeChange; readonly why: string }
-  /** Not even the old settings could be restored: the link begins anew. */
+  /** The rollback failed too, so the link must be reconnected. */
   | { readonly type: 'restart'; readonly why: string };
 
 interface Work {
@@ -66,7 +67,7 @@ interface Work {
   readonly attempt: number | null;
   readonly steps: readonly ModeStep[];
   readonly mode: LinkMode;
-  /** Why steps are taken back, or null while they go forward. */
+  /** The reason for a rollback, or null while the steps go forward. */
   readonly why: string | null;
   readonly done: number;
 }
@@ -88,7 +89,7 @@ export class ModeSwitch {
     return this.#mode;
   }
 
-  /** Nothing is under way. */
+  /** No mode change is in progress. */
   get isSteady(): boolean {
     return this.#work === null && this.#asking === null;
   }

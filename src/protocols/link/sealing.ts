@@ -1,7 +1,7 @@
 /**
- * Negotiates whether a link's frames are sealed. A side that wants sealing lists it as a required
- * feature, so the peer must seal or refuse the link. The longer key wins. Neither side can lower
- * the protection that the other side wants.
+ * Negotiates whether a link's bulk frames are encrypted and authenticated. A side that wants this
+ * lists it as a required feature, so the peer must comply or refuse the link. The longer key wins,
+ * so neither side can weaken the protection that the other asks for.
  */
 import type { Cipher } from '../../ports/encryption.ts';
 
@@ -11,16 +11,16 @@ export type SealingWish = Cipher | 'off';
 const SEALED = 'sealed-bulk';
 const LONG_KEYS = 'sealed-bulk-256';
 
-/** The sealing features that this build supports. */
+/** The encryption features that this build supports. */
 export const SEALING_FEATURES: readonly string[] = [SEALED, LONG_KEYS];
 
-/** Features that a side with this wish requires. */
+/** The handshake features that a side requires in order to get this cipher. */
 export function requiredBy(wish: SealingWish): readonly string[] {
   if (wish === 'off') return [];
   return wish === 'aes-128-gcm' ? [SEALED] : [SEALED, LONG_KEYS];
 }
 
-/** Returns null if neither side requires sealing. */
+/** Returns null if neither side requires encryption. */
 export function agreedKeyBits(
   ours: readonly string[],
   theirs: readonly string[],

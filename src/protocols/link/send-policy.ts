@@ -21,7 +21,10 @@ export interface SendPlan {
 const SMALL_BYTES = 2 ** 20;
 /** The delay of the first encoded chunk: workers start, and samples are tried. */
 const ENCODE_START_SEC = 0.005;
-/** One core's encoding speed and the size left. Both are cautious, so encoding must pay clearly. */
+/**
+ * One core's encoding speed, and the fraction of the size that remains. Both are conservative, so
+ * encoding is chosen only if it clearly wins.
+ */
 const ENCODE_BYTES_PER_SEC = 400e6;
 const ENCODED_SHARE = 0.6;
 

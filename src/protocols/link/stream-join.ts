@@ -1,6 +1,6 @@
 /**
- * How a bulk stream proves that it belongs to a link. The key is the control channel's exporter
- * secret, which only the two authenticated ends know, so a stranger's socket never gets past this.
+ * Authenticates a bulk stream as part of a link. The key is the control channel's TLS exporter
+ * secret, which only its two authenticated ends know.
  *
  *   listener -> dialler   challenge
  *   dialler -> listener   StreamJoin   mac = HMAC(secret, 'dwcp join' | challenge | every field)
@@ -10,7 +10,7 @@ import { dwcp } from '#wire';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { equalBytes } from './handshake.ts';
 
-/** HMAC-SHA-256, given from outside: a core has no cryptography of its own. */
+/** HMAC-SHA-256. It is injected, because pure cores may not import `node:crypto`. */
 export type Hmac = (key: Uint8Array, data: Uint8Array) => Uint8Array;
 
 /** The key that both ends derive from the control channel. The key is never sent. */
@@ -89,7 +89,9 @@ export function checkAccept(
   return accept !== null && equalBytes(mac, Uint8Array.from(accept.mac ?? []));
 }
 
-/** Every field has a fixed length or its length in front, so that no two requests look alike. */
+/**
+ * The MAC's input. Every field is fixed-length or length-prefixed, so the encoding is unambiguous.
+ */
 function joined(challenge: Uint8Array, linkId: Uint8Array, request: JoinRequest): Uint8Array {
   const node = text(request.node);
   const numbers = new Uint8Array(8);

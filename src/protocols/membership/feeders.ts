@@ -1,10 +1,10 @@
 /**
- * Who passes the log on to a host without a vote. Each voter feeds a bounded number of hosts, the oldest of the group.
- * Those feed all younger hosts:
+ * The distribution tree of the log. A feeder is the host from which a non-voter reads the log. Each
+ * voter feeds a bounded number of the earliest-joined non-voters, and those feed all later ones:
  *
  *   voters --> the oldest `fedMax` hosts for each voter --> all others
  *
- * Every host computes the same tree from the log. A host that joins changes no other host's feeder.
+ * Every host computes the same tree from the log. A joining host changes no other host's feeder.
  */
 import { nameHash } from './name-hash.ts';
 
@@ -12,14 +12,16 @@ export interface FeedingGroup {
   readonly voters: readonly string[];
   /** The hosts without a vote, in the order in which they joined. */
   readonly others: readonly string[];
-  /** Hosts that one host feeds. Feeders take more only when all of them are full. */
+  /** How many hosts one feeder serves. It is exceeded only when all feeders are full. */
   readonly fedMax: number;
 }
 
-/** Feeders without a vote that a host tries before it turns to the voters. */
+/** How many non-voting feeders a host tries before it falls back to the voters. */
 const TRIED_MAX = 3;
 
-/** The host's own feeder, then those that stand in. A host that the log does not have yet is fed by voters. */
+/**
+ * This host's feeder, followed by its fallbacks. A host that is not in the log yet uses the voters.
+ */
 export function feedersOf(
   self: string,
   { voters, others, fedMax }: FeedingGroup,
@@ -31,7 +33,10 @@ export function feedersOf(
   return choice(self, others.slice(oldest.length, place), oldest, fedMax).slice(0, TRIED_MAX);
 }
 
-/** The hosts `before` choose first. Each host takes its favourite among the feeders that have room. */
+/**
+ * Greedy assignment: the hosts in `before` choose first, each its top-ranked feeder with spare
+ * capacity.
+ */
 function choice(
   self: string,
   before: readonly string[],
@@ -62,7 +67,9 @@ function favouriteOf(host: string, feeders: Iterable<string>): string | null {
   return favourite;
 }
 
-/** Each host has an order of its own, so the hosts of a dead feeder spread over the others. */
+/**
+ * Rendezvous hashing: each host has its own ranking, so a dead feeder's hosts spread over the rest.
+ */
 export function rankedBy(host: string, feeders: readonly string[]): readonly string[] {
   const salt = nameHash(host, 0);
   return feeders.toSorted((a, b) => nameHash(a, salt) - nameHash(b, salt));

@@ -1,7 +1,9 @@
-/** News on their way: each neighbour hears each statement once, unless it told us. */
+/**
+ * The queue of SWIM updates. Each is sent once to each neighbour, except the one that it came from.
+ */
 import type { Statement } from './types.ts';
 
-/** In one message; what is left waits for the next. */
+/** The most updates in one message. The rest wait for the next. */
 const STATEMENTS_MAX = 64;
 
 export class Gossip {
@@ -14,14 +16,14 @@ export class Gossip {
     );
   }
 
-  /** `heardFrom` knows it. */
+  /** Queues an update for every neighbour except `heardFrom`. */
   add(statement: Statement, heardFrom: string | null): void {
     for (const [neighbour, waiting] of this.#waiting) {
       if (neighbour !== heardFrom) waiting.set(statement.member, statement);
     }
   }
 
-  /** `neighbour` said so itself, and need not be told. */
+  /** Drops a queued update that `neighbour` has just sent us, and so already knows. */
   knows(neighbour: string, { member, health, incarnation }: Statement): void {
     const waiting = this.#waiting.get(neighbour);
     const mine = waiting?.get(member);

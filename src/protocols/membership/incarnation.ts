@@ -1,11 +1,11 @@
 /**
- * The proof of an incarnation: a host signs each one that it takes. So no other host can call a dead host alive, or
- * bury a living host under an incarnation too high to be contradicted.
+ * Hosts sign their SWIM incarnation numbers. No other host can then declare a dead host alive, or
+ * declare a live host dead with an incarnation too high to refute.
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { Statement } from './types.ts';
 
-/** A host raises its incarnation by one with each objection, and starts above all that it had before. */
+/** Each refutation raises the incarnation by one. A restart jumps to the next multiple of this. */
 export const INCARNATIONS_PER_LIFE: number = 2 ** 20;
 
 const encoder = new TextEncoder();

@@ -1,18 +1,21 @@
 /**
- * Leases on a host's links in a large group. An end that wants a link renews the lease now and
- * then. A link that neither end has wanted for a while is closed.
+ * Leases on links in a large cluster. A host that needs a link renews its lease periodically. A
+ * link that neither end has needed for a while is closed.
  */
 export type LeaseInput =
-  /** `open` are the peers to which a link stands or is being tried, whichever end began it. */
+  /** `open` lists the peers whose link is up or being dialled, whichever end initiated it. */
   | {
       readonly type: 'look';
       readonly wanted: ReadonlySet<string>;
       readonly open: readonly string[];
     }
-  /** `kept`: the peer wants the link. */
+  /** `kept`: the peer has renewed its lease on the link. */
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
-/** `keep` tells the peer over the link that this host wants it. `knock` tells a peer that has to dial. */
+/**
+ * `keep` renews our lease over the link. `knock` asks the peer to dial us, if it is the dialling
+ * side.
+ */
 export interface LeaseEffect {
   readonly type: 'open' | 'close' | 'keep' | 'knock';
   readonly peer: string;
@@ -21,13 +24,16 @@ export interface LeaseEffect {
 interface Lease {
   /** When either end last wanted the link. */
   wantedUs: number;
-  /** When this host next says that it wants the link. */
+  /** When this host next sends a renewal. */
   sayUs: number;
-  /** From when on the peer counts as not answering; null while the link is up. */
+  /** When the peer starts to count as unreachable. Null while the link is up. */
   overdueUs: number | null;
 }
 
-/** Several `keep`s may be lost, and the next move to the same host finds its link. */
+/**
+ * How long an unused link stays open. Outlasts several lost renewals, and lets the next migration
+ * to the same host reuse the link.
+ */
 const LINGER_US = 20_000_000;
 const SAY_EVERY_US = 5_000_000;
 const UP_WITHIN_US = 3_000_000;
@@ -36,7 +42,7 @@ export class LinkLeases {
   readonly #leases = new Map<string, Lease>();
   #wanted: ReadonlySet<string> = new Set();
 
-  /** The link broke, or has not come up in its time. False for a link that is not being tried. */
+  /** The link broke, or did not come up in time. False for a link that is not being dialled. */
   isDown(peer: string, nowUs: number): boolean {
     return nowUs >= (this.#leases.get(peer)?.overdueUs ?? Number.POSITIVE_INFINITY);
   }
@@ -53,7 +59,8 @@ export class LinkLeases {
       Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, sayUs: nowUs });
       return [];
     }
-    // The end that wants a link mends it. Otherwise the end that dials would undo every close of the other.
+    // Only an end that needs the link reconnects. Otherwise the dialling end would undo every
+    // close.
     return this.#leases.delete(peer) ? [{ type: 'close', peer }] : [];
   }
 

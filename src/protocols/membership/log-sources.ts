@@ -1,4 +1,4 @@
-/** Through which peers a host without a vote tries to hear the log. */
+/** Chooses the peers from which a non-voter tries to read the log. */
 import { rankedBy } from './feeders.ts';
 import { nameHash } from './name-hash.ts';
 
@@ -10,14 +10,14 @@ export interface LogSituation {
   readonly feeders: readonly string[];
   readonly peers: readonly string[];
   readonly isDown: (peer: string) => boolean;
-  /** For how long this host has known no leader. */
+  /** How long this host has been without a known leader. */
   readonly leaderlessUs: number;
 }
 
 /** Time for a link to come up, and for the follower to give up on a silent peer. */
 const SEARCH_TURN_US = 5_000_000;
 
-/** The host's own feeder, and the next feeders and voters for as long as those before are down. */
+/** This host's feeders and then the voters, in order, up to the first one that is not down. */
 export function logSources({
   self,
   voters,
@@ -32,7 +32,8 @@ export function logSources({
   const sources = firstGood < 0 ? inOrder : inOrder.slice(0, firstGood + 1);
   const turn = Math.floor(leaderlessUs / SEARCH_TURN_US);
   if (turn === 0) return sources;
-  // A feeder may answer and feed nothing, or all voters were replaced while this host was away.
+  // Still no leader, so also try other peers in turn. A feeder may be up but have no log to serve,
+  // or all voters may have been replaced while this host was offline.
   const searched = [feeders[turn % feeders.length], peers[(salt + turn) % peers.length]];
   return [...sources, ...searched.filter((peer) => peer !== undefined)];
 }

@@ -21,8 +21,8 @@ export class Members {
   #digest = 0;
 
   /**
-   * Equal wherever the same is known, whatever order it came in. Suspicions do not count: they pass, one way or the
-   * other.
+   * An order-independent checksum of the member table, used to detect differences between hosts.
+   * Suspicions are excluded because they are transient.
    */
   get digest(): number {
     return this.#digest;
@@ -36,7 +36,7 @@ export class Members {
     return this.get(host).health === 'dead';
   }
 
-  /** Whether it says more than is known. */
+  /** Whether the update overrides what we know, by SWIM's precedence rules. */
   isNews({ member, health, incarnation }: Statement): boolean {
     const known = this.get(member);
     if (incarnation !== known.incarnation) return incarnation > known.incarnation;
@@ -62,7 +62,7 @@ export class Members {
   /** The whole table as statements, for a host that has just arrived. */
   statements(): readonly Statement[] {
     return [...this.#members].map(([member, { health, incarnation, proof }]) => {
-      // A suspicion is told by whoever has it, with its accuser.
+      // Suspicions are left out here. They are gossiped separately, together with their accuser.
       return { member, health: health === 'dead' ? health : 'alive', incarnation, proof };
     });
   }

@@ -1,14 +1,16 @@
 /**
- * Who of the group is there: SWIM with Lifeguard, over the neighbours of `rings.ts`. Who belongs to the group is not
- * decided here, that is in its log; nor does a dead host lose a VM by being dead.
+ * Failure detection by SWIM with the Lifeguard extensions, over the neighbours of `rings.ts`. The
+ * replicated log, not this protocol, defines membership and VM ownership: being declared dead here
+ * takes no VM from a host.
  *
- *   alive -- asked in vain twice in a row --> suspect -- did not object in time --> dead
- *     ^------ it says so itself, under a higher incarnation ------'------------------'
+ *   alive -- two probes in a row failed --> suspect -- not refuted in time --> dead
+ *     ^------ refutes it with a higher incarnation --'-------------------------'
  *
- * Only a host that asked in vain itself may say that another one is dead, and only while it hears anybody at all:
- * whoever hears nobody cannot tell whether the others died or its own network did.
+ * A host may declare a peer dead only if its own probes of that peer failed, and only while it
+ * still hears from some other host. An isolated host cannot tell whether its peers or its own
+ * network failed.
  *
- * The file is long because probes, suspicions and rumours all change one table of members.
+ * The file is long because probes, suspicions and gossip all change one table of members.
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
@@ -28,7 +30,7 @@ import type {
 
 export interface MembershipOptions {
   readonly self: string;
-  /** Above that of every earlier life of this host. */
+  /** Must be higher than any incarnation that this host used before it restarted. */
   readonly incarnation: number;
   readonly random: RandomStream;
   readonly notary: Notary;
@@ -37,14 +39,23 @@ export interface MembershipOptions {
 export const INTERVAL_US = 1_000_000;
 const NEWS_US = 200_000;
 const HELPERS = 3;
-/** How unwell a host may take itself to be; it then asks and waits eight times as long. */
+/**
+ * The maximum of Lifeguard's local health score. At this score, probe timeouts are 8 times as long.
+ */
 const UNWELL_MAX = 7;
-/** Without hearing anybody: about as long as three neighbours take to ask. */
+/**
+ * A host is isolated after this many silent probe intervals, in which about three peers would probe
+ * it.
+ */
 const ALONE_INTERVALS = 3;
-/** News are under way that long; a difference that lasts longer is one that got lost. */
+/**
+ * Gossip takes about this long to spread. Digests that differ for longer indicate a lost update.
+ */
 const DIFFERENCE_US = 3_000_000;
 const TABLE_EVERY_US = 10_000_000;
-/** Statements in one message. Their proofs are checked in one turn of the event loop. */
+/**
+ * The most updates per table message, since their signatures are verified in one event loop turn.
+ */
 const TABLE_STATEMENTS = 64;
 
 type Said<T> = T extends unknown
@@ -65,13 +76,16 @@ export class Membership {
   #probeAtUs = 0;
   #sequence = 0;
   #isTelling = false;
-  /** Grows with every sign that this host, or its network, is the one that fails. */
+  /**
+   * Lifeguard's local health score. It rises with each sign that this host or its network is at
+   * fault.
+   */
   #unwell = 0;
   #heardUs = Number.NEGATIVE_INFINITY;
-  /** Asked in vain once. */
+  /** Peers whose last probe failed. A second failure makes them suspect. */
   readonly #doubted = new Set<string>();
   readonly #differences = new Map<string, Difference>();
-  /** Peers whose last digest was this host's own: they hold the proof of its incarnation. */
+  /** Peers whose last digest matched ours. They already have our incarnation's signature. */
   readonly #agreeing = new Set<string>();
   #tableUs = Number.NEGATIVE_INFINITY;
   #hasTable = false;
@@ -90,7 +104,7 @@ export class Membership {
     return this.#members.get(host).health;
   }
 
-  /** Hosts that know the same say the same number here; see {@link Members.digest}. */
+  /** Equal on hosts that have the same member table. See {@link Members.digest}. */
   get digest(): number {
     return this.#members.digest;
   }
@@ -143,7 +157,8 @@ export class Membership {
     return { member, health, incarnation, proof };
   }
 
-  // ---- who is next to this host --------------------------------------------------------------------
+  // ---- neighbours
+  // --------------------------------------------------------------------------------
 
   #hostsAre(rings: Rings): void {
     const wasIn = this.#rings.hosts.has(this.#self);
@@ -155,7 +170,8 @@ export class Membership {
     this.#lookAround();
     if (wasIn || !rings.hosts.has(this.#self)) return;
     this.#hasTable = false;
-    // No objection could reach this host while it was outside, so its suspicions begin anew.
+    // No refutation could reach this host while it was not a member, so restart its suspicion
+    // timers.
     for (const suspicion of this.#members.suspicions.values()) {
       suspicion.sinceUs = this.#nowUs;
       suspicion.accusers.clear();
@@ -178,13 +194,16 @@ export class Membership {
     this.#effects.push({ type: 'neighbours', hosts: neighbours });
   }
 
-  /** The greeting carries the charges, so that a peer presumed dead can object. */
+  /**
+   * Pings a peer, including any suspicion or death that we have recorded, so that it can refute it.
+   */
   #greet(peer: string): void {
     this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#charges(peer));
     if (!this.#hasTable) this.#sendTable(peer, true);
   }
 
-  // ---- asking --------------------------------------------------------------------------------------
+  // ---- probing
+  // -----------------------------------------------------------------------------------
 
   get #intervalUs(): number {
     return INTERVAL_US * (this.#unwell + 1);
@@ -206,7 +225,9 @@ export class Membership {
     this.#beginProbe();
   }
 
-  /** Messages from the stall are still unread, so no peer is blamed for silence. */
+  /**
+   * This process was stalled. Replies may still be unread, so no peer is blamed for its silence.
+   */
   #overslept(lateUs: number): void {
     this.#feel(1);
     this.#probe = null;
@@ -218,7 +239,7 @@ export class Membership {
     const intervalUs = this.#intervalUs;
     let target = this.#turns.next();
     if (target !== null && this.#members.isDead(target)) {
-      // Once, in case it is back; nobody waits for an answer.
+      // Ping a dead host once in case it is back, without waiting for a reply.
       this.#greet(target);
       target = this.#turns.next();
     }
@@ -286,7 +307,7 @@ export class Membership {
 
   #declareDeaths(): void {
     if (this.suspects === 0) return;
-    // No objection reaches a host that was removed.
+    // A removed host receives no refutations, so it must not declare anyone dead.
     if (!this.#rings.hosts.has(this.#self)) return;
     if (this.#nowUs - this.#heardUs > ALONE_INTERVALS * this.#intervalUs) return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
@@ -301,7 +322,8 @@ export class Membership {
     this.#unwell = Math.min(UNWELL_MAX, Math.max(0, this.#unwell + worse));
   }
 
-  // ---- hearing -------------------------------------------------------------------------------------
+  // ---- receiving
+  // ---------------------------------------------------------------------------------
 
   #hear(from: string, message: MembershipMessage): void {
     this.#heardUs = this.#nowUs;
@@ -353,7 +375,7 @@ export class Membership {
     this.#probeAt(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
   }
 
-  /** The statements against `host`, sent so that `host` can object. */
+  /** Our record that `host` is suspect or dead, if any, sent so that `host` can refute it. */
   #charges(host: string): readonly Statement[] {
     const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];
@@ -361,7 +383,10 @@ export class Membership {
     return [{ ...this.#about(host, health), ...(accuser === undefined ? {} : { accuser }) }];
   }
 
-  /** A table may be that of a host that was cut off: whom it holds for dead gets time to object. */
+  /**
+   * A full table may come from a host that was partitioned, so its `dead` entries are downgraded to
+   * `suspect` until the member has had time to refute.
+   */
   #doubtful(statement: Statement): Statement {
     const { member, health } = statement;
     if (health !== 'dead' || member === this.#self) return statement;
@@ -400,12 +425,15 @@ export class Membership {
     const accusers = this.#members.suspicions.get(member)?.accusers;
     if (accuser === undefined || accusers === undefined || accusers.has(accuser)) return;
     const isNeeded = accusers.size <= CONFIRMATIONS;
-    // This host's own word makes it one that may declare the death, however many there are.
+    // Always record our own accusation, because only an accuser may declare the member dead.
     if (isNeeded || accuser === this.#self) accusers.add(accuser);
     if (isNeeded) this.#tell(statement, from);
   }
 
-  /** Somebody takes this host for dead, or remembers a life of it that this one does not. */
+  /**
+   * Refutes a claim that this host is suspect or dead, or has a higher incarnation than it knows
+   * of.
+   */
   #object(statement: Statement): void {
     const { health, incarnation } = statement;
     if (incarnation < this.#incarnation) return;
@@ -416,14 +444,15 @@ export class Membership {
     this.#tellOfSelf();
   }
 
-  // ---- telling -------------------------------------------------------------------------------------
+  // ---- gossip
+  // ------------------------------------------------------------------------------------
 
   #tellOfSelf(): void {
     this.#tell(this.#about(this.#self, 'alive'), null);
   }
 
   #tell(statement: Statement, heardFrom: string | null): void {
-    // Only a proof that was checked here is passed on.
+    // Forward only a signature that this host has verified.
     const { proof } = this.#members.get(statement.member);
     this.#gossip.add({ ...statement, proof }, heardFrom);
     if (this.#isTelling || this.#gossip.isEmpty) return;
@@ -441,7 +470,7 @@ export class Membership {
     if (this.#isTelling) this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
   }
 
-  /** News that got lost on all ways show as a difference that stays. */
+  /** Anti-entropy: if the digests keep differing, an update was lost, so exchange full tables. */
   #compare(peer: string, theirs: number): void {
     const mine = this.#members.digest;
     if (mine === theirs) return void this.#differences.delete(peer);
