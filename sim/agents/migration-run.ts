@@ -176,7 +176,13 @@ export class MigrationRun {
         const node = this.agents.node(world.hostNamed(copy.host));
         if (node?.view.guests.get(vm)?.state !== 'outcomeUnknown') continue;
         world.sometimes('an operator claimed a VM');
-        node.actor.tell({ type: 'claim', guestName: vm, operator: 'ada', done: () => {} });
+        const claim = { type: 'claim', guestName: vm, operator: 'ada' } as const;
+        const done = (outcome: Outcome<ClaimReceipt>): void => {
+          // The first claim leaves a doubtful copy frozen, and the next one asks for a choice.
+          if (outcome.ok || outcome.error.hint?.includes('--resume-copy') !== true) return;
+          node.actor.tell({ ...claim, terms: { resumeCopy: true }, done: () => {} });
+        };
+        node.actor.tell({ ...claim, done });
       }
       this.#claimLater();
     });

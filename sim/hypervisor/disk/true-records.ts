@@ -25,7 +25,7 @@ export class TrueImageRecords {
       this.#last.set(vm, last);
       if (before === null || last === null) continue;
       const left = before.block.images.filter((image) => !last.block.images.includes(image));
-      const unmarked = left.find(({ path }) => this.#stateOf(before, path) !== 'left');
+      const unmarked = left.find(({ path }) => !this.#isStale(before, path));
       if (unmarked === undefined) continue;
       return `${vm} runs at ${last.host}, and ${before.host} has not marked ${unmarked.path} stale`;
     }
@@ -41,6 +41,12 @@ export class TrueImageRecords {
       }
     }
     return null;
+  }
+
+  /** A paused VM may have been on its way back before it ran, so its old image may be a target by now. */
+  #isStale(copy: GuestInstance, file: string): boolean {
+    const state = this.#stateOf(copy, file);
+    return state === 'left' || state === 'arriving';
   }
 
   #stateOf({ host }: GuestInstance, file: string): string | undefined {

@@ -31,6 +31,8 @@ export class Site {
   readonly agents: SimAgents;
   readonly copies: Copies;
   readonly vms: readonly CatalogVm[];
+  /** The VMs whose current disks an operator has named by hand. */
+  readonly redefinedVms: Set<string> = new Set();
   readonly machines: readonly Machine[];
   readonly backups: Map<SimHost, Backup> = new Map();
   /** Hosts whose next record fails. */

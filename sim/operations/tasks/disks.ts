@@ -8,8 +8,11 @@ import type { Script } from '../operator/script.ts';
 import { withDisk } from '../site/catalog.ts';
 
 /** In all other cases the log has the files, and the VM has to start without a new definition. */
-export function isBeyondTheLog(refusal: Outcome<unknown>): boolean {
-  return /not enough under pbft|does not know their names/.test(printed(refusal));
+export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
+  const text = printed(refusal);
+  if (/not enough under pbft|does not know their names/.test(text)) return true;
+  // Files that only the operator vouches for are in doubt again after the next change of owner.
+  return op.site.redefinedVms.has(vm) && text.includes('changed hosts under epoch');
 }
 
 /**
@@ -58,5 +61,6 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
   // Under PBFT only voters define, and a shared disk can be named on any host.
   const hasVote = op.status(host)?.voters.includes(host.name) ?? true;
   const at = isShared && !hasVote ? (otherVoters(op, host)[0] ?? host) : host;
+  site.redefinedVms.add(vm);
   return (yield* withConsent(op, at, command)).ok ? host : undefined;
 }

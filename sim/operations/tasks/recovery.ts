@@ -42,7 +42,7 @@ function* followAdvice(
     const isLost = holder === null || op.listed(dead, vm) === null;
     return isLost ? yield* takeOver(op, vm, dead) : undefined;
   }
-  if (isBeyondTheLog(refusal)) return yield* nameCurrentDisk(op, vm);
+  if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
   if (printed(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
   return hostAfter(op, '(?:agent of|are on|VM on)', refusal) ?? clearStaleMark(op, vm, refusal);
 }

@@ -110,7 +110,7 @@ export function checkImages(vm: string, { images }: Definition, host: string, ep
     images.host === host
       ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts under epoch ${epoch}`
       : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
-  const hint = 'Define the VM again at the agent of the host that has its current images.';
+  const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellWord(vm)} ...`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }
 
