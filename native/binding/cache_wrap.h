@@ -12,12 +12,12 @@ namespace dwcp {
 class ContentCacheWrap : public Napi::ObjectWrap<ContentCacheWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
-  // Throws a TypeError when it is something else.
+  // Unwraps `value`. Throws a TypeError if it is not a ContentCache.
   static ContentCacheWrap& From(const Napi::Value& value);
-  // (directory, bytesMax, secret)
+  // JavaScript arguments: (directory, bytesMax, secret).
   explicit ContentCacheWrap(const Napi::CallbackInfo& info);
 
-  // Throws when it was closed.
+  // Throws if the cache was closed.
   std::shared_ptr<ContentStore> store() const;
 
  private:

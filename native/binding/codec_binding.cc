@@ -55,8 +55,8 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   Napi::Value Best(const Napi::CallbackInfo& info) {
     return ChoiceObject(info.Env(), chooser_.Best());
   }
-  // raw bytes, microseconds by the clock, what encoded them, and what was tried on them or null;
-  // each with its codec, level, encoded bytes and microseconds of processor time
+  // encoded(rawBytes, elapsedUs, chosen, rival or null). `chosen` and `rival` each describe one
+  // encoding of the chunk: {codec, level, encodedBytes, cpuUs}.
   void Encoded(const Napi::CallbackInfo& info) {
     const uint64_t raw_bytes = Wide(info[0]);
     const auto read = [raw_bytes](const Napi::Value& value, CodecChoice* choice) -> CodecCost {
@@ -70,7 +70,7 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
     const CodecCost rival_cost = read(info[3], &trial.rival);
     chooser_.Encoded(trial, cost, rival_cost, Wide(info[1]));
   }
-  // bytes, microseconds, whether the wire was starved
+  // acknowledged(bytes, elapsedUs, starved): see CodecChooser::Acknowledged.
   void Acknowledged(const Napi::CallbackInfo& info) {
     chooser_.Acknowledged(Wide(info[0]), Wide(info[1]), info[2].As<Napi::Boolean>());
   }
@@ -78,7 +78,7 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   CodecChooser chooser_;
 };
 
-// Whether page `i` of the sample became what it was.
+// Whether every decoded page equals the original page in `pages`.
 bool Same(const std::vector<MapEntry>& map, const EncodedPages& built, const uint8_t* records,
           const uint8_t* pages) {
   alignas(64) static const uint8_t zeros[kPageBytes] = {};
@@ -92,8 +92,9 @@ bool Same(const std::vector<MapEntry>& map, const EncodedPages& built, const uin
   return true;
 }
 
-// pages, kind, codec, level, chunk bytes, wire bytes per second -> what a sender and a receiver
-// would have made of them, each on one thread. Without deltas: those need a second version.
+// encodeSample(pages, kind, codec, level, chunkBytes, wireBytesPerSec): encodes and decodes the
+// pages on this thread, and returns sizes and CPU times. Deltas are not measured, because they need
+// a second version of each page.
 Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
   Napi::Env env = info.Env();
   const auto bytes = info[0].As<Napi::Uint8Array>();
@@ -159,7 +160,7 @@ Napi::Uint8Array Page(const Napi::CallbackInfo& info, size_t index) {
   return bytes;
 }
 
-// a, b, scalar -> indices of the words that differ
+// differentWords(a, b, scalar): returns the indices of the 64-bit words that differ.
 Napi::Value DifferentWordsOf(const Napi::CallbackInfo& info) {
   const bool scalar = info[2].As<Napi::Boolean>();
   const auto run = scalar ? scalar::DifferentWords : DifferentWords;
@@ -171,7 +172,7 @@ Napi::Value DifferentWordsOf(const Napi::CallbackInfo& info) {
   return words;
 }
 
-// base, page -> delta, or null
+// encodeDelta(base, page): returns the delta, or null if the pages differ too much.
 Napi::Value Delta(const Napi::CallbackInfo& info) {
   uint8_t out[kDeltaBytesMax];
   const int bytes = EncodeDelta(Page(info, 0).Data(), Page(info, 1).Data(), out);
@@ -179,7 +180,7 @@ Napi::Value Delta(const Napi::CallbackInfo& info) {
   return Napi::Buffer<uint8_t>::Copy(info.Env(), out, static_cast<size_t>(bytes));
 }
 
-// page, delta -> whether it was one, and the page is then changed
+// applyDelta(page, delta): changes the page in place. Returns false for a malformed delta.
 Napi::Value Apply(const Napi::CallbackInfo& info) {
   const auto delta = info[1].As<Napi::Uint8Array>();
   const bool fine = CheckDelta(delta.Data(), delta.ByteLength());

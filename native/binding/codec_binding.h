@@ -1,4 +1,4 @@
-// The codecs by themselves, for benchmarks and tests: no socket, one thread.
+// Exposes the codecs to benchmarks and tests, without sockets or worker threads.
 #pragma once
 #include <napi.h>
 

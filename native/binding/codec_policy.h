@@ -1,4 +1,4 @@
-// A codec policy as it crosses from JavaScript: kind, codec, level, in this order.
+// Reads a codec policy from three consecutive JavaScript arguments: kind, codec, level.
 #pragma once
 #include <napi.h>
 

@@ -1,5 +1,5 @@
-// Disks for JavaScript: it says which, and threads of libuv's pool read. Each call is answered by
-// its last argument, `(error, value)`.
+// JavaScript bindings for disk images. The I/O runs on libuv's thread pool, and an asynchronous
+// call reports to the `(error, value)` callback that is its last argument.
 #include "binding/disk_binding.h"
 
 #include <fcntl.h>
@@ -32,7 +32,7 @@ class Work final : public Napi::AsyncWorker {
   using Answer = std::function<Napi::Value(Napi::Env)>;
   Work(const Napi::Function& done, std::function<void()> run, Answer answer)
       : AsyncWorker(done), run_(std::move(run)), answer_(std::move(answer)) {}
-  // The object stays alive until the answer.
+  // Keeps `object` from being garbage-collected until the callback has run.
   void Hold(const Napi::Object& object) { held_ = Napi::Persistent(object); }
 
  private:
@@ -67,7 +67,7 @@ disk::DiskSecret SecretFrom(const Napi::Value& value) {
   return secret;
 }
 
-// {secret, hashes} or null
+// `value` is {secret, hashes} or null. See disk::Survey.
 std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
   if (value.IsNull()) return nullptr;
   const auto object = value.As<Napi::Object>();
@@ -85,7 +85,7 @@ PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
   throw Napi::RangeError::New(value.Env(), "a page set of another region");
 }
 
-// (sizeBytes, digestKey, fd) or (sizeBytes, digestKey, socketPath, exportName)
+// new DiskImage(sizeBytes, digestKey, fd) or (sizeBytes, digestKey, socketPath, exportName)
 class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -114,7 +114,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
                                                info[3].As<Napi::String>(), size_bytes);
   }
 
-  // `call` answers an errno.
+  // Wraps `call`, which returns 0 or an errno, as work for the thread pool.
   static Work* WorkOf(const Napi::Value& done, const char* what, std::function<int()> call) {
     const auto run = [what, call] {
       if (const int error = call()) throw std::system_error(error, std::generic_category(), what);
@@ -170,7 +170,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   std::shared_ptr<disk::OpenImage> image_;
 };
 
-// (secret, pageCount) at the source, (secret, image) at the destination
+// new DiskContents(secret, pageCount) at the source, or (secret, image) at the destination.
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -207,7 +207,7 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   std::shared_ptr<disk::DiskContents> contents_;
 };
 
-// (region, socketPath, exportName, bitmap, survey, contents)
+// new DiskReader(region, socketPath, exportName, bitmap, survey, contents). See disk::Pass.
 class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -238,7 +238,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     uint64_t seen_bytes = 0;
   };
 
-  // next(pages, bytesMax, done): one at a time.
+  // next(pages, bytesMax, done). Calls must not overlap.
   void Next(const Napi::CallbackInfo& info) {
     PageSet* pages = PagesFrom(info[0], page_count_);
     const uint64_t bytes_max = Wide(info[1]);
@@ -253,7 +253,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     work->Queue();
   }
 
-  // The first read connects, because connecting blocks.
+  // Connects on the first read, on a pool thread, because connecting blocks.
   static std::shared_ptr<disk::DiskReader> Reader(State* state) {
     {
       std::lock_guard<std::mutex> lock(state->mutex);
@@ -286,12 +286,12 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
 Napi::Value CreateSparseRegion(const Napi::CallbackInfo& info) {
   const uint64_t size_bytes = Wide(info[0]) * kPageBytes;
   const auto region = WithNativeErrors(info.Env(), [&] { return Region::Scratch(size_bytes); });
-  // A huge page for each scattered write would add up to the size of the disk.
+  // With transparent huge pages, scattered writes would soon allocate as much as the whole disk.
   (void)madvise(region->page(0), size_bytes, MADV_NOHUGEPAGE);
   return RegionWrap::New(info.Env(), region);
 }
 
-// dropPages(region, pages): of scratch memory, which reads as zeros from then on.
+// dropPages(region, pages): frees these pages of a scratch region. They then read as zeros.
 void DropPages(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
   const PageSet& pages = *PagesFrom(info[1], region->page_count());

@@ -8,7 +8,7 @@
 namespace dwcp {
 
 void RegisterDisk(Napi::Env env, Napi::Object exports);
-// Behind its JavaScript handle; null once that was closed.
+// Unwraps a JavaScript DiskContents object. Returns null if it was closed.
 std::shared_ptr<disk::DiskContents> DiskContentsFrom(const Napi::Value& value);
 
 }  // namespace dwcp

@@ -14,7 +14,7 @@
 namespace dwcp {
 namespace {
 
-// One pass over a small sample is too short to be told from noise.
+// A small sample is repeated up to this many bytes, because one pass is too short to time.
 constexpr size_t kBytesWanted = 256u << 20;
 
 // Processor time of this thread, so that other load on the machine stays out of the figures.
@@ -34,8 +34,8 @@ uint64_t Timed(const uint8_t* pages, size_t count, Each each) {
   return ThreadNs() - start_ns;
 }
 
-// The encoder's work on each page before any codec: zero scan, copy, digest, and
-// whatever the filter asks for.
+// Times the encoder's work on each page before compression: zero scan, copy, CRC, and the lookup in
+// the content filter, if there is one.
 class Encoding {
  public:
   explicit Encoding(ContentFilter* filter) : map_(kMapEntriesMax) { context_.filter = filter; }
@@ -58,9 +58,9 @@ class Encoding {
 
 }  // namespace
 
-// fingerprintSample(pages, peerPages): one pass of an encoder that knows of no peer, one that makes
-// keyed fingerprints, one of an encoder whose peer told of `peerPages` other pages: what is not
-// zero is looked up by its fingerprint, and hashed strongly where it is found.
+// fingerprintSample(pages, peerPages): times four passes over the pages: encoding without a content
+// filter, computing keyed fingerprints, encoding with a filter for a peer that has cached
+// `peerPages` other pages, and computing strong hashes.
 Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   const auto bytes = info[0].As<Napi::Uint8Array>();
   const size_t told = info[1].As<Napi::Number>().Uint32Value();

@@ -1,4 +1,5 @@
-// Native code throws a message and an errno name; src/native.ts makes the coded error of it.
+// Native code throws errors with a message and an errno name. src/native/ turns them into
+// DwcpErrors with a code.
 #pragma once
 #include <napi.h>
 

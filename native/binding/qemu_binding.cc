@@ -11,7 +11,7 @@
 namespace dwcp {
 namespace {
 
-// Writes all that it hears of, and counts it.
+// Serializes every token back into a stream, and counts the tokens by kind.
 class Account final : public qemu::TokenSink {
  public:
   void OnToken(const qemu::Token& token) override {
@@ -39,7 +39,8 @@ class Account final : public qemu::TokenSink {
   bool is_opaque_ = false;
 };
 
-// (bytes, pieceBytes, multifd): reads the stream in such pieces and writes it again.
+// qemuRoundTrip(bytes, pieceBytes, multifd): parses a migration stream in pieces of `pieceBytes`
+// and serializes it again, so that tests can compare the result with the input.
 Napi::Value RoundTrip(const Napi::CallbackInfo& info) {
   const auto bytes = info[0].As<Napi::Uint8Array>();
   const size_t piece_bytes = std::max(1u, info[1].As<Napi::Number>().Uint32Value());

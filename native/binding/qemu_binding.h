@@ -1,4 +1,4 @@
-// QEMU's stream as tests see it.
+// Exports the parser of QEMU's migration stream (for tests) and the relays at both ends.
 #pragma once
 #include <napi.h>
 

@@ -11,7 +11,7 @@
 namespace dwcp {
 namespace {
 
-// A queued call looks the relay up again: a late one after the close finds nothing.
+// Queued callbacks hold a weak pointer, because one may run after the relay is destroyed.
 template <typename T>
 using Slot = std::shared_ptr<std::weak_ptr<T>>;
 
@@ -111,7 +111,7 @@ void QemuSourceWrap::EndRound(const Napi::CallbackInfo&) {
   if (!closed_) source_->EndRound();
 }
 
-// (lastSequence)
+// release(lastSequence)
 void QemuSourceWrap::Release(const Napi::CallbackInfo& info) {
   if (!closed_) source_->Release(static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value()));
 }
@@ -170,7 +170,7 @@ void QemuTargetWrap::Stop() {
 
 void QemuTargetWrap::Close(const Napi::CallbackInfo&) { Stop(); }
 
-// (pages: PageSet, zeros: PageSet, last: boolean)
+// feed(pages: PageSet, zeros: PageSet, last: boolean)
 void QemuTargetWrap::Feed(const Napi::CallbackInfo& info) {
   if (closed_) return;
   const PageSet& pages = PageSetWrap::From(info[0]).set();
@@ -179,7 +179,8 @@ void QemuTargetWrap::Feed(const Napi::CallbackInfo& info) {
   target_->Feed(pages, zeros);
 }
 
-// (ramPages) -> digests, or null when it is closed or has none
+// fed(ramPages): returns the digests of the pages given to QEMU, or null if the relay is closed or
+// has no digests.
 Napi::Value QemuTargetWrap::Fed(const Napi::CallbackInfo& info) {
   const auto ram_pages = static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value());
   if (closed_ || ram_pages > target_->fed().page_count()) return info.Env().Null();

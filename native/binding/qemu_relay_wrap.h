@@ -1,4 +1,5 @@
-// JavaScript's handles of the two ends of a QEMU migration: page numbers, never page contents.
+// The JavaScript wrappers of the relays at the two ends of a QEMU migration. JavaScript sees page
+// numbers, never page contents.
 #pragma once
 #include <napi.h>
 
@@ -9,7 +10,7 @@
 
 namespace dwcp {
 
-// (onEvents: (events: [type, message][]) => void, shadow, listenPath, controlPath, backlogBytes)
+// new QemuSource(onEvents, shadow, listenPath, controlPath, backlogBytes)
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -30,7 +31,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   bool closed_ = false;
 };
 
-// (onEvents, staging, listenPath, qemuPath, digestKey, ramPages)
+// new QemuTarget(onEvents, staging, listenPath, qemuPath, digestKey, ramPages)
 class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);

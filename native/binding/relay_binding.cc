@@ -1,4 +1,4 @@
-// JavaScript's handles of a relay's transcoders and of their cache.
+// The JavaScript wrappers of a relay's transcoders and of their shared page cache.
 #include "binding/relay_binding.h"
 
 #include "binding/native_error.h"
@@ -13,7 +13,7 @@ class PageCacheWrap : public Napi::ObjectWrap<PageCacheWrap> {
     return DefineClass(env, "PageCache", {InstanceMethod<&PageCacheWrap::Close>("close")});
   }
 
-  // (directory, bytesMax)
+  // new PageCache(directory, bytesMax)
   explicit PageCacheWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
     cache = WithNativeErrors(info.Env(), [&] {
       return std::make_shared<relay::StoredPageCache>(info[0].As<Napi::String>().Utf8Value(),
@@ -35,12 +35,13 @@ class TranscoderWrap : public Napi::ObjectWrap<TranscoderWrap> {
                         InstanceMethod<&TranscoderWrap::Close>("close")});
   }
 
-  // (readFd, writeFd, cache or null, onBroken)
+  // new Transcoder(readFd, writeFd, cache or null, onBroken)
   explicit TranscoderWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
     const int read_fd = info[0].As<Napi::Number>(), write_fd = info[1].As<Napi::Number>();
     const auto cache =
         info[2].IsNull() ? nullptr : PageCacheWrap::Unwrap(info[2].As<Napi::Object>())->cache;
-    // The finalizer also runs when Node ends, and the thread must not outlive what it calls.
+    // The finalizer stops the pump's thread, also when Node exits, because that thread calls
+    // `notify_`.
     notify_ = Napi::ThreadSafeFunction::New(info.Env(), info[3].As<Napi::Function>(), "dwcp relay",
                                             0, 1, [pump = pump_](Napi::Env) { pump->reset(); });
     notify_.Unref(info.Env());

@@ -8,7 +8,7 @@
 namespace dwcp {
 namespace {
 
-// Not the idle class: a thread that gets no turn at all could hold the store's lock.
+// A low priority, but not SCHED_IDLE: a starved thread could be holding the store's lock.
 constexpr int kNiceness = 15;
 constexpr uint64_t kPagesPerLook = 64;
 

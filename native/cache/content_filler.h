@@ -1,5 +1,5 @@
-// Puts the pages of regions that were moved into the store, on a thread of its own that yields to
-// everything else: a switch-over never waits for it.
+// Stores the pages of migrated memory regions in the content cache. It runs on its own low-priority
+// thread, so that it never delays a switchover.
 #pragma once
 #include <condition_variable>
 #include <deque>
@@ -14,13 +14,13 @@ namespace dwcp {
 
 class ContentFiller {
  public:
-  // Each keeps the memory of a guest that may be gone otherwise.
+  // The queue is short because each queued region keeps a VM's memory allocated.
   static constexpr size_t kWaitingMax = 4;
 
   explicit ContentFiller(std::shared_ptr<ContentStore> store);
   ~ContentFiller() { Stop(); }
 
-  // False when so many wait that this one is left out.
+  // Queues the region. Returns false, and skips the region, if the queue is full.
   bool Keep(std::shared_ptr<Region> region);
   bool busy();
   // Stops at once. Pages stored so far stay.

@@ -57,7 +57,7 @@ uint64_t ContentKey::Fingerprint(PageCrc crc) const {
   const uint64_t k1 = fingerprint_key_[1];
   uint64_t v[4] = {k0 ^ 0x736f6d6570736575u, k1 ^ 0x646f72616e646f6du, k0 ^ 0x6c7967656e657261u,
                    k1 ^ 0x7465646279746573u};
-  // The CRC is one word; the last word of any message of eight bytes is its length.
+  // SipHash of an 8-byte message takes two words: the message, then its length in the top byte.
   for (const uint64_t word : {uint64_t{crc}, uint64_t{8} << 56}) {
     v[3] ^= word;
     SipRound(v);

@@ -1,5 +1,5 @@
-// The keys that name contents among one tenant's hosts, all derived from the tenant's secret.
-// The secret is needed both to recognise a page by its hash and to make a page for a hash.
+// The hash keys of the content cache, derived from a secret that one tenant's hosts share. Without
+// the secret, nobody can recognise a page by its hash or craft a page for a given hash.
 #pragma once
 #include <array>
 #include <cstddef>
@@ -21,10 +21,10 @@ class ContentKey {
 
   // HMAC-SHA-256 of the page.
   ContentHash Hash(const uint8_t* page) const;
-  // SipHash-2-4 of the CRC that is computed anyway: good for a guess, cheap enough for every
-  // page, and evenly spread.
+  // SipHash-2-4 of the page's CRC, which is computed anyway. It is cheap enough for every page and
+  // evenly distributed, but a match is only a hint.
   uint64_t Fingerprint(PageCrc crc) const;
-  // Says whose a file is, and nothing of the secret.
+  // Identifies the tenant that owns a cache file, without revealing the secret.
   const std::array<uint8_t, kTenantBytes>& tenant() const { return tenant_; }
 
  private:

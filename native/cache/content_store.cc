@@ -172,7 +172,7 @@ void ContentStore::LoadSegment(uint64_t id) {
   }
   std::vector<SegmentSlot> slots;
   const SegmentState state = ReadSegmentIndex(bytes.data(), bytes.size(), *key_, id, &slots);
-  // Not ours to throw away.
+  // These files are intact but belong to another version or tenant, so fail and do not delete them.
   if (state == SegmentState::kOtherVersion) Throw(EMEDIUMTYPE, index_path + " has another format");
   if (state == SegmentState::kOtherTenant) Throw(EACCES, index_path + " is of another secret");
   const uint64_t pages_bytes = segment->pages_fd < 0 ? 0 : SizeOf(segment->pages_fd);
@@ -186,7 +186,8 @@ void ContentStore::LoadSegment(uint64_t id) {
     unlink(pages_path.c_str());
     return;
   }
-  // The slot count covers the whole files, holes and torn ends included.
+  // Count the slots from the file sizes, including holes and a torn last entry, since all use
+  // space.
   const uint64_t index_bytes = bytes.size();
   segment->slots = static_cast<uint32_t>(std::max(
       pages_bytes / kPageBytes + 1, (index_bytes - kSegmentHeaderBytes) / kSegmentEntryBytes + 1));
@@ -335,7 +336,7 @@ void ContentStore::Summarise() {
   }
   std::vector<uint32_t> fingerprints;
   for (const std::shared_ptr<Segment>& segment : segments) {
-    // Others read in between.
+    // Lock for one segment at a time, so that readers are not blocked for the whole pass.
     std::lock_guard<std::mutex> lock(mutex_);
     for (const Segment::Held& held : segment->held) {
       if (fingerprints.size() == kSummaryPagesMax) break;

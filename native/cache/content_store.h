@@ -1,6 +1,6 @@
-// Pages by their keyed hash, on disk, within a bound: segments that are only appended to and thrown
-// away whole, the least used first. Nothing is synced: a page torn by a crash fails its hash check
-// and counts as absent.
+// The content cache: a size-limited store on disk that maps keyed hashes to pages. Pages are
+// appended to segments, and whole segments are evicted, least recently used first. Nothing is
+// fsynced: a page torn by a crash fails its hash check and counts as absent.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -17,9 +17,9 @@
 
 namespace dwcp {
 
-// Each costs a descriptor.
+// Each segment keeps a file descriptor open.
 constexpr size_t kSegmentsMax = 256;
-// A segment is this part of the bound, so that one that is thrown away is no great loss.
+// The size limit is divided into this many segments, so that one eviction loses little.
 constexpr uint64_t kSegmentsWanted = 32;
 constexpr uint64_t kStoreBytesMin = 1u << 20;
 
@@ -31,20 +31,20 @@ struct StoreCounters {
 
 class ContentStore final : public ContentSource {
  public:
-  // Throws std::system_error; ENOTUNIQ when another process has the directory, EMEDIUMTYPE when it
-  // holds another format, EACCES when it is another tenant's. Damaged segments are removed.
+  // Throws std::system_error: ENOTUNIQ if another process has locked the directory, EMEDIUMTYPE if
+  // it holds another format, EACCES if it belongs to another tenant. Deletes damaged segments.
   static std::shared_ptr<ContentStore> Open(const std::string& directory, uint64_t bytes_max,
                                             std::shared_ptr<const ContentKey> key);
   ~ContentStore() override;
 
   const std::shared_ptr<const ContentKey>& key() const { return key_; }
   bool Read(const ContentHash& hash, uint8_t* out) override;
-  // Is it here? Then its segment counts as used.
+  // Whether the page is stored. A hit marks its segment as recently used.
   bool Has(const ContentHash& hash);
   // Only one thread may append at a time. A page already held is not stored again. False when the
   // write to disk fails.
   bool Append(const uint8_t* page, const SegmentEntry& entry);
-  // As of the last Summarise.
+  // Returns the summary that the last call of Summarise computed.
   std::shared_ptr<const ContentSummary> summary();
   void Summarise();
   StoreCounters counters();
@@ -62,7 +62,7 @@ class ContentStore final : public ContentSource {
   void LoadSegment(uint64_t id);
   std::string PathOf(uint64_t id, const char* ending) const;
   void Index(const std::shared_ptr<Segment>& segment, const SegmentEntry& entry, uint32_t slot);
-  // Makes a segment to append to, and room for it.
+  // Starts a new segment for appending, and evicts old segments to make space for it.
   bool Begin();
   void Seal();
   void EvictOne();
@@ -77,7 +77,7 @@ class ContentStore final : public ContentSource {
   std::mutex mutex_;
   std::map<uint64_t, std::shared_ptr<Segment>> segments_;
   std::shared_ptr<Segment> open_;
-  // By the first word of the hash; the rest is checked on every page that is read.
+  // Keyed by the first 8 bytes of the hash. Read verifies the full hash of each page.
   std::unordered_map<uint64_t, Place> places_;
   uint64_t next_id_ = 1;
   uint64_t uses_ = 0;

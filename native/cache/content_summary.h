@@ -1,5 +1,6 @@
-// A store's summary for the peer: the upper halves of the fingerprints, sorted, encoded as the
-// gaps between them, in pieces that each stand alone. Two bytes per page at half a million pages.
+// The summary that tells a peer which pages this cache holds: the upper 32 bits of each
+// fingerprint, sorted and delta-encoded, in pieces that can be decoded independently. It takes
+// about two bytes per page at half a million pages.
 #pragma once
 #include <cstddef>
 #include <cstdint>

@@ -5,9 +5,10 @@
 namespace dwcp {
 namespace {
 
-// The peer may have evicted announced pages. Past this many refusals, a quarter of hits must hold.
+// The peer may have evicted pages since its summary. After this many refusals, pages are sent by
+// hash only while at least a quarter of them are accepted.
 constexpr uint64_t kRefusedGiven = 1024;
-// Fingerprints per filter word, two bits each. One absent page in twenty is still searched for.
+// Fingerprints per Bloom filter word, two bits each. This gives about 5 % false positives.
 constexpr size_t kPerWord = 8;
 constexpr int kWordBitsMax = 20;
 

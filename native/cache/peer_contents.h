@@ -1,5 +1,5 @@
-// The contents that a peer announced, indexed for the encoder. The object is immutable but for the
-// count of refusals.
+// The pages that a peer's cache summary lists, indexed for lookup by the encoder. Only the counters
+// change after construction.
 #pragma once
 #include <atomic>
 #include <memory>
@@ -12,7 +12,7 @@ namespace dwcp {
 
 class PeerContents final : public ContentFilter {
  public:
-  // Sorted here.
+  // `fingerprints` need not be sorted.
   PeerContents(std::shared_ptr<const ContentKey> key, std::vector<uint32_t> fingerprints);
   bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
   void Refused() override { refused_++; }
@@ -22,8 +22,8 @@ class PeerContents final : public ContentFilter {
 
   std::shared_ptr<const ContentKey> key_;
   std::vector<uint32_t> fingerprints_;
-  // A Bloom filter, one word to a fingerprint: every page is looked for, and a search through all
-  // of them would cost more than its fingerprint.
+  // A blocked Bloom filter: a lookup reads one word. Every page is looked up, and a binary search
+  // for each would cost more than computing its fingerprint.
   std::vector<uint64_t> bloom_;
   int shift_ = 31;
   std::atomic<uint64_t> named_{0};

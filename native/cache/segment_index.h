@@ -1,5 +1,5 @@
-// The index file of a segment: a header, then one entry per page, in order.
-// A file damaged by a crash or a bad disk is read as far as its checks hold.
+// The index file of a cache segment: a header, then one entry per page, in order. In a damaged
+// file, entries with a bad CRC are skipped and the others are still used.
 #pragma once
 #include <array>
 #include <cstddef>
@@ -24,14 +24,15 @@ struct SegmentEntry {
 enum class SegmentState { kReadable, kDamaged, kOtherVersion, kOtherTenant };
 
 void WriteSegmentHeader(uint8_t* out, const ContentKey& key, uint64_t id);
-// `slot` is the entry's place: one that was moved does not check.
+// The entry's CRC covers `slot`, its position in the file, so a misplaced entry fails the check.
 void WriteSegmentEntry(uint8_t* out, const SegmentEntry& entry, uint32_t slot);
 
 struct SegmentSlot {
   SegmentEntry entry;
   uint32_t slot;
 };
-// Bytes from a disk. A header that holds and says another version or tenant is somebody else's.
+// Parses untrusted bytes from disk. A valid header of another version or tenant is reported as
+// such, and not as damage.
 SegmentState ReadSegmentIndex(const uint8_t* bytes, size_t size, const ContentKey& key, uint64_t id,
                               std::vector<SegmentSlot>* slots);
 

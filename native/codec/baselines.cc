@@ -96,7 +96,8 @@ uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes
     const uint32_t place = slot_of_[other];
     if (place != kNever && place != kSent) {
       const Slot& slot = slots_[place - 1];
-      // An unacknowledged twin is not usable yet, but keeps its entry for later pages.
+      // A match that is not acknowledged yet cannot be referenced, but keeps its entry for later
+      // pages.
       if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
         return MayBase(slot.seq, acked_seq) ? other : none;
       }

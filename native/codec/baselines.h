@@ -19,8 +19,9 @@ namespace dwcp {
 // acknowledged that version.
 class Baselines final : public PageKeeper {
  public:
-  // Keeps up to `bytes_max` of sent pages. A page of a confined region is copied only when it
-  // changes, so this object must be made that region's keeper.
+  // Keeps up to `bytes_max` of sent pages. If the region is confined (see Region::confined), a page
+  // is copied only just before it changes, so the caller must register this object with
+  // Region::SetKeeper.
   Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester);
   Baselines(const Baselines&) = delete;
   Baselines& operator=(const Baselines&) = delete;
@@ -32,7 +33,7 @@ class Baselines final : public PageKeeper {
   // Returns another acknowledged page with exactly these bytes, or page_count() if none is known.
   // Call after Advance. Thread-safe.
   uint64_t Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes, PageDigest digest);
-  // Drops a baseline after the peer refused the page, or the page went in another form.
+  // Drops a page's baseline, after the peer refused the page or it was sent as a zero page.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
   // The keyed digester by which the receiver checks deltas and copies.

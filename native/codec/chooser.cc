@@ -5,7 +5,7 @@
 namespace dwcp {
 namespace {
 
-// Usual figures of one core on memory images (bench encoding).
+// Typical speed and ratio of each ladder step on one core, from `bench encoding` on memory images.
 struct Usual {
   double rate, ratio;
 };
@@ -17,7 +17,7 @@ constexpr std::array<Usual, kCodecLadder.size()> kUsual = {{{3000e6, 1.0},
                                                             {85e6, 2.97},
                                                             {40e6, 3.0}}};
 constexpr size_t kLz4Step = 1, kZstdStep = 2;
-// The weight of the usual figures against measurements, in bytes.
+// The typical figures weigh as much as this many bytes of measurements.
 constexpr double kUsualBytes = 1 << 20;
 // The weights of a new chunk and a new trial in the moving sums. One chunk says little: some chunks
 // compress to a tenth, and others not at all.
@@ -35,12 +35,12 @@ constexpr double kShareWeight = 1.0 / 64;
 // Caps on one chunk's sample, so that a brief stall of the machine does not skew the estimates: an
 // absolute time, and a multiple of the expected CPU time.
 constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
-// The estimate of a starved wire grows if the wire carried nearly that estimate (kNearly) or most
-// of the workers' possible output (kMost).
+// While the link is underused, its rate estimate grows only if it carried nearly the estimated rate
+// (kNearly) or most of what the workers can produce (kMost).
 constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
 // Encoders can exceed their measured CPU share, because chunks are built ahead. The factor `spare_`
-// grows while the wire stays busy and shrinks when the wire starves.
+// grows while the link stays busy and shrinks when the link waits for the encoders.
 constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
 // Above this rate in bytes per second no codec ever wins.
 constexpr double kWireMax = 20e9;

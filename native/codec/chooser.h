@@ -24,14 +24,14 @@ class CodecChooser {
   const CodecPolicy& policy() const { return policy_; }
   // The codec for the next chunk, now and then with a rival to try on the same bytes.
   CodecTrial Next();
-  // The currently best codec. Usual figures stand in until there are measurements.
+  // The best codec at present. Typical figures are used until there are measurements.
   CodecChoice Best() const;
   // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
   // time. Their ratio over many chunks is the CPU share that encoding gets.
   void Encoded(const CodecTrial& trial, const CodecCost& cost, const CodecCost& rival_cost,
                uint64_t took_us);
-  // Records the bytes acknowledged in an interval. `starved`: the wire had unused room, so the rate
-  // is only a lower bound.
+  // Records the bytes acknowledged in an interval. `starved` means that the link had unused
+  // capacity, so the rate is only a lower bound.
   void Acknowledged(uint64_t bytes, uint64_t took_us, bool starved);
 
   double wire_bytes_per_sec() const { return wire_rate_; }
@@ -48,7 +48,7 @@ class CodecChooser {
     double rate;   // page bytes per second of processor time
     double ratio;  // page bytes per encoded byte
   };
-  // Part of the workers' time in which they have a processor.
+  // The fraction of elapsed time for which the workers actually get a CPU.
   double Share() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
@@ -57,7 +57,8 @@ class CodecChooser {
 
   CodecPolicy policy_;
   uint32_t workers_;
-  // Bytes per second. The first guess is slow: codecs suggest a slow wire, and a low guess grows.
+  // In bytes per second. The initial estimate is low, because compression is mostly enabled on slow
+  // links, and an estimate that is too low corrects itself.
   double wire_rate_ = 15e6;
   bool wire_measured_ = false;
   // Moving sums of CPU time and elapsed time. They start equal, so Share starts at its maximum.

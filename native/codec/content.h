@@ -1,5 +1,5 @@
-// The seam of a content cache: at the receiver a store of page contents by strong hash, at the
-// sender a guess at what that store holds.
+// The codec's interfaces to a content cache. The receiver looks pages up by strong hash, and the
+// sender estimates which pages the receiver has.
 #pragma once
 #include <array>
 #include <cstdint>
@@ -16,8 +16,8 @@ using ContentHash = std::array<uint8_t, kKnownBytes>;
 class ContentSource {
  public:
   virtual ~ContentSource() = default;
-  // Writes the page with this hash to `out` (4096 bytes, aligned to 64). A store that can rot must
-  // check the hash first. Returns false for a missing page; `out` is then ignored.
+  // Writes the page with this hash to `out` (4096 bytes, aligned to 64). A store whose data can be
+  // corrupted must verify the hash. Returns false for a missing page; `out` is then ignored.
   virtual bool Read(const ContentHash& hash, uint8_t* out) = 0;
 };
 
@@ -29,7 +29,8 @@ class ContentFilter {
   // first and hash only candidates. A false positive costs a round trip and 32 bytes, never a wrong
   // page.
   virtual bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) = 0;
-  // The peer refused a page that was named by hash: a filter that is wrong too often should stop.
+  // Called when the peer lacked a page that was sent by hash. A filter that is wrong too often
+  // should stop matching.
   virtual void Refused() = 0;
 };
 

@@ -12,7 +12,7 @@ namespace {
 constexpr size_t kTokenBytes = 2;
 constexpr size_t kRunWordsMax = 128;
 
-// Low nine bits: words to skip; high seven: words that follow, less one.
+// The low nine bits are the number of words to skip. The high seven are the run length minus one.
 uint16_t Token(size_t skipped, size_t words) {
   return static_cast<uint16_t>(skipped | (words - 1) << 9);
 }
@@ -33,7 +33,8 @@ uint64_t LoadWord(const void* page, size_t index) {
   return word;
 }
 
-// The first word from `from` on that is (or, inverted, is not) in the set; kPageWords when none.
+// Returns the first word at or after `from` that is in the set (or not in it, if `inverted` is all
+// ones), or kPageWords if there is none.
 size_t Find(const WordSet& set, size_t from, uint64_t inverted) {
   while (from < kPageWords) {
     const uint64_t rest = (set.bits[from / 64] ^ inverted) >> from % 64;

@@ -1,5 +1,5 @@
-// A page's changes, as runs of words: a token (skipped words, words that follow) and the
-// exclusive or of the old and the new words. Applying is the same exclusive or.
+// XOR delta encoding of a page. A delta is a list of runs. Each run is a token (words to skip, run
+// length) followed by the XOR of the old and new words. Applying a delta XORs them again.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -23,7 +23,7 @@ WordSet DifferentWords(const void* a, const void* b);
 int EncodeDelta(const void* base, const void* page, uint8_t* out);
 // Whether `delta` is well formed and stays inside a page.
 bool CheckDelta(const uint8_t* delta, size_t bytes);
-// Changes `page` from base to result. `delta` was checked.
+// Turns `page` from the base into the new version. Precondition: CheckDelta accepted `delta`.
 void ApplyDelta(void* page, const uint8_t* delta, size_t bytes);
 
 }  // namespace dwcp

@@ -1,4 +1,4 @@
-// Is it worth trying to compress this? Looks at a sample only.
+// Estimates from a sample whether data is worth compressing.
 #pragma once
 #include <cstddef>
 #include <cstdint>

@@ -11,9 +11,9 @@
 namespace dwcp {
 namespace {
 
-// The largest compressed size that is worth decompressing at the peer.
+// The largest compressed size that still saves enough to justify decompression at the peer.
 size_t WorthBytes(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
-// Below this nothing is gained by a codec.
+// Smaller payloads gain nothing from compression.
 constexpr size_t kCodecBytesMin = 64;
 
 }  // namespace

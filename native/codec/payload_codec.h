@@ -1,5 +1,5 @@
-// The codec of a chunk's payload as a whole: groups of pages compress together. No sockets, no
-// threads; one object per thread keeps what the libraries need, so that a chunk allocates nothing.
+// Compresses and decompresses a chunk's whole payload, so that its pages compress together. Each
+// thread keeps one object with the libraries' state, so that a chunk needs no allocation.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -35,7 +35,7 @@ class Decompressor {
   Decompressor(const Decompressor&) = delete;
   Decompressor& operator=(const Decompressor&) = delete;
 
-  // True only when `in` is whole and became exactly `exact_bytes`; never writes beyond them.
+  // Returns true only if `in` is valid and expands to exactly `exact_bytes`. Never writes more.
   bool Decompress(Codec codec, const uint8_t* in, size_t bytes, uint8_t* out, size_t exact_bytes);
 
  private:

@@ -27,7 +27,8 @@ struct CopyRecord {
 void WriteCopy(uint8_t* out, const CopyRecord& copy);
 CopyRecord ReadCopy(const uint8_t* record);
 
-// Every record whole, every delta inside its page, nothing left over. The map was checked.
+// Checks that every record is complete, every delta stays inside its page, and no bytes are left
+// over. Precondition: CheckMap accepted the map.
 bool CheckRecords(const MapEntry* map, uint32_t entries, const uint8_t* payload, size_t bytes);
 
 }  // namespace dwcp

@@ -1,4 +1,4 @@
-// Bounds that the rules and the wire format share.
+// Limits that both the flow-control rules and the wire format depend on.
 #pragma once
 #include <cstdint>
 
@@ -6,7 +6,7 @@ namespace dwcp {
 
 // How far beyond the cumulative acknowledgement a sequence may be; the size of the ack bitmap.
 constexpr uint32_t kOutstandingMax = 1024;
-// The body of a frame that lists refused pages.
+// The largest body of a frame that lists refused pages.
 constexpr uint32_t kRefusedBytesMax = 1024;
 
 }  // namespace dwcp

@@ -1,6 +1,6 @@
-// The staged bytes that keep both ends of a fast link busy. Too few leave a thread idle, and too
-// many fall out of the processor's cache. The best size differs between machines and with their
-// other work, so the link tries half or twice its size now and then.
+// Finds, by hill climbing, how many bytes to keep in flight so that both ends of a fast link stay
+// busy. Too few leave a thread idle, and too many fall out of the CPU cache. The best size depends
+// on the machine and its load, so the link periodically tries half or twice the current size.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -18,12 +18,12 @@ class BusyBytes {
   // `rate` is that of the last tick, in bytes per microsecond.
   void Measure(double rate) {
     if (rate < kFastRate) {
-      // A trial that made the link slow has lost.
+      // If the link became slow during a trial, the trial size is rejected.
       if (tick_ >= kUsualTicks) Judge(false);
       return Restart();
     }
     tick_++;
-    // The first tick after a change still carries the earlier size.
+    // Skip the first tick after a change of size, because its rate still reflects the old size.
     if (tick_ == 1 || tick_ == kUsualTicks + 1) return;
     if (tick_ <= kUsualTicks) {
       usual_rate_ += rate / (kUsualTicks - 1);
@@ -34,11 +34,11 @@ class BusyBytes {
   }
 
  private:
-  // Below 1 GB/s the wire or the guest sets the pace, and the cache does not.
+  // Below 1 GB/s the bottleneck is the network or the guest, not the CPU cache.
   static constexpr double kFastRate = 1000;
   static constexpr int kUsualTicks = 14;
   static constexpr double kGain = 1.05;
-  // A single win may be noise.
+  // A trial size must win twice in a row, because a single win may be noise.
   static constexpr int kWinsNeeded = 2;
 
   uint64_t Tried() const { return std::clamp(grows_ ? usual_ * 2 : usual_ / 2, kMin, kMax); }

@@ -1,5 +1,5 @@
-// Assertions that stay on. A failure is a bug of ours, and going on could write into a guest.
-// A peer's bytes never decide an assertion: they are refused before.
+// Assertions that stay enabled in release builds. A failure is a bug in dwcp, and continuing could
+// corrupt guest memory. Input from a peer must never trigger one: it is validated first.
 #pragma once
 #include <cstdio>
 #include <cstdlib>
@@ -9,10 +9,10 @@
 
 namespace dwcp {
 
-// The simulator's binding throws from this hook, so that a failure becomes the finding of a seed.
+// The simulator's binding sets this hook to throw, so that a failure is reported with its seed.
 inline thread_local void (*on_check_failed)(const char* expected) = nullptr;
 
-// The exit code is that of a failed assertion in TypeScript. Guests outlive the process.
+// Exits with 70, as a failed assertion in TypeScript does. VMs keep running without the agent.
 [[noreturn, gnu::cold, gnu::noinline]] inline void CheckFailed(const char* expected,
                                                                const char* file, int line) {
   if (on_check_failed != nullptr) on_check_failed(expected);

@@ -1,5 +1,6 @@
-// Queue pairs of ours that are down while the peer's card may still write what they carried.
-// The peer is asked until it answers, or until no chunk waits for the answer.
+// Tracks RDMA queue pairs that failed locally while zero-copy writes were in flight. Those writes
+// may still reach the peer's memory, so their chunks must not be resent yet. The peer is asked
+// repeatedly to confirm that its end is destroyed, until it does or no chunk is waiting.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -8,7 +9,7 @@
 
 namespace dwcp {
 
-// `Token` is the name by which both hosts know a queue pair.
+// `Token` identifies a queue pair on both hosts.
 template <typename Token>
 class HeldPaths {
  public:
@@ -20,7 +21,7 @@ class HeldPaths {
     const auto is_settled = [&](const Path& path) { return !holds_back(path.stream); };
     paths_.erase(std::remove_if(paths_.begin(), paths_.end(), is_settled), paths_.end());
   }
-  // The next path to ask the peer about, if a question is due.
+  // Returns the next queue pair for which a query to the peer is due, if any.
   std::optional<Token> NextAsk(uint64_t now_us) {
     for (Path& path : paths_) {
       if (path.asked_us != 0 && now_us - path.asked_us < kAskEveryUs) continue;
@@ -29,7 +30,8 @@ class HeldPaths {
     }
     return std::nullopt;
   }
-  // The peer's end is gone. Returns the stream whose chunks may now go another way.
+  // The peer confirmed that its end is destroyed. Returns the stream whose chunks may now be
+  // resent.
   std::optional<int> Gone(const Token& token) {
     const auto path = std::find_if(paths_.begin(), paths_.end(),
                                    [&](const Path& each) { return each.token == token; });

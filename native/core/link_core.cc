@@ -112,7 +112,7 @@ Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
   if (seq > cumulative_ + kOutstandingMax) return Offer::kImpossible;
   Slot& slot = slots_[seq % kOutstandingMax];
   if (slot.state != State::kAbsent) return Offer::kDuplicate;
-  // The one after the cumulative is always admissible; the others fit together into the window.
+  // The next chunk in order is always accepted. Out-of-order chunks must fit the window together.
   if (seq != cumulative_ + 1 && beyond_bytes_ + bytes > window_bytes_) return Offer::kImpossible;
   slot = Slot{bytes, State::kHeld};
   beyond_bytes_ += bytes;

@@ -1,6 +1,7 @@
-// The rules of one transfer: credit, acknowledgement, re-injection, landing order.
-// Pure: no socket, thread, clock, and no allocation after construction. The engine drives these on
-// its thread, the simulator drives the very same classes through the addon.
+// Flow control and reliability for one transfer: credit, acknowledgements, retransmission on
+// another stream ("re-injection"), and the order in which pages are written ("landed"). The classes
+// are pure: no socket, thread or clock, and no allocation after construction. The engine and the
+// simulator run the same code.
 #pragma once
 #include <array>
 #include <cstdint>
@@ -11,7 +12,7 @@
 
 namespace dwcp {
 
-// Cumulative acknowledgement and the chunks landed beyond: bit i is sequence cumulative + 1 + i.
+// A cumulative acknowledgement plus selective ones: bit i stands for sequence cumulative + 1 + i.
 struct AckState {
   uint64_t cumulative = 0;
   uint64_t credit_bytes = 0;
@@ -24,36 +25,37 @@ class SendCore {
  public:
   explicit SendCore(uint64_t window_bytes) : window_bytes_(window_bytes) {}
 
-  // Room for a new chunk of this size? The one after the cumulative is always admissible, so that
-  // a window smaller than a chunk, or a lost credit, never stops both sides.
+  // Whether the window and credit allow a new chunk of this size. One chunk is always allowed when
+  // none is outstanding, so a window smaller than a chunk, or lost credit, cannot cause a deadlock.
   bool MayStage(uint64_t bytes) const;
-  // Names a new chunk that `stream` is about to carry.
+  // Assigns the next sequence number to a chunk that `stream` is about to send.
   uint64_t Stage(uint64_t bytes, int stream);
-  // The same for a chunk that is still being built and will have at most `bytes`. A page that is
-  // read now may be read again for the next sequence, so a name is given before the first byte is
-  // read. Until Built says how long it became, nobody may acknowledge it.
+  // Like Stage, for a chunk of at most `bytes` that is not built yet. The sequence number is
+  // assigned before any page is read, because the same page may be read again for the next chunk.
+  // An acknowledgement of the chunk is a protocol error until Built gives its final size.
   uint64_t Reserve(uint64_t bytes, int stream);
   void Built(uint64_t seq, uint64_t bytes);
-  // A card writes its pages into their places. When its stream goes down, it may still be doing so:
-  // nobody else carries the chunk until the peer said that the stream's queue pair is gone.
+  // Marks a chunk whose pages are sent by zero-copy RDMA writes. These may still be in flight after
+  // its stream fails, so the chunk is not resent until the peer has destroyed the queue pair.
   void Bind(uint64_t seq);
-  // Instead of Built, for a chunk that no stream carries yet: nobody may acknowledge it until
-  // Carry.
+  // Replaces Built for a chunk that was built ahead and has no stream yet. An acknowledgement of it
+  // is a protocol error until Carry assigns a stream.
   void Ready(uint64_t seq, uint64_t bytes);
   void Carry(uint64_t seq, int stream);
-  // Holds back new chunks beyond this many unacknowledged bytes: less than what the peer grants.
+  // Limits the unacknowledged bytes further than the peer's credit does.
   void LimitOutstanding(uint64_t bytes) { limit_bytes_ = bytes; }
-  // A chunk that lost its stream, now carried by `stream`; 0 when there is none.
+  // Reassigns a chunk of a failed stream to `stream`. Returns its sequence, or 0 if there is none.
   uint64_t PullReinjection(int stream);
   bool has_reinjection() const { return reinject_count_ > 0; }
-  // Unacknowledged chunks of a dead stream go to another, unless they are bound. Returns how many.
+  // Queues a failed stream's unacknowledged chunks for retransmission, except those marked by Bind.
+  // Returns how many were queued.
   uint32_t StreamDown(int stream);
-  // The dead stream can deliver nothing more, so its bound chunks may go to another stream.
+  // Call once the failed stream can write nothing more. Queues its chunks that were marked by Bind.
   uint32_t Settled(int stream);
-  // Are there chunks that wait for Settled?
+  // Whether any chunk of this stream is waiting for Settled.
   bool HoldsBack(int stream) const;
-  // False when the peer acknowledges a chunk never staged: a protocol error. Every sequence that
-  // may be released goes to `released`, each exactly once.
+  // Applies an acknowledgement, and calls `released` exactly once for each newly acknowledged
+  // sequence. Returns false, a protocol error, if it covers a chunk that was never sent.
   template <typename OnRelease>
   bool Acked(const AckState& ack, OnRelease released);
 
@@ -94,20 +96,22 @@ enum class Offer { kNew, kDuplicate, kImpossible };
 
 class ReceiveCore {
  public:
-  // `page_count` 0 for a transfer of bytes.
+  // `page_count` is 0 for a byte stream.
   ReceiveCore(uint64_t window_bytes, uint64_t page_count)
       : window_bytes_(window_bytes), versions_(page_count) {}
 
-  // A verified chunk is here. kNew claims the sequence, so the chunk must land. A chunk beyond the
-  // credit we gave is impossible, so that a peer cannot make us hold more than the window.
+  // Call when a verified chunk arrives. kNew claims the sequence, and the caller must then write
+  // the chunk. A chunk beyond the granted credit is kImpossible, so a peer cannot make this host
+  // buffer more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
-  // Would AdmitPage say yes?
+  // Returns what AdmitPage would return, without recording anything.
   bool MayAdmit(uint64_t page, uint64_t seq) const;
-  // May this page of this chunk be written? An older or equal chunk never touches a page.
+  // Records `seq` as the page's version and returns true, unless the page already has this version
+  // or a newer one. The caller writes the page only on true.
   bool AdmitPage(uint64_t page, uint64_t seq);
-  // The chunk is in its place: it counts as acknowledged and frees its credit.
+  // Call once the chunk is written. It is then acknowledged, and its credit is returned.
   void Landed(uint64_t seq);
-  // Was it claimed or landed already?
+  // Whether this chunk was already claimed or written.
   bool Holds(uint64_t seq) const {
     return seq <= cumulative_ || (seq <= cumulative_ + kOutstandingMax &&
                                   slots_[seq % kOutstandingMax].state != State::kAbsent);
@@ -142,7 +146,7 @@ bool SendCore::Acked(const AckState& ack, OnRelease released) {
   for (uint32_t word = 0; word < ack.word_count; word++) {
     for (uint64_t rest = ack.words[word]; rest != 0; rest &= rest - 1) {
       const uint64_t seq = ack.cumulative + 1 + word * 64 + __builtin_ctzll(rest);
-      // On a slow stream an acknowledgement comes late: the slot may be a later sequence's by now.
+      // An acknowledgement may be stale, and the slot of an old sequence may have been reused.
       if (seq >= next_ || (seq > cumulative_ && Unsent(seq))) return false;
     }
   }

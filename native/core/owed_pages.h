@@ -1,5 +1,6 @@
-// The pages that a receiver refused and that have not come again. Their chunk counts as landed, so
-// the acknowledged sequence alone does not say that a transfer is complete.
+// Tracks the pages that a receiver refused and that have not been resent yet. The chunk of a
+// refused page is still acknowledged, so sequence numbers alone do not show that a transfer is
+// complete.
 #pragma once
 #include <algorithm>
 #include <atomic>
@@ -22,7 +23,7 @@ class OwedPages {
     refused_in_[page] = std::max(refused_in_[page], seq);
   }
 
-  // A version older than the refused one settles nothing.
+  // Clears the page, unless `seq` is older than the chunk in which the page was refused.
   void Landed(uint64_t page, uint64_t seq) {
     if (!Has(page) || seq < refused_in_[page]) return;
     refused_in_[page] = 0;

@@ -1,5 +1,5 @@
-// A token bucket that may go into debt: a chunk is never cut, and the average is exact all the
-// same.
+// A token bucket whose balance may go negative, so that chunks need not be split and the average
+// rate is still exact.
 #pragma once
 #include <algorithm>
 #include <cstdint>

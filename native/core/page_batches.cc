@@ -15,7 +15,7 @@ void PageBatches::Add(const PageSet& pages, uint64_t share_pages, uint64_t last_
   if (size == 0 && staged_ + 1 == batches_.size()) FinishStaging(last_seq);
 }
 
-// Empty batches behind the current batch are staged along.
+// Marks the current batch as fully assigned to chunks, and also any empty batches that follow it.
 void PageBatches::FinishStaging(uint64_t last_seq) {
   do {
     batches_[staged_++].last_seq = last_seq;
@@ -28,7 +28,7 @@ PageBatches::Batch* PageBatches::Next() {
     refused_.reset();
   }
   if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
-  // A later batch may hold a page that a card still writes.
+  // Wait for the zero-copy writes of earlier batches: this batch may contain the same pages.
   if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
   if (staged_ == batches_.size() || batches_[staged_].handed_out()) return nullptr;
   return &batches_[staged_];
@@ -72,7 +72,7 @@ void PageBatches::Released(uint64_t pages, uint64_t named) {
 }
 
 size_t PageBatches::TakeLanded(uint64_t cumulative) {
-  // Refused pages must have landed whole first.
+  // No batch is complete until all refused pages have been resent and acknowledged.
   if (refusals_heard_ < refusals_told_ || refused_ != nullptr) return 0;
   if (resend_ != nullptr || resend_seq_ > cumulative) return 0;
   size_t landed = 0;
@@ -103,8 +103,8 @@ bool PageBatches::Refuse(uint32_t page) {
   return true;
 }
 
-// A refused page goes as a copy, so that the page cannot change on its way once more.
-// An earlier batch that is still under way might hold the same page.
+// A refused page is resent from a staging copy, so that it cannot change in flight again. Zero-copy
+// also waits for earlier batches to complete, because they may contain the same page.
 bool PageBatches::MayWriteDirectly() {
   const Batch* batch = Next();
   return batch != nullptr && batch != resend_.get() && staged_ == 0 && MayName();

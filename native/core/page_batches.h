@@ -1,5 +1,7 @@
-// The rules of a sender of pages: which pages go into the next chunk, whether a name or a card may
-// carry them, and when a batch counts as landed. Refused pages go first, as whole copies.
+// Schedules a sender's batches of pages: which pages go into the next chunk, whether they may be
+// sent by reference or by zero-copy RDMA, and when a batch is complete. "Named" pages are those
+// that the receiver may refuse: deltas, references and zero-copy writes. Refused pages are resent
+// first, in full.
 #pragma once
 #include <cstdint>
 #include <deque>
@@ -15,8 +17,8 @@ class PageBatches {
   struct Batch;
 
  public:
-  // The pages of one batch from `first` up to `end`. One thread builds a chunk of a share, and may
-  // walk the share without the lock.
+  // A slice of a batch: its pages in [first, end). One thread builds a chunk from it, and may
+  // iterate over it without the lock.
   struct Share {
     uint64_t After(uint64_t page) const { return batch->pages.Next(page + 1); }
 
@@ -32,33 +34,34 @@ class PageBatches {
   uint64_t page_count() const { return page_count_; }
   bool empty() const { return batches_.empty(); }
   bool full() const { return batches_.size() >= kBatchesMax; }
-  // Every page of every batch is in a chunk. Refused pages may yet follow.
+  // Whether every page of every batch is in a chunk. Refused pages may still have to be resent.
   bool all_in_chunks() const { return staged_ == batches_.size(); }
   // Pages that were added or refused, and are not acknowledged yet.
   uint64_t pending_pages() const { return pending_pages_; }
   uint64_t refusals_heard() const { return refusals_heard_; }
 
-  // A share of this batch has at most `share_pages`. `last_seq` is always the newest sequence
-  // named.
+  // Queues a batch, to be taken in slices of at most `share_pages`. Here and in Built, `last_seq`
+  // is the highest sequence number assigned so far.
   void Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq);
   bool HasWork() { return Next() != nullptr; }
   Share Take(uint64_t pages_max);
-  // The share's pages before `page` are in a chunk. The receiver may refuse `named` of them.
+  // Records that the slice's pages before `page` are in a chunk. The receiver may refuse `named` of
+  // them.
   void Built(const Share& share, uint64_t page, uint64_t named, uint64_t last_seq);
   // A chunk with so many pages was acknowledged.
   void Released(uint64_t pages, uint64_t named);
-  // Removes the batches that have landed, and returns their number.
+  // Removes the batches that are fully acknowledged, and returns their number.
   size_t TakeLanded(uint64_t cumulative);
 
-  // The receiver remembers a bounded number of refusals, so pages that it may refuse are bounded.
+  // Whether more refusable pages may be sent. The receiver's log of refusals has a limited size.
   bool MayName() const;
-  // An acknowledgement carries the number of refusals so far, modulo 2^16.
+  // Records the receiver's total count of refusals, modulo 2^16, from an acknowledgement.
   void Told(uint16_t refusals);
-  // Refusals from number `first` on; `heard` gets each page once. False when the peer refuses more
-  // than was named, or a page outside the region.
+  // Handles a list of refusals numbered from `first`, and calls `heard` once for each new one.
+  // Returns false if the peer refuses more pages than it could, or a page outside the region.
   template <typename OnHeard>
   bool Refused(uint64_t first, const uint32_t* pages, size_t count, OnHeard heard) {
-    // The receiver will repeat the refusals that lie between.
+    // Earlier refusals are missing. Ignore this list: the receiver will send them all again.
     if (first > refusals_heard_ + 1) return true;
     for (size_t i = static_cast<size_t>(refusals_heard_ + 1 - first); i < count; i++) {
       if (!Refuse(pages[i])) return false;
@@ -67,9 +70,10 @@ class PageBatches {
     return true;
   }
 
-  // Whether a card may write the next share into its place.
+  // Whether the next slice may be sent by zero-copy RDMA writes.
   bool MayWriteDirectly();
-  // Around a chunk that a card writes: from before Take until the chunk is acknowledged or copied.
+  // Bracket a zero-copy chunk: call DirectBegins before Take, and DirectEnded once the chunk is
+  // acknowledged or converted to an ordinary chunk.
   void DirectBegins();
   void DirectEnded();
 

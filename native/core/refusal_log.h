@@ -1,6 +1,7 @@
-// Pages that a receiver could not take because their base or content is missing: numbered, told
-// until the sender heard of them, bounded. Acknowledgements carry the newest number, so a sender
-// never takes a batch for landed before it has heard of every refusal in it.
+// The receiver's log of refused pages: those that it could not rebuild because it lacks the delta
+// base or the cached content. Refusals are numbered, and resent until the sender confirms them.
+// Acknowledgements carry the latest number, so a sender never considers a batch complete while it
+// has missed a refusal.
 #pragma once
 #include <algorithm>
 #include <cstddef>
@@ -12,8 +13,8 @@
 namespace dwcp {
 
 constexpr size_t kRefusalsMax = 65536;
-// A sender's limit on pages in flight by name or as a delta. A quarter keeps the log from filling,
-// and lets the 16-bit refusal count in an acknowledgement tell old from new.
+// A sender's limit on refusable pages in flight. A quarter of the log keeps it from filling, and
+// lets the sender compare the 16-bit refusal counts in acknowledgements despite wraparound.
 constexpr size_t kNamedPagesMax = kRefusalsMax / 4;
 
 class RefusalLog {
@@ -23,7 +24,8 @@ class RefusalLog {
   uint64_t total() const { return heard_ + pages_.size(); }
   bool unheard() const { return !pages_.empty(); }
   bool untold() const { return told_ < total(); }
-  // The next ones that were not told: the number of the first, and how many were written.
+  // Writes the next unsent refusals to `out` and returns their count. `first` gets the number of
+  // the first one.
   size_t Tell(uint64_t* first, uint32_t* out) {
     const size_t from = static_cast<size_t>(told_ - heard_);
     const size_t count = std::min(pages_.size() - from, size_t{kRefusedBytesMax} / sizeof *out);
@@ -33,14 +35,15 @@ class RefusalLog {
     quiet_ticks_ = 0;
     return count;
   }
-  // False when there were not so many. A late answer may name more than a repetition has told yet.
+  // Drops the refusals up to `number`, which the sender has confirmed. Returns false if `number` is
+  // too high. A late confirmation may be ahead of a retransmission in progress.
   bool Heard(uint64_t number) {
     if (number > total()) return false;
     told_ = std::max(told_, number);
     for (; heard_ < number; heard_++) pages_.pop_front();
     return true;
   }
-  // Refusals that the sender has not confirmed after kRepeatTicks are told again.
+  // Refusals that the sender has not confirmed after kRepeatTicks are sent again.
   void Tick() {
     if (pages_.empty() || untold() || ++quiet_ticks_ < kRepeatTicks) return;
     told_ = heard_;

@@ -1,4 +1,5 @@
-// The counters seen on a lane. A counter older than the window counts as seen.
+// A sliding anti-replay window over the nonce counters of one lane (see crypto/nonce.h). A counter
+// older than the window counts as already seen.
 #pragma once
 #include <algorithm>
 #include <array>
@@ -14,7 +15,7 @@ constexpr uint64_t kReplayWindow = 65536;
 
 class ReplayWindow {
  public:
-  // True the first time only.
+  // Marks the counter as seen. Returns false if it was seen before.
   bool Mark(uint64_t counter) {
     if (counter > highest_) {
       // The new counters reuse the bits of the counters that leave the window.
@@ -40,7 +41,7 @@ class ReplayWindow {
   std::array<uint64_t, kReplayWindow / 64> words_{};
 };
 
-// The kept keys: the previous key for frames in flight, the current key and the next key.
+// Three keys are kept: the previous one for frames in flight, the current one and the next one.
 constexpr uint32_t kKeysKept = 3;
 
 // One window for each lane of each kept key.
@@ -49,7 +50,7 @@ class SeenNonces {
   explicit SeenNonces(size_t lanes) {
     for (Key& key : keys_) key.windows.resize(lanes);
   }
-  // For a frame that was opened. True the first time only.
+  // Marks the nonce of an authenticated frame as seen. Returns false if it was seen before.
   bool Mark(uint32_t generation, uint32_t lane, uint64_t counter) {
     Key& key = keys_[generation % kKeysKept];
     DWCP_CHECK(lane < key.windows.size(), "only an opened frame is marked");

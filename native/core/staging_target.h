@@ -1,6 +1,7 @@
-// How many bytes a sender keeps on the way: what the path holds, and enough to keep both ends busy.
-// More would only wait in socket buffers, and staging that has left the cache by the time it is
-// sent crosses memory twice more. The peer's credit stays the upper bound.
+// Computes how many bytes a sender keeps in flight: twice the bandwidth-delay product, plus enough
+// to keep both ends busy. More would only queue in socket buffers, and a buffer that has left the
+// CPU cache before it is sent costs two more memory passes. The peer's credit is still the upper
+// bound.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -18,8 +19,8 @@ class StagingTarget {
   uint64_t bytes() const {
     return std::max(busy_.bytes(), kBusyChunks * chunk_bytes_) + path_bytes_;
   }
-  // `acked_bytes` counts from the start of the link; `rtt_us` is the kernel's least, which leaves
-  // out what waits in the peer's sockets.
+  // `acked_bytes` is the link's running total. `rtt_us` is the kernel's minimum RTT, which excludes
+  // queueing delay.
   void Measure(uint64_t now_us, uint64_t acked_bytes, uint64_t rtt_us) {
     if (now_us <= last_us_) return;
     const double rate = static_cast<double>(acked_bytes - last_acked_bytes_) /
@@ -27,10 +28,10 @@ class StagingTarget {
     last_us_ = now_us;
     last_acked_bytes_ = acked_bytes;
     busy_.Measure(rate);
-    // Acknowledgements come in bursts and a pause is not a slower path: falls slowly.
+    // Keep a slowly decaying peak: acknowledgements are bursty, and a pause is not a slower path.
     peak_rate_ = std::max(rate, peak_rate_ * kPeakKept);
     rtt_us_ = std::max(static_cast<double>(rtt_us), rtt_us_ * kPeakKept);
-    // Twice what is on the path, so that a target that was too small at least doubles per round
+    // Twice the bandwidth-delay product, so that a target that is too small doubles every round
     // trip.
     path_bytes_ = static_cast<uint64_t>(2 * peak_rate_ * rtt_us_);
   }

@@ -1,5 +1,6 @@
-// One stream's share of the path's rate, as the kernel sees it, and the queue limits that follow.
-// A large chunk or a full socket delays everything queued behind, including a change of the link.
+// Estimates the delivery rate of one stream from TCP_INFO, and derives chunk and socket queue
+// limits from it. A large chunk or a full socket delays everything queued behind it, including the
+// effect of new link settings.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -8,21 +9,22 @@ namespace dwcp {
 
 class StreamShare {
  public:
-  // A rate sample from any stream; 0 where the kernel has seen nothing.
+  // Adds a rate sample from any stream. 0 means that the kernel has no estimate yet.
   void Measure(uint64_t bytes_per_sec) {
     if (bytes_per_sec == 0) return;
     const auto now = static_cast<double>(bytes_per_sec);
     rate_ = rate_ == 0 ? now : rate_ + kWeight * (now - rate_);
   }
 
-  // The size for a chunk that gains nothing from being large; `chunk_bytes` while no rate is known.
+  // The chunk size for data that is not compressed: what the stream sends in kChunkSec, and at most
+  // `chunk_bytes`. Returns `chunk_bytes` while the rate is unknown.
   uint32_t ChunkBytes(uint32_t chunk_bytes) const {
     const double bytes = std::max(kBytesMin, rate_ * kChunkSec);
     return rate_ > 0 && bytes < chunk_bytes ? static_cast<uint32_t>(bytes) : chunk_bytes;
   }
 
-  // The limit on a socket's unsent bytes; 0, the kernel's default, while no rate is known. The
-  // writing thread may be away for half of kUnsentSec.
+  // The value for TCP_NOTSENT_LOWAT, or 0 (the kernel's default) while the rate is unknown. It
+  // keeps the socket busy even if the writing thread is away for half of kUnsentSec.
   uint32_t UnsentBytes() const {
     if (rate_ == 0) return 0;
     return static_cast<uint32_t>(std::clamp(rate_ * kUnsentSec, kBytesMin, kUnsentBytesMax));
@@ -31,7 +33,7 @@ class StreamShare {
  private:
   static constexpr double kChunkSec = 0.02;
   static constexpr double kUnsentSec = 0.08;
-  // Less costs more turns of a thread than it saves time.
+  // Below this size, the extra thread wakeups cost more time than the shorter queue saves.
   static constexpr double kBytesMin = 32 << 10;
   static constexpr double kUnsentBytesMax = 1 << 30;
   static constexpr double kWeight = 0.25;

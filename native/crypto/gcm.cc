@@ -11,7 +11,7 @@ namespace dwcp {
 namespace {
 
 // These calls fail only for lack of memory or through a bug. The process aborts, because going on
-// could send unsealed data.
+// could send plaintext.
 void Require(int result) {
   if (result == 1) return;
   std::fputs("dwcp: OpenSSL refused an AES-GCM operation\n", stderr);

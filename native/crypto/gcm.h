@@ -1,10 +1,10 @@
-// AES-GCM over OpenSSL's EVP, and keys that do not outlive their use.
+// AES-GCM over OpenSSL's EVP interface. Keys are wiped when they are destroyed.
 //
-// Which OpenSSL: the addon is compiled against the headers that Node ships and linked with nothing,
-// so its EVP calls resolve to the very library inside (or behind) the running Node. Linking
-// Debian's libcrypto as well would put two copies into one process, and which of them answers would
-// be up to the dynamic linker. Programs of their own (fuzzers, benches) have no Node around them
-// and take libssl-dev. Only functions that every OpenSSL since 1.1 and BoringSSL have are used.
+// The addon is compiled against Node's OpenSSL headers and does not link libcrypto, so its EVP
+// calls resolve to the library that the running Node uses. Linking the system's libcrypto too would
+// put two copies into one process, and the dynamic linker would decide which one is called.
+// Standalone programs (fuzzers, benchmarks) link libssl-dev instead. Only functions common to
+// BoringSSL and every OpenSSL since 1.1 are used.
 #pragma once
 #include <openssl/evp.h>
 
@@ -32,7 +32,7 @@ struct SealPart {
   size_t size;
 };
 
-// One direction of one key, set up once and used for many frames. Not for two threads at a time.
+// A cipher context for one key, to either encrypt or decrypt many frames. Not thread-safe.
 class GcmContext {
  public:
   GcmContext();
@@ -44,7 +44,7 @@ class GcmContext {
   // Encrypts the parts in place, as one continuous text.
   void Seal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             uint8_t* tag);
-  // False when the tag does not hold; the parts are garbage then.
+  // Decrypts the parts in place. Returns false if authentication fails; the parts are then garbage.
   bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             const uint8_t* tag);
 

@@ -1,6 +1,6 @@
-// The keys of one direction of a link. A key seals a bounded amount, then the next key is derived
-// from the secret without a handshake. Both sides derive the same keys, and every nonce names its
-// key's generation.
+// The key ratchet for one direction of a link. Each key encrypts a limited amount of data, and then
+// the next key is derived from the secret without a handshake. Both sides derive the same keys, and
+// each nonce contains its key's generation.
 #pragma once
 #include "crypto/gcm.h"
 

@@ -1,4 +1,4 @@
-// Both directions of one session of a link.
+// The encryption state for both directions of one session of a link.
 #pragma once
 #include "crypto/opener.h"
 #include "crypto/sealer.h"

@@ -1,6 +1,5 @@
-// Nonce = worker (u32) | counter (u64), little endian. The worker is generation of the key (16
-// bits) | lane (16 bits), and a lane belongs to one encryption at a time, so the pair never
-// repeats.
+// The 96-bit AES-GCM nonce: lane (u16), key generation (u16), counter (u64), little-endian. A lane
+// is an independent counter that only one thread uses at a time, so no nonce repeats under a key.
 #pragma once
 #include <cstdint>
 #include <cstring>
@@ -9,8 +8,8 @@
 
 namespace dwcp {
 
-// Chunks and small frames count apart, so that a flood of acknowledgements never makes a chunk that
-// waits on a slow stream look old.
+// Chunks and control frames use separate lanes. Otherwise a flood of acknowledgements could push
+// the nonce of a chunk that is queued on a slow stream out of the replay window.
 constexpr uint32_t kChunkLanes = 16;
 constexpr uint32_t kSmallLanes = 4;
 constexpr uint32_t kLanes = kChunkLanes + kSmallLanes;

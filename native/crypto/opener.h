@@ -1,6 +1,6 @@
-// Opens the frames of one direction of one session, and detects repeated nonces across all streams.
-// Open and Mark are separate: many threads open at once, but frames are marked in the order in
-// which they take effect.
+// Authenticates and decrypts the frames of one direction of one session, and detects repeated
+// nonces across all streams. Open and Mark are separate: many threads decrypt at once, but frames
+// are marked in the order in which they take effect.
 //
 // A chunk that is resent on another stream is the identical frame, so its nonce may repeat if the
 // chunk is a duplicate (see Stream::OnChunk). Any other repeated nonce is a replay.
@@ -22,7 +22,7 @@ class Opener {
   // not advanced. Thread-safe.
   bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             const uint8_t* tag);
-  // Marks an opened frame's nonce as seen. Returns false for a repetition. Not thread-safe.
+  // Marks a decrypted frame's nonce as seen. Returns false if it was seen before. Not thread-safe.
   bool Mark(const uint8_t* nonce);
 
  private:

@@ -1,11 +1,9 @@
-// Seals the frames of one direction of one session. Any thread may call: a thread takes a free
-// lane, draws the lane's next counter and gives the lane back, so no two encryptions share a nonce
-// whatever the threads do.
+// Encrypts and authenticates ("seals") the frames of one direction of one session. Thread-safe: a
+// thread locks a free lane and takes that lane's next counter, so no two encryptions share a nonce.
 //
-// A chunk is sealed once, when it is built: to send it again means the identical bytes. It is
-// sealed anew, under a new nonce, only when it may no longer be recognised: after the link got new
-// keys, or when its nonce has become so old that the receiver's replay window is about to forget
-// it.
+// A chunk is encrypted once, when it is built, and a retransmission sends the identical bytes. It
+// is re-encrypted under a new nonce only if the receiver might reject it: after the link got new
+// keys, or when its nonce is about to fall out of the receiver's replay window.
 #pragma once
 #include <atomic>
 #include <memory>
@@ -28,11 +26,11 @@ class Sealer {
  public:
   Sealer(const uint8_t* secret, size_t key_bytes, SealLimits limits = {});
 
-  // Seals `parts` in place; `associated` is the frame's header as it will be sent.
+  // Encrypts `parts` in place. `associated` is the frame's header exactly as it will be sent.
   void SealChunk(const SealPart& associated, const SealPart* parts, size_t count, uint8_t* nonce,
                  uint8_t* tag);
   void SealSmall(const SealPart& associated, const SealPart& part, uint8_t* nonce, uint8_t* tag);
-  // Decrypts a frame of this sealer in place, so that the frame can be sealed anew.
+  // Decrypts in place a frame that this object encrypted, so that it can be re-encrypted.
   bool Unseal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
               const uint8_t* tag);
   // Whether the nonce is half a replay window old or belongs to an earlier key.
@@ -49,7 +47,7 @@ class Sealer {
 
   void Seal(uint32_t first_lane, uint32_t lanes, const SealPart& associated, const SealPart* parts,
             size_t count, uint8_t* nonce, uint8_t* tag);
-  // Locks a free lane, or waits for the first.
+  // Locks a free lane. If all are busy, waits for `first_lane`.
   std::unique_lock<std::mutex> Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken);
   // The lane's context under the current key. Rotates the key first if a limit would be exceeded.
   GcmContext& ContextFor(Lane* lane, uint64_t bytes);

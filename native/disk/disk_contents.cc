@@ -10,13 +10,14 @@ namespace {
 // 128 MiB of slots, enough for some 50 GiB of different pages.
 constexpr uint64_t kSlotsMax = 1 << 24;
 constexpr uint64_t kProbes = 8;
-// A link of 100 Mbit/s carries a page in this time. Storage that is far away takes much longer.
+// The time budget for one read: a 100 Mbit/s link sends a page in this time. Remote storage can be
+// much slower than that.
 constexpr int64_t kReadUs = 330;
 constexpr int64_t kOverdueUsMax = 1000000;
 constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
-// Both halves of a page must show in the tag and in the place: many pages are half zeros.
+// Mix both 32-bit halves of the CRC into the tag and the slot index: many pages are half zeros.
 uint32_t TagOf(PageCrc crc) { return static_cast<uint32_t>(crc * 0xc2b2ae3d27d4eb4fu >> 32) | 1; }
 uint64_t PlaceOf(PageCrc crc) { return crc * 0x9e3779b97f4a7c15u >> 32; }
 
@@ -58,7 +59,7 @@ bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
   const auto start = std::chrono::steady_clock::now();
   const int error = image_->Read(page, out);
   const int64_t took_us = (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1);
-  // Quick reads earn no credit: the engine, and so the agent, waits for a chunk that lands.
+  // Fast reads do not build up a reserve, because the engine and the agent block on slow ones.
   overdue_us_ = std::max<int64_t>(0, overdue_us_ + took_us - kReadUs);
   return error == 0 && NameOf(page, out) == name;
 }

@@ -1,10 +1,11 @@
-// Pages of a guest's memory that lie on its disk as well, such as its page cache, go by name once
-// the disk is at the destination:
+// Deduplicates guest memory against the guest's disk. Once the disk is at the destination, a memory
+// page that is also on the disk (as the page cache is) is sent as a 32-byte reference:
 //
-//   | the disk's token, 8 | page of the disk, 8 | keyed hash of the bytes, 16 |
+// disk token (8 bytes), disk page number (8), keyed hash of the page (16)
 //
-// The source keeps the index, since the source reads the disk anyway. The destination reads the
-// named page and checks its hash. A page that has changed is refused, and comes whole.
+// The source keeps the index, since it reads the whole disk anyway. The destination reads the
+// referenced disk page and checks the hash. On a mismatch it refuses the page, which is then resent
+// in full.
 #pragma once
 #include <array>
 #include <atomic>
@@ -15,20 +16,22 @@
 
 namespace dwcp::disk {
 
-// Drawn by the destination for one disk and one move: the key of hashes, then the token.
+// A hash key followed by the disk token. The destination generates it per disk and migration.
 using DiskSecret = std::array<uint8_t, kPageHashKeyBytes + 8>;
 
 class DiskContents {
  public:
-  // At the source.
+  // Creates the source's side, which indexes the disk's pages.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
-  // By one thread, before the first Name. A full index leaves the page out.
+  // Adds a disk page to the index, unless the index is full. Call from one thread only, and before
+  // the first call of Name.
   void Note(uint64_t page, PageCrc crc);
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 
-  // At the destination.
+  // Creates the destination's side, which resolves references.
   DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
-  // False also once the image has proven slower than a link.
+  // Reads the referenced page. Returns false on a mismatch, and for every page once the image has
+  // proved slower than the network.
   bool Read(const ContentHash& name, uint8_t* out) const;
 
  private:
@@ -43,7 +46,7 @@ class DiskContents {
   const DiskSecret secret_;
   PageTable<Slot> slots_;
   const std::shared_ptr<OpenImage> image_;
-  // The time that reads have taken beyond their allowance.
+  // The accumulated time by which reads have exceeded their budget.
   mutable std::atomic<int64_t> overdue_us_{0};
 };
 

@@ -33,7 +33,7 @@ uint64_t DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
     const bool has_news =
         pass_.bitmap.empty() ? !(extent.flags & kReadsAsZero) : (extent.flags & kDirty) != 0;
     const uint64_t whole_end = past == client_.size_bytes() ? page_count : past / kPageBytes;
-    // A page in which an extent ends is read: the next extent has a share in that page.
+    // If an extent ends inside a page, read that page: the next extent may have data in it.
     if (has_news || whole_end == next_page_) {
       seen += ReadPages(std::min(PagesOf(past), next_page_ + kReadPagesMax), pages);
     } else {
@@ -73,7 +73,7 @@ uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
 uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
   const uint64_t first = std::exchange(next_page_, end);
   if (pass_.survey == nullptr) return 0;
-  // A hole here may be old bytes at the destination.
+  // A hole at the source may still contain old data in the destination's existing image.
   uint64_t count = 0;
   for (uint64_t page = first; page < end; page++) {
     if (!IsLacking(page, nullptr)) continue;

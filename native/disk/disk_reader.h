@@ -1,5 +1,5 @@
-// One pass over the disk of a running QEMU: the pages that the destination lacks go into a region,
-// some at a time.
+// Makes one pass over the disk of a running QEMU, and copies the pages that the destination lacks
+// into a region, a limited amount per call.
 #pragma once
 #include <cstdint>
 #include <memory>
@@ -16,8 +16,8 @@ struct Pass {
   std::shared_ptr<Region> region;  // scratch memory with a page for each of the disk
   std::string socket_path;
   std::string export_name;
-  // With a bitmap its dirty pages are wanted. Otherwise the pages that differ from the survey are,
-  // and without a survey those that are not zeros.
+  // Selects the pages to copy. With a dirty bitmap: the dirty pages. Otherwise, with a survey (the
+  // hashes of the destination's image): the pages that differ. With neither: all non-zero pages.
   std::string bitmap;
   std::shared_ptr<Survey> survey;
   std::shared_ptr<DiskContents> contents;  // hears of each page that is read; may be null
@@ -27,18 +27,18 @@ class DiskReader {
  public:
   // Throws std::system_error, as Next does.
   explicit DiskReader(Pass pass);
-  // Looks at about `bytes_max` more and adds the wanted pages to `pages`. Answers the bytes looked
-  // at: fewer than `bytes_max` at the end of the disk.
+  // Examines about `bytes_max` more bytes and adds the selected pages to `pages`. Returns the
+  // number of bytes examined, which is less than `bytes_max` at the end of the disk.
   uint64_t Next(PageSet* pages, uint64_t bytes_max);
   void Cancel() { client_.Cancel(); }
 
  private:
   // The extent in which `next_page_` begins.
   const Extent& CurrentExtent();
-  // Both go on to `end`, and answer how many pages they looked at.
+  // Both advance to page `end`, and return how many pages they examined.
   uint64_t ReadPages(uint64_t end, PageSet* pages);
   uint64_t SkipPages(uint64_t end, PageSet* pages);
-  // Null `bytes` are zeros.
+  // Whether the destination needs this page. A null `bytes` means a zero page.
   bool IsLacking(uint64_t page, const uint8_t* bytes) const;
 
   const Pass pass_;

@@ -1,5 +1,5 @@
-// The image of a disk as its guest sees it, page by page. Calls block, come from any thread, and
-// throw std::system_error. The last page may be cut, and reads as filled up with zeros.
+// Page-wise access to a disk image as the guest sees it. Calls block, are thread-safe, and throw
+// std::system_error. The last page may be partial, and is then read padded with zeros.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -17,11 +17,12 @@ class Image {
 
   uint64_t page_count() const { return PagesOf(size_bytes_); }
   virtual void Read(uint64_t first, uint64_t count, uint8_t* to) = 0;
-  // Null `bytes` are zeros, which take no room where the image allows that.
+  // A null `bytes` writes zeros, as a hole if the image supports holes.
   virtual void Write(uint64_t page, const uint8_t* bytes) = 0;
-  // All pages from `first` up to the answer are zeros. The page answered may be zeros, too.
+  // Returns a page number such that all pages from `first` up to it are zero. The returned page
+  // itself may be zero too.
   virtual uint64_t SkipZeros(uint64_t first, uint64_t end) = 0;
-  // Every write that returned before this call outlives a power loss.
+  // Makes every write that returned before this call durable.
   virtual void Flush() = 0;
 
  protected:

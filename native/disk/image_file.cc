@@ -59,7 +59,7 @@ void ImageFile::Clear(uint64_t page) {
   if (IsZeroPage(bytes)) return;
   const int mode = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
   if (fallocate(fd_, mode, OffsetOf(page), static_cast<off_t>(BytesOf(page, 1))) == 0) return;
-  // Holes are not known to every file system and device.
+  // Not every file system or device supports punching holes.
   std::memset(bytes, 0, kPageBytes);
   Write(page, bytes);
 }

@@ -1,5 +1,5 @@
-// A raw image: a file, or a device. The image is written by calls, since a full disk is an error
-// there, and would be a signal in mapped memory.
+// A raw image in a file or block device. It is written with pwrite and not through a mapping, where
+// a full disk would raise SIGBUS instead of returning an error.
 #pragma once
 #include "disk/image.h"
 

@@ -30,7 +30,8 @@ void LinkContents::ShareDisk(ContentExchange* exchange, std::weak_ptr<const Disk
   const auto is_gone = [](const auto& each) { return each.expired(); };
   disks.erase(std::remove_if(disks.begin(), disks.end(), is_gone), disks.end());
   disks.push_back(std::move(disk));
-  // Each summary of the peer's cache takes the place of the link's filter.
+  // A new summary of the peer's cache replaces the link's filter, so save it before reinstalling
+  // ours.
   if (exchange->filter() != contents) parts.peer_cache = exchange->filter();
   contents->set_parts(parts);
   exchange->Set(contents, contents);

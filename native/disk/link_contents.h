@@ -1,5 +1,5 @@
-// All that the pages of a link may be named by: the disks that move over the link, and behind them
-// the content cache.
+// Combines a link's sources for deduplicating pages: first the disks that are migrated over the
+// link, then the content cache.
 #pragma once
 #include <memory>
 #include <vector>
@@ -16,7 +16,7 @@ class LinkContents final : public ContentSource,
   // These three need the engine's lock. Install comes first, before the link has a stream.
   static void Install(ContentExchange* exchange);
   static void ShareCache(ContentExchange* exchange, std::shared_ptr<ContentStore> store);
-  // The disk counts until its last owner lets go.
+  // The disk is used for as long as its owner keeps it alive.
   static void ShareDisk(ContentExchange* exchange, std::weak_ptr<const DiskContents> disk);
 
   bool Read(const ContentHash& hash, uint8_t* out) override;
@@ -35,7 +35,8 @@ class LinkContents final : public ContentSource,
     std::atomic_store(&parts_, std::make_shared<const Parts>(parts));
   }
 
-  // Replaced whole: threads that encode and land read the parts without the engine's lock.
+  // Replaced atomically as a whole, because encoding and receiving threads read it without the
+  // engine's lock.
   std::shared_ptr<const Parts> parts_ = std::make_shared<const Parts>();
 };
 

@@ -32,11 +32,12 @@ constexpr uint16_t kChunkDone = 1;
 constexpr uint16_t kChunkNone = 0, kChunkData = 1, kChunkHole = 2, kChunkStatus = 5;
 constexpr uint16_t kChunkError = 1 << 15;
 
-// A reply to an option is a few names; of a status, as many extents as QEMU ever sends.
+// Limits on replies: an option reply holds a few names, and a block status reply as many extents as
+// QEMU ever sends.
 constexpr uint32_t kOptionBytesMax = 64 * 1024;
 constexpr size_t kRepliesMax = 16;
 constexpr uint32_t kStatusBytesMax = 16 << 20;
-// A QEMU that is frozen answers nobody, and is given up after this long.
+// The socket timeout. A QEMU process that is stopped is given up after one timeout.
 constexpr time_t kSilentSeconds = 30;
 // A QEMU that runs gets half an hour. Flushing gigabytes to a slow disk takes minutes, and other
 // requests to the image wait behind the flush.
@@ -89,7 +90,7 @@ NbdClient::NbdClient(const std::string& socket_path, const std::string& export_n
 }
 
 NbdClient::~NbdClient() {
-  // A word of goodbye; whether it is heard makes no difference.
+  // Send NBD_CMD_DISC as a courtesy, and ignore any failure.
   if (!cancelled_) {
     try {
       Request(kCommandDisconnect, 0, 0);
@@ -109,7 +110,7 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
   Take(greeting, sizeof greeting);
   const bool known = be64toh(At<uint64_t>(greeting)) == kServerMagic &&
                      be64toh(At<uint64_t>(greeting + 8)) == kOptionMagic;
-  // Bit 0: the negotiation that this client speaks.
+  // Bit 0 is NBD_FLAG_FIXED_NEWSTYLE, the only negotiation that this client supports.
   if (!known || (greeting[17] & 1) == 0) Broken("not a server of this protocol");
   const uint32_t flags = htobe32(3);  // that negotiation, and no padding behind it
   Put(&flags, sizeof flags);
@@ -301,7 +302,7 @@ void NbdClient::Take(void* bytes, size_t count) {
 }
 
 bool NbdClient::MayStillAnswer(int silences) const {
-  // The negotiation, before the first request, waits for no disk.
+  // Negotiation (before the first request) involves no disk I/O, so it gets no extra time.
   if (cookie_ == 0 || silences >= kSilencesMax) return false;
   ucred server{};
   socklen_t size = sizeof server;

@@ -1,5 +1,4 @@
-// An export of a QEMU on this host, over NBD. Every call blocks, and so belongs on a thread that
-// may wait.
+// An NBD client for an export of a local QEMU. Every call blocks, so use it on a worker thread.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -9,7 +8,7 @@
 
 namespace dwcp::disk {
 
-// The context that tells holes from data, and a flag of its extents.
+// The NBD metadata context that reports holes, and its NBD_STATE_ZERO flag.
 constexpr char kAllocation[] = "base:allocation";
 constexpr uint32_t kReadsAsZero = 2;
 
@@ -22,8 +21,9 @@ struct Extent {
 
 class NbdClient {
  public:
-  // Connects and agrees on one context, such as base:allocation or qemu:dirty-bitmap:NAME. Throws
-  // std::system_error, as all others do: EPROTO where the server breaks the protocol.
+  // Connects and negotiates one metadata context, such as base:allocation or
+  // qemu:dirty-bitmap:NAME. All methods throw std::system_error, with EPROTO if the server violates
+  // the protocol.
   NbdClient(const std::string& socket_path, const std::string& export_name,
             const std::string& context);
   ~NbdClient();
@@ -31,10 +31,10 @@ class NbdClient {
   NbdClient& operator=(const NbdClient&) = delete;
 
   uint64_t size_bytes() const { return size_bytes_; }
-  // From `offset` on, one behind the other; at least one of them.
+  // Returns one or more consecutive extents, starting at `offset`.
   std::vector<Extent> Extents(uint64_t offset, uint64_t bytes);
   void Read(uint64_t offset, uint32_t bytes, uint8_t* to);
-  // Null `from` are zeros, which may become a hole.
+  // A null `from` writes zeros, which the server may store as a hole.
   void Write(uint64_t offset, uint32_t bytes, const uint8_t* from);
   void Flush();
   // Any thread may cancel. A waiting call fails with ECANCELED.

@@ -1,5 +1,5 @@
-// An image while a move uses it. Two rules keep a guest's writes: a call that failed fails every
-// later call, and nothing touches the image once Close has returned.
+// A disk image that is in use by a migration. Two rules protect the guest's data: after one call
+// fails, every later call fails, and nothing accesses the image once Close has returned.
 #pragma once
 #include <atomic>
 #include <memory>
@@ -27,21 +27,22 @@ struct Survey {
 class OpenImage {
  public:
   OpenImage(std::unique_ptr<Image> image, PageDigester digester);
-  // The region in which a transfer lands.
+  // Returns a region through which a transfer writes its pages into the image.
   static std::shared_ptr<Region> RegionOf(std::shared_ptr<OpenImage> image);
 
   uint64_t page_count() const { return digests_.size(); }
-  // Each of these answers 0 or an errno.
+  // Each of these returns 0 or an errno.
   int Read(uint64_t page, uint8_t* to);
   int Write(uint64_t page, const uint8_t* bytes);
-  // Reads pages for their digests, while none lands. With a survey, `filled` gains the pages of the
-  // survey that got a hash.
+  // Reads pages and records their digests. No page may be written meanwhile. With a survey, also
+  // stores each page's hash there, and adds the survey pages that were written to `filled`.
   int Scan(uint64_t first, uint64_t end, Survey* survey, PageSet* filled);
   int Flush();
-  // Waits for the calls under way.
+  // Waits for calls in progress, then closes the image.
   int Close(bool flushes);
 
-  // As the page was last scanned or written, also after Close; that of zeros before.
+  // The page's digest when it was last scanned or written, or the zero page's digest if it never
+  // was. Still valid after Close.
   PageDigest Digest(uint64_t page) const { return digests_[page] ^ digester_.of_zeros(); }
   void ForgetDigests();
 

@@ -1,5 +1,5 @@
-// An image in a format that only QEMU knows, served by a QEMU on this host over NBD. Writes are
-// gathered: a request for each page would cost a round trip, and a copy of its cluster.
+// An image in a non-raw format such as qcow2, served by a local QEMU over NBD. Writes are batched,
+// because one request per page would cost a round trip and a copy-on-write of its cluster.
 #pragma once
 #include <map>
 #include <mutex>
@@ -20,14 +20,14 @@ class ServedImage final : public Image {
   void Flush() override;
 
  private:
-  // With `mutex_` held.
+  // Writes out the batched pages. The caller holds `mutex_`.
   void Drain();
 
   std::mutex mutex_;
   NbdClient client_;
   std::map<uint64_t, std::vector<uint8_t>> gathered_;  // by page; empty bytes are zeros
-  // A flush has its own connection, so that pages land meanwhile. QEMU flushes the whole image,
-  // whichever connection asks.
+  // Flushes use a separate connection, so that writes can continue meanwhile. QEMU flushes the
+  // whole image, whichever connection asks.
   std::mutex flush_mutex_;
   NbdClient flusher_;
 };

@@ -5,7 +5,7 @@
 namespace dwcp {
 namespace {
 
-// Longer than any round trip: nothing came for so long, and nothing will.
+// Stop waiting for a summary after this much silence, which is longer than any round trip.
 constexpr uint64_t kQuietUs = 1000000;
 constexpr uint64_t kAwaitedUsMax = 10000000;
 constexpr size_t kTellingMax = 64;
@@ -44,7 +44,7 @@ bool ContentExchange::OnPiece(const FrameHeader& header, const uint8_t* body, ui
     hearing = &heard_.emplace_back();
     hearing->name = name;
   }
-  // A transfer of this name that was opened again is told of again.
+  // Start over for a new summary: the peer sends another if it reopens a transfer with this name.
   if (hearing->got.size() != header.raw_bytes || hearing->missing == 0) {
     *hearing = Hearing{};
     hearing->name = name;

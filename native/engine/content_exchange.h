@@ -16,7 +16,7 @@ namespace dwcp {
 
 class ContentExchange {
  public:
-  // Both sides agreed to. From here on.
+  // Starts using the cache on this link. Call once both hosts have agreed to use it.
   void Share(std::shared_ptr<ContentStore> store) {
     source_ = store;
     store_ = std::move(store);
@@ -30,7 +30,7 @@ class ContentExchange {
   // The contents that the peer is known to hold, or null.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
 
-  // As a receiver of this transfer.
+  // Queues the cache summary for the sender of this incoming transfer.
   void Announce(const TransferName& name);
   bool NextPiece(FrameHeader* header, const uint8_t** body);
 
@@ -39,7 +39,7 @@ class ContentExchange {
   // Whether the transfer's first page should wait for the peer's summary. The wait ends a while
   // after the last piece. The pieces received until then count.
   bool Awaits(const TransferName& name, uint64_t since_us, uint64_t now_us);
-  // On the wire, for this transfer.
+  // The wire size of the summary received for this transfer.
   uint64_t HeardBytes(const TransferName& name);
 
  private:
@@ -56,7 +56,8 @@ class ContentExchange {
     uint64_t wire_bytes = 0;
     std::vector<uint32_t> fingerprints;
   };
-  // Null when nothing was heard for this transfer, or so much for later ones that it was forgotten.
+  // Returns null if no piece has arrived for this transfer, or if newer transfers evicted its
+  // entry.
   Hearing* HearingOf(const TransferName& name);
   void Settle(Hearing* hearing);
 

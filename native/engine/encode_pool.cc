@@ -24,7 +24,7 @@ void EncodePool::Run() {
   std::unique_lock<std::mutex> lock(*mutex_);
   while (!stopping_) {
     if (engine_->wanted()) {
-      // A caller from elsewhere goes first, as before an I/O thread's turn.
+      // Let a waiting JavaScript call take the lock first, as the I/O threads do.
       lock.unlock();
       std::this_thread::yield();
       lock.lock();

@@ -23,13 +23,14 @@ class EncodePool {
   EncodePool& operator=(const EncodePool&) = delete;
 
   size_t size() const { return threads_wanted_; }
-  // Under the engine's lock. Idempotent: an engine whose links encode nothing has no such thread.
+  // Starts the threads on first use, so that an engine that never compresses has none. Idempotent.
+  // The caller holds the engine's lock.
   void Start();
-  // Under the engine's lock: there may be work.
+  // Wakes an idle worker to look for work. The caller holds the engine's lock.
   void Kick() {
     if (idle_ > 0) work_.notify_one();
   }
-  // Without the lock. No thread is left.
+  // Joins all threads. The caller must not hold the engine's lock.
   void Stop();
 
  private:

@@ -134,7 +134,8 @@ void Engine::Tick(IoLoop* loop, uint64_t now_us) {
     Stream& stream = *entry.second;
     if (stream.loop() != loop) continue;
     if (stream.state() == Stream::State::kAttached) {
-      // Acknowledgements and credit are repeated on every stream, so that none of them matters.
+      // Acknowledgements and credit are repeated on every stream, so losing one stream loses
+      // neither.
       if (stream.OwesAck()) stream.AcksDue();
     } else if (now_us > stream.deadline_us()) {
       late.push_back(&stream);
@@ -192,7 +193,7 @@ void Engine::Accepted(int fd, const std::string& remote) {
     if (oldest == nullptr) oldest = stream;
     unjoined++;
   }
-  // The oldest had the most time to join; refusing the new one would lock everybody out instead.
+  // Drop the oldest connection. Refusing new ones would let idle connections lock out real peers.
   if (unjoined >= kUnjoinedMax) {
     oldest->Close("ERR_DWCP_LIMIT",
                   "too many connections that do not join, one from " + oldest->remote());

@@ -1,7 +1,7 @@
-// The native bulk engine: a few I/O threads with epoll drive the sockets. One lock covers all that
-// is decided; a thread leaves it (Outside) only to touch bytes: to copy, hash, send, receive and
-// land. A caller from elsewhere (Guard) gets the lock once nobody is outside, so it may close
-// anything.
+// The native engine for bulk data: a few I/O threads drive the sockets with epoll. One lock
+// protects all state. An I/O thread releases it (Outside) only to copy, hash, send, receive or
+// write data. A call from JavaScript (Guard) waits until no I/O thread is Outside, so it may safely
+// close anything.
 #pragma once
 #include <atomic>
 #include <condition_variable>
@@ -24,9 +24,9 @@ namespace dwcp {
 
 constexpr size_t kUnjoinedMax = 1024;
 constexpr uint64_t kJoinTimeoutUs = 5000000;
-// Refused strangers are told one by one at first, then gathered for this long.
+// Errors of unauthenticated connections are reported at most once per this interval and error code.
 constexpr uint64_t kRefusalsGatheredUs = 1000000;
-// While JavaScript is this far behind, nobody new may join.
+// New streams are refused while this many events are waiting for JavaScript.
 constexpr size_t kEventsMax = 8192;
 
 // An event for JavaScript. `id` is a stream or transfer handle, or a connection count, by type.
@@ -47,7 +47,7 @@ class Engine {
   Engine(Notify notify, size_t io_threads, size_t encode_threads);
   ~Engine();
 
-  // Holds the engine still for a caller that only reads, and lets the I/O threads sleep on.
+  // Locks the engine for a read-only call from JavaScript. Does not wake the I/O threads.
   class Look {
    public:
     explicit Look(Engine* engine) : engine_(engine), lock_(engine->mutex_, std::defer_lock) {
@@ -62,7 +62,8 @@ class Engine {
     std::unique_lock<std::mutex> lock_;
   };
 
-  // Holds the engine still for a change. The I/O threads then look at their deadlines again.
+  // Locks the engine for a call that changes it, and afterwards wakes the I/O threads to recompute
+  // their deadlines.
   class Guard : Look {
    public:
     explicit Guard(Engine* engine) : Look(engine) {}
@@ -72,7 +73,7 @@ class Engine {
     }
   };
 
-  // An I/O thread's turn with one socket: it holds the lock, and lets a waiting Guard go first.
+  // Locks the engine while an I/O thread serves one socket. A waiting Guard gets the lock first.
   class Turn {
    public:
     explicit Turn(Engine* engine) : engine_(engine) {
@@ -87,8 +88,8 @@ class Engine {
     Engine* engine_;
   };
 
-  // Within a turn: bytes are touched without the lock. Nothing that the thread holds can be closed
-  // meanwhile, but the other I/O threads decide on.
+  // Releases the lock within a Turn, for work on data. No object that this thread uses can be
+  // closed meanwhile, but other I/O threads may change the engine's state.
   class Outside {
    public:
     explicit Outside(Engine* engine) : engine_(engine) {
@@ -106,8 +107,8 @@ class Engine {
     Engine* engine_;
   };
 
-  // An encode worker's scope for touching bytes without the lock. A Guard does not wait for this
-  // scope. Only a caller that frees the sender waits, in AwaitEncoders.
+  // Releases the lock while an encode worker builds a chunk. Unlike Outside, it does not block a
+  // Guard. Only a caller that frees the sender waits for it, in AwaitEncoders.
   class Detached {
    public:
     Detached(Engine* engine, Sender* sender) : engine_(engine), sender_(sender) {
@@ -126,7 +127,7 @@ class Engine {
     Sender* sender_;
   };
 
-  // All of these: under a Guard. Listen returns the port, or minus errno.
+  // These methods require a Guard. Listen returns the port, or a negative errno.
   int Listen(const std::string& host, int port);
   int Dial(const std::string& host, int port, const std::string& local,
            const std::string& congestion, uint64_t timeout_ms);
@@ -141,14 +142,14 @@ class Engine {
   void Register(Sender* sender, int link_id);
   void Register(Receiver* receiver, int link_id);
 
-  // Not under a Guard.
+  // These two must be called without a Guard.
   void Stop();
   std::vector<Event> TakeEvents();
 
-  // For the engine's own parts, on whichever thread holds the lock.
+  // Internal methods, for any thread that holds the lock.
   void Emit(Event event);
   void Accepted(int fd, const std::string& remote);
-  // A connection that JavaScript never heard of ended with an error: told, but never as a flood.
+  // Reports, rate-limited, the error of a connection that failed before JavaScript knew of it.
   void Refused(const std::string& code, const std::string& message, int error_number);
   bool Backlogged();
   void Retire(int stream_id);
@@ -156,13 +157,13 @@ class Engine {
   bool HasTransfers() const;
   // Microseconds until a paced link may send again, at most `wait_us`.
   uint64_t UntilPacedUs(uint64_t now_us, uint64_t wait_us);
-  // Sockets that need no balance.
+  // The loop for listeners and local sockets, which need no load balancing.
   IoLoop* first_loop() { return loops_.front().get(); }
   bool stopping() const { return stopping_; }
   void StartEncoders() { encoders_.Start(); }
   void KickEncoders() { encoders_.Kick(); }
   Sender* NextToEncode();
-  // Somebody waits for the lock: the turn should end.
+  // Whether a Guard is waiting for the lock, in which case the current Turn should end soon.
   bool wanted() const { return waiting_ > 0; }
   static uint64_t NowUs();
   // The fabric, opened on first use. Returns null and sets `why` on failure.
@@ -175,7 +176,8 @@ class Engine {
   void TellRefusals(uint64_t now_us);
   IoLoop* LeastLoadedLoop();
   void Wake();
-  // Under a Guard, which it leaves and enters again: no worker builds for these any more.
+  // Waits until no worker is building a chunk for these senders. Requires a Guard, and releases the
+  // lock while it waits.
   void AwaitEncoders(const std::vector<Sender*>& senders);
 
   Notify notify_;

@@ -25,7 +25,8 @@ T Get(const uint8_t* in, size_t offset) {
   return value;
 }
 
-// CRC32C of all but the tag, folded to 16 bits: every single flipped bit shows.
+// CRC32C of the header without its check and tag fields, folded to 16 bits. It detects every
+// single-bit error.
 uint16_t HeaderCheck(const uint8_t* header) {
   const uint32_t crc = Crc32c(Crc32c(0, header, kCheckOffset), header + kCheckOffset + 2,
                               kTagOffset - kCheckOffset - 2);
@@ -55,11 +56,11 @@ FrameError CheckDirectChunk(const FrameHeader& h) {
 
 FrameError CheckByType(const FrameHeader& h) {
   if (h.sealed()) {
-    // A joining stream has no key yet.
+    // Handshake frames cannot be encrypted, because the stream has no key yet.
     if (h.type <= FrameType::kAccept) return FrameError::kType;
     if (h.body_bytes < kSealBytes) return FrameError::kLength;
     if (h.tag != 0) return FrameError::kCheck;
-    // Direct writes are never sealed.
+    // Zero-copy RDMA frames are never encrypted.
     if (h.type >= FrameType::kDirectGrant) return FrameError::kType;
   }
   const uint32_t flags = h.flags & ~kSealed;

@@ -1,5 +1,5 @@
-// The wire format of a bulk stream: a fixed little-endian header, then at most one body.
-// Every length and bound is checked here, before anybody uses it: these bytes are hostile.
+// The wire format of a bulk stream: a fixed little-endian header, then at most one body. The bytes
+// are untrusted, so every length and bound is checked here before it is used.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -20,7 +20,7 @@ constexpr uint32_t kAckBytesMax = kOutstandingMax / 8;
 constexpr uint32_t kRdmaOfferBytes = 16 + 8;
 constexpr uint32_t kRdmaReasonBytesMax = 240;
 constexpr uint32_t kRdmaTokenFrameBytes = 16;
-// The record of a page that a card wrote in place is the page's digest.
+// In a zero-copy chunk, the payload holds only the digest of each page.
 constexpr uint32_t kDirectRecordBytes = 8;
 // A receiver's cache summary comes in pieces of bounded size and number.
 constexpr uint32_t kContentPieceBytesMax = 1024;
@@ -28,8 +28,8 @@ constexpr uint32_t kContentPiecesMax = 4096;
 // Looking at zero pages costs time but no payload, so a chunk's pages are bounded apart from its
 // bytes.
 constexpr uint32_t kPagesPerChunkMax = 16384;
-// A sealed body is the nonce, the ciphertext of the plain body, and the AES-GCM tag. The whole
-// header is associated data, and its CRC tag is zero.
+// An encrypted body consists of the nonce, the ciphertext and the AES-GCM tag. The whole header is
+// associated data, and its CRC field (`tag`) is zero.
 constexpr uint32_t kSealBytes = 12 + 16;
 constexpr uint64_t kChunkFrameOverhead = kHeaderBytes + kMapBytesMax + kSealBytes;
 
@@ -43,18 +43,18 @@ enum class FrameType : uint8_t {
   kReset = 7,          // the receiver knows no such transfer: its sender fails instead of waiting
   kPagesRefused = 8,   // receiver: these lack their base or content; `seq` numbers the first
   kRefusalsHeard = 9,  // sender: heard of all up to number `seq`
-  // receiver: piece `seq` (from 0) of the `raw_bytes` pieces of its cache summary
+  // From the receiver: piece `seq` (from 0) of its cache summary, which has `raw_bytes` pieces.
   kContent = 10,
-  // Between attach and the first chunk, where queue pairs are wanted:
+  // RDMA setup, after the stream is attached and before its first chunk:
   kRdmaOffer = 11,   // listener: token and port of rdma_cm where the dialler may call
   kRdmaReady = 12,   // dialler: the queue pair stands, nothing follows on this socket
   kRdmaFailed = 13,  // either, with why: this socket carries everything
-  // Where cards write pages into their places:
+  // Zero-copy RDMA writes:
   kDirectGrant = 14,    // receiver: into this memory, by the queue pair that carries this
   kDirectRefused = 15,  // receiver, with why: not, or no longer
   kPathAsk = 16,        // sender: is the queue pair of this token gone? End it.
   kPathGone = 17,       // receiver: it is, and nothing more comes of it
-  // The doorbell of pages that were written before it, whose digests are its payload.
+  // Announces pages that were just written by zero-copy RDMA. Its payload is their digests.
   kChunkDirect = 18,
 };
 
@@ -62,20 +62,19 @@ constexpr uint32_t kEndOfBytes = 1;
 // Bits 4-7 of a page chunk's flags: the codec of its whole payload.
 constexpr uint32_t kCodecShift = 4;
 constexpr uint32_t kCodecMask = 0xfu << kCodecShift;
-// Bit 8: the body is sealed.
+// Bit 8: the body is encrypted and authenticated.
 constexpr uint32_t kSealed = 1u << 8;
 
 enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kZstdDictionary = 3 };
 
-// Records of a payload: a known page is its strong hash; a delta is the digests of base and result,
-// a length, and that many bytes, which are not worth a base when there are more of them; a copy is
-// the number of a page that landed before, and the digest of both.
+// The sizes of the payload records; see EntryKind. A delta longer than kDeltaBytesMax saves too
+// little, so the whole page is sent instead.
 constexpr uint32_t kKnownBytes = 32;
 constexpr uint32_t kDeltaHeaderBytes = 8 + 8 + 2;
 constexpr uint32_t kDeltaBytesMax = 2048;
 constexpr uint32_t kCopyBytes = 4 + 8;
 
-// The payload's record for each page of a run, in map order, before the codec.
+// The kind of record that the payload has, before compression, for each page of a run.
 enum class EntryKind : uint8_t {
   kWhole = 0,  // 4096 bytes
   kKnown = 1,  // 32 bytes: the strong hash of a content that the receiver has
@@ -84,7 +83,7 @@ enum class EntryKind : uint8_t {
   kZero = 8,   // nothing
 };
 
-// Memory that a card of the peer may write into.
+// A registered memory range (address, length, rkey) that the peer may write to with RDMA.
 struct DirectGrant {
   uint64_t address = 0;
   uint64_t bytes = 0;
@@ -114,8 +113,8 @@ struct FrameHeader {
     return type == FrameType::kChunkPages || type == FrameType::kChunkBytes ||
            type == FrameType::kChunkDirect;
   }
-  // The chunk's share of the window. Pages that a card wrote count in full, because a resent chunk
-  // carries the pages itself.
+  // How much of the window the chunk uses. Zero-copy pages count in full, because a retransmission
+  // would carry them in its payload.
   uint64_t credit_bytes() const {
     const uint32_t pages_bytes = type == FrameType::kChunkDirect ? raw_bytes - encoded_bytes : 0;
     return kHeaderBytes + uint64_t{body_bytes} + pages_bytes;
@@ -136,18 +135,18 @@ enum class FrameError { kNone, kMagic, kVersion, kCheck, kType, kLength, kName, 
 const char* FrameErrorText(FrameError error);
 
 void WriteHeader(uint8_t* out, const FrameHeader& header);
-// Reads and checks everything that a header alone can tell.
+// Parses a header and performs every check that does not need the body.
 FrameError ReadHeader(const uint8_t* in, FrameHeader* out);
-// Only whole pages and zeros, and no codec: the payload is the pages.
+// Whether the chunk is uncompressed and has only whole and zero pages, so it needs no decoding.
 bool IsPlain(const FrameHeader& header, const MapEntry* map);
-// Ascending runs inside `page_count`, none empty; of a plain chunk also that its payload has the
-// length that the header said, of another that it is possible.
+// Checks that the runs are non-empty, ascending and within `page_count`, and that the header's
+// payload length is possible for these runs.
 FrameError CheckMap(const FrameHeader& header, const MapEntry* map, uint64_t page_count);
-// CRC of the header as it stands at `header`, with its tag taken as zero.
+// The CRC of the serialized header, computed as if its `tag` field were zero.
 uint32_t HeaderCrc(const uint8_t* header);
 void PatchTag(uint8_t* header, uint32_t tag);
-// The header has a check of its own: a length that was hit on the way would otherwise make us wait
-// for a body that nobody sends. WriteHeader does this, too.
+// Updates the header's own checksum, as WriteHeader does. Without that checksum, a corrupted length
+// would make the receiver wait for a body that never comes.
 void PatchCheck(uint8_t* header);
 
 }  // namespace dwcp

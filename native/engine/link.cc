@@ -64,7 +64,7 @@ void Link::AskPaths() {
                        [stream](const auto& sender) { return sender->HoldsBack(stream); });
   });
   if (held_paths_.empty() || streams_.empty()) return;
-  // The streams take turns, so that a stuck stream only delays the question.
+  // Rotate through the streams, so that one stuck stream cannot block the query for ever.
   streams_[ask_turn_++ % streams_.size()]->Arm();
 }
 
@@ -157,7 +157,7 @@ PathFacts Link::Facts(size_t streams_max) {
   PathFacts facts;
   const size_t count = std::min(streams_max, streams_.size());
   for (size_t i = 0; i < count; i++) {
-    // The same ones each time, for as long as they stand: their counters are compared.
+    // Always sample the oldest streams, because the caller compares counters between calls.
     AddFacts(streams_[i]->fd(), &facts);
   }
   return facts;
@@ -191,7 +191,8 @@ bool Link::BindsOne() const {
                      [](const auto& sender) { return sender->uses_one_stream(); });
 }
 
-// Soon after a change: is there a stream that could carry a chunk now, and had none since?
+// Shortly after the settings changed: whether some idle stream has not had a chunk since. Wakes
+// such streams, so that they get the next chunks.
 bool Link::LeavesOut() {
   if (!tuning_progress_.IsFresh(Engine::NowUs()) || BindsOne()) return false;
   bool found = false;
@@ -223,7 +224,7 @@ Buffer* Link::Pull(Stream* stream) {
     if (reinjected) counters_.chunks_reinjected++;
     if (buffer->tuning == tuning_progress_.number() && stream->tuning.given != buffer->tuning) {
       stream->tuning.given = buffer->tuning;
-      // Wakes the streams that left this chunk to `stream`.
+      // Wake the streams that held back in LeavesOut to let this stream have a chunk.
       Kick();
     }
     if (!Renew(buffer)) sender.Fail("ERR_DWCP_CORRUPT", "a chunk was damaged while it waited");
@@ -246,7 +247,8 @@ void Link::Acked(const Buffer& buffer) {
   }
 }
 
-// Acknowledgements come in bursts: intervals are longer than a round trip.
+// Reports the link's rate to the codec chooser. Acknowledgements come in bursts, so the interval is
+// longer than a round trip.
 void Link::MeasureWire(uint64_t now_us) {
   const uint64_t took_us = now_us - interval_.at_us;
   if (took_us < kWireIntervalUs) return;
@@ -271,14 +273,14 @@ void Link::Tick(uint64_t now_us) {
   if (senders_.empty() || streams_.empty()) return;
   AskPaths();
   if (encodes()) MeasureWire(now_us);
-  // One stream's path per tick, each in turn: 512 of them would cost more than they tell.
+  // Sample one stream per tick, round-robin. Sampling up to 512 each time would cost too much.
   Stream* measured = streams_[measured_turn_++ % streams_.size()];
   const Stream::Pace pace = measured->Measure();
   staging_target_.Measure(now_us, acked_bytes_, pace.rtt_min_us);
   stream_share_.Measure(pace.bytes_per_sec);
   measured->SetUnsentLimit(stream_share_.UnsentBytes());
   for (auto& sender : senders_) sender->LimitOutstanding(staging_target_.bytes());
-  // A stream that KickOne chose may be stuck on a full socket while others idle.
+  // Wake all streams: the one that KickOne woke may be blocked on a full socket while others idle.
   Kick();
 }
 
@@ -320,10 +322,10 @@ bool Link::AddSender(std::unique_ptr<Sender> sender) {
 }
 
 void Link::HeardEarly(const TransferName& name, const AckState& ack) {
-  // Whatever landed there came from a sender that is gone.
+  // If the receiver already has chunks, this acknowledges an earlier sender that was closed.
   if (ack.cumulative > 0 || ack.word_count > 0) return;
   for (const EarlyCredit& early : early_) {
-    // Every stream says it.
+    // The same credit arrives on every stream, so store it only once.
     if (early.bytes > 0 && early.name == name) return;
   }
   early_[early_turn_++ % early_.size()] = {name, ack.credit_bytes};

@@ -1,4 +1,4 @@
-// Everything between us and one peer: the streams, and the transfers they pull from.
+// The data connection to one peer: its streams, and the transfers from which they pull chunks.
 #pragma once
 #include <array>
 #include <memory>
@@ -30,17 +30,18 @@ constexpr size_t kSendersMax = 64;
 struct LinkCounters {
   uint64_t wire_bytes_sent = 0, wire_bytes_received = 0, chunks_sent = 0, chunks_reinjected = 0;
   uint64_t chunks_landed = 0, chunks_duplicate = 0, chunks_corrupt = 0;
-  // A tag that did not hold; a frame that was here before and is no re-injection.
+  // Frames that failed authentication, and repeated frames that were not retransmissions.
   uint64_t frames_forged = 0, frames_replayed = 0;
   uint64_t chunks_resealed = 0;
-  // Bytes that the CPU, not a card, copied between a region and chunk buffers.
+  // Bytes that the CPU copied between a region and chunk buffers. Zero-copy RDMA adds nothing here.
   uint64_t region_copied_bytes = 0;
-  // Direct writes, by a card from region to region. A page that fails the receiver's check counts
-  // as refused.
+  // Zero-copy RDMA writes from region to region. A page that fails the receiver's digest check
+  // counts as refused.
   uint64_t direct_chunks = 0, direct_landed_bytes = 0, direct_refused_pages = 0;
-  // Queue pairs that went down with pages on their way, and those that the peer said were gone.
+  // Queue pairs that failed with writes in flight, and those that the peer then confirmed
+  // destroyed.
   uint64_t paths_held = 0, paths_gone = 0;
-  // Pulls that found nothing to send, or were paced: the wire had room that nobody used.
+  // Times that a stream could have sent but found no chunk, or was held by the bandwidth limit.
   uint64_t idle_pulls = 0;
 };
 
@@ -68,8 +69,8 @@ class Link {
   void Attach(Stream* stream);
   void StreamGone(Stream* stream);
   void SetMaxBandwidth(uint64_t bytes_per_sec);
-  // On every stream and from the next chunk on. 0, or minus errno of the first socket that refused;
-  // the others are tuned all the same.
+  // Applies the settings to every stream, from the next chunk on. Returns 0, or the negative errno
+  // of the first socket that rejected them. The other sockets are still changed.
   int Tune(const Tuning& tuning);
   const Tuning& tuning() const { return tuning_; }
   TuningProgress& tuning_progress() { return tuning_progress_; }
@@ -83,12 +84,12 @@ class Link {
   ContentExchange& content() { return content_; }
   const std::shared_ptr<ContentFilter>& filter() const { return content_.filter(); }
   ContentSource* source() const { return content_.source(); }
-  // Under a Guard. Streams that are attached from now on carry nothing that these keys did not
-  // seal; null means frames with a CRC. Streams of the keys before end, and what they carried is
-  // sealed anew when another one takes it over. False while transfers are open and would have to
-  // change between the two kinds of frames.
+  // Sets the keys for streams attached from now on. Null means unencrypted frames with a CRC.
+  // Closes all existing streams; their unacknowledged chunks are re-encrypted when they are resent.
+  // Returns false if this would turn encryption on or off while transfers are open. Requires a
+  // Guard.
   bool SetKeys(std::shared_ptr<LinkKeys> keys);
-  // For streams that are attached from now on.
+  // Sets the RDMA mode for streams that are attached from now on.
   void SetRdma(RdmaWish wish, const std::string& why_off, bool is_direct) {
     rdma_wish_ = wish;
     is_direct_ = is_direct;
@@ -98,26 +99,26 @@ class Link {
     if (!why_off.empty()) RdmaFellBack(why_off);
   }
   RdmaWish rdma_wish() const { return rdma_wish_; }
-  // Both sides know of cards that write into regions.
+  // Whether both hosts support zero-copy RDMA writes into regions.
   bool is_direct() const { return is_direct_; }
-  // Encryption rules out direct writes, because the CPU must seal every page.
+  // Encryption rules out zero-copy writes, because the CPU must encrypt every page.
   bool MayWriteDirectly() const { return is_direct_ && keys_ == nullptr; }
-  // Pages of a transfer go through rings, though they might not.
+  // Records why a transfer's pages are copied through the RDMA ring buffers instead of zero-copy.
   void DirectFellBack(const std::string& why) { direct_fallback_ = why; }
   void PeerRefusedDirect(const std::string& why) { direct_refusal_ = "the peer says: " + why; }
-  // Both ends may have a reason, and the operator has to remove both.
+  // Why zero-copy is not used. Gives both hosts' reasons, because the operator has to fix both.
   std::string direct_fallback() const {
     const bool has_both = !direct_fallback_.empty() && !direct_refusal_.empty();
     return direct_fallback_ + (has_both ? "; " : "") + direct_refusal_;
   }
   size_t direct_streams() const;
-  // Under a Guard.
+  // Requires a Guard.
   void CloseRdmaStreams();
   Stream* FindByToken(const RdmaToken& token) const;
   // The next queue pair to ask the peer about. False when there is none right now.
   bool NextPathAsk(RdmaToken* token);
   void PathGone(const RdmaToken& token);
-  // A stream is carried by its socket, or its memory is copied, though a queue pair was wanted.
+  // Records that RDMA was requested but a stream fell back to TCP, or to copying its buffers.
   void RdmaFellBack(const std::string& why) {
     rdma_fallback_ = why;
     rdma_fallbacks_++;
@@ -128,31 +129,34 @@ class Link {
   // Totals over the link's queue pairs, closed pairs included.
   RdmaCounters rdma_counters() const;
   size_t rdma_streams() const;
-  // The sealing keys, or null. The keys stay fixed while the caller holds the lock or is Outside.
+  // The encryption keys, or null. They cannot change while the caller holds the lock or is Outside.
   const std::shared_ptr<LinkKeys>& keys() const { return keys_; }
-  // Makes a chunk that is about to be sent recognisable for the peer. May go Outside.
+  // Re-encrypts a chunk that is about to be sent, if its key or nonce is stale. May release the
+  // lock.
   bool Renew(Buffer* buffer);
   // How many chunks a sender may have built, or be building, ahead of the streams.
   size_t ahead_max() const { return streams_.size() + 2 * encoders_; }
   uint32_t encoders() const { return encoders_; }
   // The sender that an encode worker serves next; null when no sender has both work and room.
   Sender* NextToEncode();
-  // The next chunk for this stream, re-injections first, transfers in turn; null when none may go.
+  // Returns the next chunk for this stream, or null. Transfers take turns, and each sends its
+  // retransmissions first.
   Buffer* Pull(Stream* stream);
-  // 0, or microseconds until the bucket lets the next chunk go; kicks when it just did.
+  // Returns the microseconds until the bandwidth limit allows another chunk, or 0. Wakes the
+  // streams when the wait has just ended.
   uint64_t Unthrottle(uint64_t now_us);
-  // Everything that goes out passes the bucket, acknowledgements included.
+  // All sent bytes count against the bandwidth limit, including acknowledgements.
   void Sent(uint64_t bytes) {
     counters_.wire_bytes_sent += bytes;
     bucket_.Take(bytes);
   }
   // A chunk was acknowledged; it counts for the stream that carried it last.
   void Acked(const Buffer& buffer);
-  // Once per tick: how much is worth staging, and whether somebody idle may pull.
+  // Periodic work: repeats refusals, updates the limit on bytes in flight, and wakes idle streams.
   void Tick(uint64_t now_us);
   bool HasTransfers() const { return !senders_.empty() || HasReceivers(); }
-  // There may be work: every idle stream asks again. KickOne wakes one, which wakes the next once
-  // it took a chunk: for the events that come with every chunk.
+  // Kick wakes every idle stream to look for work. KickOne is for events that occur with every
+  // chunk: it wakes one stream, which wakes the next after it has taken a chunk.
   void Kick();
   void KickOne();
 
@@ -164,8 +168,8 @@ class Link {
   Receiver* FindReceiver(uint64_t transfer_id, uint32_t epoch);
   Receiver* receiver_at(size_t slot) { return receivers_[slot].get(); }
   void AckChanged(Receiver* receiver) { receiver->generation = ++generation_; }
-  // A receiver grants its window before its sender is open: kept for it, or it would send one chunk
-  // and wait for the answer.
+  // Stores credit that arrives before its sender is opened. Without it, the new sender would send
+  // one chunk and then wait a round trip.
   void HeardEarly(const TransferName& name, const AckState& ack);
   void Fail(const std::string& code, const std::string& message);
 
@@ -206,7 +210,7 @@ class Link {
   uint64_t hungry_pulls_ = 0;  // found nothing, though more was to be sent and there was room
   bool MayPull();
   bool LeavesOut();
-  // Some transfer keeps to the oldest stream.
+  // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).
   bool BindsOne() const;
   bool HasReceivers() const;
   bool throttled_ = false;
@@ -216,7 +220,7 @@ class Link {
   std::vector<Stream*> streams_;
   std::vector<std::unique_ptr<Sender>> senders_;
   std::array<std::unique_ptr<Receiver>, kReceiversMax> receivers_{};
-  // The last credits that came for senders that were not there.
+  // The latest credits received for senders that are not open yet.
   struct EarlyCredit {
     TransferName name;
     uint64_t bytes;

@@ -9,8 +9,8 @@ struct PathFacts {
   uint64_t rtt_us = 0;   // the smallest of their smoothed round trips
   uint64_t rtt_min_us = 0;
   uint64_t rtt_var_us = 0;
-  // Since each of them began: segments, and microseconds with something to send; of these, how long
-  // the peer's window or our own buffer was the limit, not the way.
+  // Totals since each stream was opened. `busy_us` is the time with data to send, and `held_us` is
+  // the part of it limited by the receive window or the send buffer rather than by the network.
   uint64_t segments_sent = 0, segments_resent = 0;
   uint64_t busy_us = 0, held_us = 0;
 };

@@ -21,9 +21,9 @@ class Pollable {
  protected:
   void Open(int fd, uint32_t interest);
   void CloseFd();
-  // Keeps the descriptor but hears of it no more: a hang-up would otherwise be reported for ever.
+  // Removes the descriptor from epoll but keeps it open. A hang-up would otherwise fire for ever.
   void Deafen();
-  // Changes the interest in `bit` and tells the kernel only when that is news.
+  // Sets or clears an epoll event bit, and calls epoll_ctl only if it changed.
   void Want(uint32_t bit, bool wanted);
   bool Wants(uint32_t bit) const { return (interest_ & bit) != 0; }
   Engine* engine_;

@@ -1,5 +1,5 @@
-// A link's stream and chunk settings, and the progress of the last change. A change is effective on
-// a stream once that stream has an acknowledgement for a chunk that was named after the change.
+// A link's stream and chunk settings, and the progress of the last change to them. A change is
+// effective on a stream once the peer acknowledges a chunk that was built after it and sent there.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -13,7 +13,7 @@ struct Tuning {
   uint32_t unread_timeout_ms = 15000;
 };
 
-// A stream's record of the last change.
+// One stream's progress in applying the last change of settings.
 struct StreamTuning {
   uint32_t number = 0;
   uint64_t effective_us = 0;  // after the change
@@ -28,7 +28,7 @@ class TuningProgress {
     number_++;
     trials_ = streams;
     changed_us_ = now_us;
-    // A link that was idle before does not stall because it begins.
+    // Time for which the link was idle before the change does not count as a stall.
     if (now_us - landed_us_ > kIdleUs) landed_us_ = 0;
     stall_us_ = 0;
   }
@@ -39,7 +39,7 @@ class TuningProgress {
     trials_--;
     return true;
   }
-  // So soon after a change that a stream which had its trial leaves the next chunk to the others.
+  // Whether the change is so recent that streams which already sent a trial should yield to others.
   bool IsFresh(uint64_t now_us) const { return number_ > 0 && now_us - changed_us_ < kFreshUs; }
   bool IsNews(uint32_t chunk_number, const StreamTuning& stream) const {
     return chunk_number == number_ && stream.number != number_;
@@ -52,7 +52,7 @@ class TuningProgress {
     if (landed_us_ != 0) stall_us_ = std::max(stall_us_, now_us - landed_us_);
     landed_us_ = now_us;
   }
-  // The longest time between two chunks that landed, since the change, the one around it included.
+  // The longest gap between two received chunks since the change, including the gap that spans it.
   uint64_t stall_us() const { return stall_us_; }
 
  private:

@@ -1,5 +1,5 @@
-// BusyBytes on made-up machines: each has another best size, and noisy rates that lag by a tick.
-// Built with sanitizers by scripts/sanitize.mjs.
+// Tests BusyBytes on simulated machines, each with a different best size and with noisy rates that
+// lag by one tick. Built with sanitizers by scripts/sanitize.mjs.
 #include <cmath>
 #include <cstdio>
 #include <random>

@@ -1,6 +1,5 @@
-// libFuzzer: whatever lies in the directory of a content cache, and whatever a peer says its cache
-// holds: nothing is read out of bounds, and no page is served that is not what its hash names.
-// See scripts/sanitize.mjs.
+// libFuzzer target for the content cache. With arbitrary cache files and peer summaries, nothing is
+// read out of bounds, and every page that is served matches its hash. See scripts/sanitize.mjs.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -50,8 +49,8 @@ void WriteFile(const std::string& name, const uint8_t* bytes, size_t count) {
   close(fd);
 }
 
-// Pages are of one byte each, drawn from the input. A fuzzer guesses neither checks nor hashes:
-// `how` says which of them are made to hold before the store sees the files.
+// Opens a cache whose files come from the input. Each page is one repeated byte. A fuzzer cannot
+// guess CRCs or hashes, so the bits of `how` select which of them are made valid first.
 void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   const size_t page_count = bytes == 0 ? 0 : data[0] % (kFilePagesMax + 1);
   std::vector<uint8_t> pages(page_count * dwcp::kPageBytes);
@@ -106,7 +105,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   }
 }
 
-// Frames of pieces, as a stream passes them on once their header was checked.
+// Feeds summary pieces to a ContentExchange, with headers that a stream would have accepted.
 void Hear(const uint8_t* data, size_t bytes) {
   static const auto store = [] {
     const std::string folder = Folder() + "-heard";
@@ -163,7 +162,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   const uint8_t how = data[1];
   data += 2;
   bytes -= 2;
-  // Files cost more than pieces.
+  // The file test is slow, so only one input in eight runs it.
   if (kind == 0) OpenDamaged(how, data, bytes);
   if (kind == 1) Tell(data, bytes);
   if (kind > 1) Hear(data, bytes);

@@ -1,4 +1,5 @@
-// The rules of core/ for the simulator and for tests, in the order of src/native/core.ts.
+// Exposes the pure classes of core/ to the simulator and to tests, in the order of
+// src/native/core.ts.
 #include <utility>
 
 #include "binding/engine/core_wrap.h"
@@ -51,7 +52,7 @@ Napi::Value Ack(ReceiveCore& core, Arguments given) {
   return out;
 }
 
-// JavaScript builds one chunk at a time, so the share can stay on this side.
+// JavaScript builds one chunk at a time, so the current Share is kept here and not passed to it.
 struct SerialBatches : PageBatches {
   using PageBatches::PageBatches;
   Share share;

@@ -1,4 +1,4 @@
-// Makes a JavaScript class of a pure class of core/, from a table of methods.
+// Builds a JavaScript class around a pure class of core/, from a table of methods.
 #pragma once
 #include <napi.h>
 
@@ -11,7 +11,7 @@
 
 namespace dwcp {
 
-// The arguments of a call, as truth values, whole numbers and lists of numbers.
+// Reads the arguments of a call as booleans, integers and lists of integers.
 struct Arguments {
   uint64_t operator[](size_t index) const { return Whole(info[index]); }
   int Int(size_t index) const { return static_cast<int>((*this)[index]); }
@@ -47,7 +47,8 @@ Napi::Value ToValue(Napi::Env env, const std::optional<T>& value) {
   return value ? ToValue(env, *value) : env.Null();
 }
 
-// No guest stands behind these objects, so a failed check throws instead of ending the process.
+// While this is in scope, a failed DWCP_CHECK throws instead of ending the process. That is safe
+// because only tests and the simulator use these objects, never a real VM.
 struct ThrowingChecks {
   ThrowingChecks() {
     on_check_failed = [](const char* expected) { throw std::logic_error(expected); };

@@ -1,4 +1,4 @@
-// Sealer and opener as JavaScript sees them, for tests and the simulator: buffers in, buffers out.
+// Exposes frame encryption and decryption to tests and the simulator, on plain buffers.
 #include <napi.h>
 
 #include "binding/engine/engine_binding.h"
@@ -34,7 +34,7 @@ class FrameSealerWrap : public Napi::ObjectWrap<FrameSealerWrap> {
                         InstanceMethod<&FrameSealerWrap::Unseal>("unseal"),
                         InstanceMethod<&FrameSealerWrap::IsStale>("isStale")});
   }
-  // secret, keyBytes, bytesPerKey?, framesPerLaneAndKey?
+  // new FrameSealer(secret, keyBytes, bytesPerKey?, framesPerLaneAndKey?)
   explicit FrameSealerWrap(const Napi::CallbackInfo& info)
       : ObjectWrap(info),
         sealer_(PartOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value(),
@@ -87,7 +87,7 @@ class FrameOpenerWrap : public Napi::ObjectWrap<FrameOpenerWrap> {
       : ObjectWrap(info), opener_(PartOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value()) {}
 
  private:
-  // (header, nonce, body, tag) -> the plain body, or null
+  // open(header, nonce, body, tag): returns the plaintext, or null if authentication fails.
   Napi::Value Open(const Napi::CallbackInfo& info) {
     Bytes body = CopyOf(info, 2);
     const SealPart part{body.Data(), body.Length()};

@@ -44,12 +44,12 @@ Napi::Value ErrnoName(Napi::Env env, int error_number) {
   return Napi::String::New(env, name == nullptr ? "UNKNOWN" : name);
 }
 
-// Empty for a descriptor.
+// `local` is a socket path or a file descriptor. Returns the path, or "" for a descriptor.
 std::string PathOf(const Napi::Value& local) {
   return local.IsString() ? local.As<Napi::String>().Utf8Value() : std::string();
 }
 
-// The connection lives on when JavaScript closes its own descriptor.
+// Duplicates the descriptor, so that the connection survives when JavaScript closes its own.
 int Duplicate(const Napi::Value& local) {
   const int fd = fcntl(local.As<Napi::Number>().Int32Value(), F_DUPFD_CLOEXEC, 3);
   return fd < 0 ? -errno : fd;
@@ -59,7 +59,7 @@ Napi::Value Bytes(Napi::Env env, const std::vector<uint8_t>& bytes) {
   return Napi::Buffer<uint8_t>::Copy(env, bytes.data(), bytes.size());
 }
 
-// A handle, or the errno name of why not.
+// Returns a non-negative `result` as a number, and a negative one as its errno name.
 Napi::Value HandleOrErrno(Napi::Env env, int result) {
   if (result < 0) return ErrnoName(env, -result);
   return Napi::Number::New(env, result);
@@ -94,7 +94,8 @@ void Deliver(Napi::Env env, Napi::Function listener, Engine* engine) {
   }
   if (events.empty()) return;
   listener.Call({batch});
-  // The listener has consumed the return bytes of carried streams, so their readers may go on.
+  // JavaScript has now consumed the bytes of the "return" events (a byte stream's reverse
+  // direction), so their receivers may read more from the local socket.
   Engine::Guard guard(engine);
   for (const Event& event : events) {
     if (std::strcmp(event.type, "return") != 0) continue;
@@ -147,7 +148,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
 EngineWrap::EngineWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
   notify_ =
       Napi::ThreadSafeFunction::New(info.Env(), info[0].As<Napi::Function>(), "dwcp engine", 0, 1);
-  // The queue's closure looks the engine up again: a late call after close finds it or nothing.
+  // Queued callbacks hold a weak pointer, because one may run after the engine is destroyed.
   auto slot = std::make_shared<std::weak_ptr<Engine>>();
   const auto notify = [notify = notify_, slot]() {
     notify.NonBlockingCall([slot](Napi::Env env, Napi::Function listener) {
@@ -218,7 +219,7 @@ Napi::Value EngineWrap::StreamInfo(const Napi::CallbackInfo& info) {
   Set(out, "deliveryRateBytesPerSec", tcp.tcpi_delivery_rate);
   Set(out, "bytesSent", tcp.tcpi_bytes_sent);
   Set(out, "bytesReceived", tcp.tcpi_bytes_received);
-  // The kernel's word for unlimited is all ones: no number of ours.
+  // The kernel reports an unlimited pacing rate as all ones. Report it as 0.
   Set(out, "pacingRateBytesPerSec",
       tcp.tcpi_pacing_rate == ~uint64_t{0} ? 0 : uint64_t{tcp.tcpi_pacing_rate});
   return out;
@@ -248,8 +249,9 @@ Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   return Napi::Number::New(info.Env(), link->id());
 }
 
-// (link, keyBytes, sendSecret, receiveSecret, bytesPerKey): 0 key bytes mean frames with a CRC.
-// False when open transfers stand in the way.
+// setKeys(link, keyBytes, sendSecret, receiveSecret, bytesPerKey). With keyBytes 0, frames are
+// unencrypted and carry a CRC. Returns false if that would turn encryption on or off while
+// transfers are open.
 Napi::Value EngineWrap::SetKeys(const Napi::CallbackInfo& info) {
   const size_t key_bytes = info[1].As<Napi::Number>().Uint32Value();
   std::shared_ptr<LinkKeys> keys;
@@ -264,8 +266,8 @@ Napi::Value EngineWrap::SetKeys(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), link == nullptr || link->SetKeys(std::move(keys)));
 }
 
-// (link, wish, why, direct): off, prefer or require; why it is off, where somebody asked for more;
-// whether cards may write from region to region.
+// setRdma(link, mode, why, zeroCopy). `mode` is off, prefer or require. `why` is the reason if RDMA
+// was requested but is off. `zeroCopy` allows RDMA writes straight into guest memory.
 void EngineWrap::SetRdma(const Napi::CallbackInfo& info) {
   const std::string wish = info[1].As<Napi::String>();
   Engine::Guard guard(engine_.get());
@@ -456,7 +458,7 @@ Napi::Value EngineWrap::ReceivePages(const Napi::CallbackInfo& info) {
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }
 
-// False when a device keeps a key, so that the peer might still write.
+// Returns false if the memory could not be deregistered, so the peer might still write to it.
 Napi::Value EngineWrap::RevokePages(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   Receiver* receiver = engine_->receiver(Int(info, 0));
@@ -540,7 +542,7 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
   return out;
 }
 
-// Null while pages wait to be put into chunks, and once the transfer is closed.
+// Returns null while some queued pages are not in a chunk yet, or if the transfer is closed.
 Napi::Value EngineWrap::LastSequence(const Napi::CallbackInfo& info) {
   Engine::Look look(engine_.get());
   const auto* sender = dynamic_cast<PageSender*>(engine_->sender(Int(info, 0)));
@@ -548,7 +550,7 @@ Napi::Value EngineWrap::LastSequence(const Napi::CallbackInfo& info) {
   return seq ? Napi::Number::New(info.Env(), static_cast<double>(*seq)) : info.Env().Null();
 }
 
-// (transfer, sequence) -> null once the transfer is closed
+// hasLanded(transfer, sequence): see PageReceiver::HasLanded. Null if the transfer is closed.
 Napi::Value EngineWrap::HasLanded(const Napi::CallbackInfo& info) {
   Engine::Look look(engine_.get());
   const auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
@@ -570,7 +572,7 @@ Napi::Value EngineWrap::Digests(const Napi::CallbackInfo& info) {
   return out;
 }
 
-// (transfer, into: PageSet) -> whether the transfer is open
+// takeLanded(transfer, into: PageSet): returns false if the transfer is closed.
 Napi::Value EngineWrap::TakeLanded(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
   Engine::Guard guard(engine_.get());

@@ -1,4 +1,5 @@
-// JavaScript's handle of an Engine: plain data and integer handles, one batch of events at a time.
+// The JavaScript wrapper of an Engine. Calls take plain data and integer handles, and events are
+// delivered in batches.
 #pragma once
 #include <napi.h>
 
@@ -11,7 +12,7 @@ namespace dwcp {
 class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
-  // (onEvents: (events) => void, ioThreads: number)
+  // new Engine(onEvents: (events) => void, ioThreads: number, encodeThreads: number)
   explicit EngineWrap(const Napi::CallbackInfo& info);
   ~EngineWrap() override;
 

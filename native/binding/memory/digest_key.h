@@ -1,4 +1,4 @@
-// The digester for a key that JavaScript passes.
+// Creates a PageDigester from a key that JavaScript passes.
 #pragma once
 #include <napi.h>
 

@@ -61,7 +61,7 @@ Napi::Value JoinRegions(const Napi::CallbackInfo& info) {
   });
 }
 
-// `first_page`, `page_count` as arguments 1 and 2, checked against the region.
+// Reads (firstPage, pageCount) from arguments 1 and 2, and checks that they fit the region.
 struct PageRange {
   PageRange(const Napi::CallbackInfo& info, const Region& region)
       : first(info[1].As<Napi::Number>().DoubleValue()),
@@ -124,7 +124,7 @@ PageHasher HasherOf(const Napi::Value& value) {
   return PageHasher(key.Data());
 }
 
-// Reading a hole through a mapping would fill the hole, so a page of zeros stands in.
+// Reading a file hole through a mapping would allocate it, so a static zero page is used instead.
 const uint8_t* PageOrZeros(const Region& region, uint64_t page, const PageSet* holes) {
   static constexpr uint8_t kZeros[kPageBytes] = {};
   const bool is_hole = holes != nullptr && page < holes->page_count() && holes->Has(page);
@@ -152,8 +152,8 @@ Napi::Value HashPages(const Napi::CallbackInfo& info) {
   });
 }
 
-// removeEqualPages(region, firstPage, hashes, key, set, holes): takes those pages out of the set
-// that have these hashes, and says how many.
+// removeEqualPages(region, firstPage, hashes, key, set, holes): removes from `set` each page whose
+// hash equals its entry in `hashes`. Returns the number of pages removed.
 Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     const auto region = RegionWrap::From(info[0]).region();
@@ -189,7 +189,8 @@ uint64_t SplitMix(uint64_t& state) {
   return value ^ (value >> 31);
 }
 
-// Every page differs from every other; each `zero_every`-th is left zero (0: none).
+// fillRegion(region, seed, zeroEvery): fills each page with distinct pseudo-random data, except
+// that every `zeroEvery`-th page is zero (0 for none).
 void FillRegion(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
   const auto seed = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
@@ -232,7 +233,7 @@ Napi::Value KernelCrc32c(const Napi::CallbackInfo& info) {
   return Napi::Number::New(info.Env(), run(crc, bytes.Data(), bytes.ByteLength()));
 }
 
-// digestPage(page, scalar, key): without the last argument, under one random key for this process.
+// digestPage(page, scalar, key?): the default key is random and fixed for this process.
 Napi::Value KernelDigestPage(const Napi::CallbackInfo& info) {
   static const PageDigester kOwn = PageDigester::Random();
   const PageDigester digester = info[2].IsUndefined() ? kOwn : DigesterOf(info[2]);

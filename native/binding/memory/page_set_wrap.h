@@ -1,4 +1,4 @@
-// JavaScript's handle of a PageSet: the port `PageSet` of src/ports/memory.ts.
+// The JavaScript wrapper of a PageSet. Implements `PageSet` of src/ports/memory.ts.
 #pragma once
 #include <napi.h>
 
@@ -9,7 +9,7 @@ namespace dwcp {
 class PageSetWrap : public Napi::ObjectWrap<PageSetWrap> {
  public:
   static void Register(Napi::Env env, Napi::Object exports);
-  // The wrap behind a JavaScript value; throws a TypeError when it is something else.
+  // Unwraps `value`. Throws a TypeError if it is not a PageSet.
   static PageSetWrap& From(const Napi::Value& value);
 
   explicit PageSetWrap(const Napi::CallbackInfo& info);
@@ -24,7 +24,7 @@ class PageSetWrap : public Napi::ObjectWrap<PageSetWrap> {
   void Include(const Napi::CallbackInfo& info);
   void Exclude(const Napi::CallbackInfo& info);
   const PageSet& OtherArgument(const Napi::CallbackInfo& info) const;
-  // For tests and repairs: one page in, and whether it is.
+  // Single-page access, for tests and for repairing individual pages.
   void Add(const Napi::CallbackInfo& info);
   Napi::Value Has(const Napi::CallbackInfo& info);
   uint64_t PageArgument(const Napi::CallbackInfo& info) const;

@@ -1,4 +1,5 @@
-// JavaScript's handle of a Region: the port `Region` of src/ports/memory.ts plus its descriptor.
+// The JavaScript wrapper of a Region. Implements `Region` of src/ports/memory.ts, and also exposes
+// the file descriptor.
 #pragma once
 #include <napi.h>
 
@@ -12,14 +13,14 @@ class RegionWrap : public Napi::ObjectWrap<RegionWrap> {
  public:
   static void Register(Napi::Env env, Napi::Object exports);
   static Napi::Object New(Napi::Env env, std::shared_ptr<Region> region);
-  // The wrap behind a JavaScript value; throws a TypeError when it is something else.
+  // Unwraps `value`. Throws a TypeError if it is not a Region.
   static RegionWrap& From(const Napi::Value& value);
 
   explicit RegionWrap(const Napi::CallbackInfo& info);
 
   // Throws when the region is closed. Work on other threads must keep the pointer.
   std::shared_ptr<Region> region() const;
-  // Like region(), but for memory or a file, because pages can land in either.
+  // Like region(), but also accepts an unmapped region (a disk image), which can receive pages.
   std::shared_ptr<Region> pages() const;
 
  private:

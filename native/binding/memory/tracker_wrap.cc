@@ -11,7 +11,7 @@
 namespace dwcp {
 namespace {
 
-// The best first; the last one always works.
+// With "auto", tries the backends from best to worst. The last one, rehashing, always works.
 std::unique_ptr<DirtyTracker> MakeTracker(const std::string& backend, pid_t pid, uint64_t address,
                                           const std::shared_ptr<Region>& region) {
   const bool is_any = backend == "auto";
@@ -32,7 +32,7 @@ std::unique_ptr<DirtyTracker> MakeTracker(const std::string& backend, pid_t pid,
   return MakeRehashTracker(region);
 }
 
-// An address, a size and a descriptor for each mapping.
+// Reads a flat array of (address, size, descriptor) triples, one for each mapping.
 std::vector<SharedMapping> MappingsIn(const Napi::Value& value) {
   const auto numbers = value.As<Napi::BigUint64Array>();
   std::vector<SharedMapping> mappings;

@@ -1,4 +1,4 @@
-// JavaScript's handle of a DirtyTracker: the port `DirtyTracker` of src/ports/memory.ts.
+// The JavaScript wrapper of a DirtyTracker. Implements `DirtyTracker` of src/ports/memory.ts.
 #pragma once
 #include <napi.h>
 
@@ -11,8 +11,9 @@ namespace dwcp {
 class TrackerWrap : public Napi::ObjectWrap<TrackerWrap> {
  public:
   static void Register(Napi::Env env, Napi::Object exports);
-  // backend: 'auto', 'pagemap-scan', 'soft-dirty' or 'rehash'; pid, address: BigInt, region.
-  // 'outside' or 'outside-kvm'; pid, BigUint64Array of each mapping's address, size and fd.
+  // Takes (backend, pid, address: BigInt, region) for the backends 'auto', 'pagemap-scan',
+  // 'soft-dirty' and 'rehash'. Takes (backend, pid, BigUint64Array of each mapping's address, size
+  // and fd) for 'outside' and 'outside-kvm'.
   explicit TrackerWrap(const Napi::CallbackInfo& info);
 
  private:

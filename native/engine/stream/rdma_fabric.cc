@@ -18,7 +18,8 @@ namespace {
 constexpr int kResolveTimeoutMs = 2000;
 constexpr int kCallsWaitingMax = 1024;
 
-// The dialler's first message: the token of the stream, and the dialler's ring grant.
+// The rdma_cm private data of a connection request: the stream's token and the caller's ring
+// buffer.
 struct Caller {
   RdmaToken token;
   RingGrant grant;
@@ -40,7 +41,7 @@ const sockaddr* Plain(const sockaddr_storage& address) {
   return reinterpret_cast<const sockaddr*>(&address);
 }
 
-// Two descriptions of one queue of events: ours is closed with us, the library's by the library.
+// Polls a descriptor that the RDMA library owns. It uses a duplicate, so that each closes its own.
 class Ears final : public Pollable {
  public:
   using Hear = void (*)(void* owner);
@@ -79,7 +80,7 @@ class QueuePairPath final : public RdmaPath {
  public:
   QueuePairPath(Engine* engine, Stream* stream) : engine_(engine), stream_(stream) {}
   ~QueuePairPath() override {
-    // An event of this round may still name them.
+    // Defer destruction: an event in the current epoll batch may still point to this object.
     if (ears_ != nullptr) {
       ears_->Shut();
       stream_->loop()->Bury(std::move(ears_));
@@ -103,7 +104,7 @@ class QueuePairPath final : public RdmaPath {
     return false;
   }
 
-  // A caller that knew the token. False and why.
+  // Accepts a connection request that had a valid token. On failure, returns false and sets `why`.
   bool Answer(const std::shared_ptr<ConnectionEvents>& events, rdma_cm_id* caller,
               const RingGrant& peer, std::string* why) {
     connection_ = Connection::Adopt(events, caller, this);
@@ -119,7 +120,7 @@ class QueuePairPath final : public RdmaPath {
     return false;
   }
 
-  // May end this object.
+  // Handles an rdma_cm event. May destroy this object.
   void OnEvent(const ConnectionEvents& events, const ConnectionEvents::Event& event) {
     switch (event.type) {
       case RDMA_CM_EVENT_ADDR_RESOLVED:
@@ -225,7 +226,8 @@ class QueuePairPath final : public RdmaPath {
     return false;
   }
 
-  // Registered once for as long as the buffer lives, which its pool uses again and again.
+  // Registers the buffer with the RDMA device. The pool reuses buffers, so the registration is kept
+  // for the buffer's lifetime.
   bool Pin(Buffer* buffer) {
     Buffer::Pins& pins = buffer->pins;
     if (pins.domain == channel_->domain().get()) return true;
@@ -339,7 +341,7 @@ class CmFabric final : public RdmaFabric {
     waiting_.erase(known);
     auto path = std::make_unique<QueuePairPath>(engine_, stream);
     std::string why;
-    // The caller hears that it was rejected, and says on the socket how it goes on.
+    // If this fails, the caller sees a rejection and reports its fallback on the TCP socket.
     if (path->Answer(events_, event.caller, call.grant, &why)) {
       stream->RdmaCalled(std::move(path));
     } else {

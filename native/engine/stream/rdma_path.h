@@ -1,5 +1,5 @@
-// A queue pair in the place of a stream's socket. This interface has no verbs types, so that the
-// engine builds without the verbs headers and can say why RDMA is missing.
+// An RDMA queue pair that carries a stream's data instead of its TCP socket. This interface has no
+// verbs types, so that the engine builds without the verbs headers and can say why RDMA is missing.
 #pragma once
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -18,7 +18,7 @@ class Engine;
 class Stream;
 struct Buffer;
 
-// Whether the streams of a link are to be carried by queue pairs.
+// Whether a link's streams should use RDMA.
 enum class RdmaWish : uint8_t {
   kOff,
   kPrefer,   // and by their sockets where that does not work, which is told
@@ -28,7 +28,7 @@ enum class RdmaWish : uint8_t {
 struct RdmaCounters {
   uint64_t work_requests = 0, doorbells = 0, completions = 0, arrivals = 0;
   uint64_t written_bytes = 0, copied_bytes = 0;
-  // The share of the totals for pages that a card read and wrote in place.
+  // The part of the totals above that was written zero-copy.
   uint64_t direct_requests = 0, direct_bytes = 0;
 
   void Add(const RdmaCounters& other) {
@@ -52,7 +52,7 @@ using RdmaToken = std::array<uint8_t, kRdmaTokenBytes>;
 class RdmaPath {
  public:
   virtual ~RdmaPath() = default;
-  // Both sides have agreed to use the path. The stream hears of arrivals from here on.
+  // Call once both sides have agreed to use RDMA. The stream is notified of arrivals from then on.
   virtual void Start() = 0;
   // Both calls take as many bytes as fit and return the count. Bytes that Post took must not change
   // until completed() reaches posted() as read after Post.
@@ -62,7 +62,8 @@ class RdmaPath {
   // its order among earlier and later posts. False when there is no room now.
   virtual bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
                      const DirectGrant& to) = 0;
-  // Null and why. Everything of `region` may be read by our card, or be written by the peer's.
+  // PinRegion registers the whole region, for local reads (kRead) or remote writes (kGranted). On
+  // failure, it returns null and sets `why`.
   enum class PinUse { kRead, kGranted };
   virtual std::shared_ptr<RegionPin> PinRegion(std::shared_ptr<Region> region, PinUse use,
                                                std::string* why) = 0;
@@ -78,22 +79,22 @@ class RdmaPath {
   virtual RdmaCounters counters() const = 0;
 };
 
-// An engine's RDMA resources: one listener per address of this host, one source of events.
+// An engine's RDMA resources: one rdma_cm listener per local address, and one event channel.
 class RdmaFabric {
  public:
-  // Null and why.
+  // On failure, returns null and sets `why`.
   static std::unique_ptr<RdmaFabric> Open(Engine* engine, std::string* why);
   virtual ~RdmaFabric() = default;
-  // The address where the peer may call with this token, for a stream that was accepted at `local`.
-  // The port, or 0 and why.
+  // Expects an RDMA connection request with this token, for a stream that was accepted at `local`.
+  // Returns the rdma_cm port. On failure, returns 0 and sets `why`.
   virtual uint16_t Await(Stream* stream, const RdmaToken& token, const sockaddr_storage& local,
                          std::string* why) = 0;
-  // Calls for a stream that was dialled. Null and why.
+  // Starts the RDMA connection of an outgoing stream. On failure, returns null and sets `why`.
   virtual std::unique_ptr<RdmaPath> Call(Stream* stream, const RdmaToken& token,
                                          const sockaddr_storage& local,
                                          const sockaddr_storage& remote, uint16_t port,
                                          std::string* why) = 0;
-  // No call for this stream is expected any more.
+  // Stops expecting a connection request for this stream.
   virtual void Forget(Stream* stream) = 0;
 };
 

@@ -1,5 +1,6 @@
-// A stream's socket: joining, reading frames, writing frames. The file is long because these three
-// share one state machine, and each may close the stream under the others.
+// A stream's socket: the join handshake, reading frames and writing frames. The file is long
+// because these three share one state machine, and each may close the stream while another is using
+// it.
 #include "engine/stream/stream.h"
 
 #include <errno.h>
@@ -18,7 +19,7 @@
 namespace dwcp {
 namespace {
 
-// Until it is attached to a link that says else.
+// The TCP_USER_TIMEOUT until the stream is attached to a link, which then sets its own.
 constexpr uint32_t kUnreadTimeoutMs = 15000;
 constexpr int kProbeEverySec = 3;
 constexpr int kFramesPerTurn = 4;  // then the next socket has its turn
@@ -36,8 +37,8 @@ Stream::Stream(Engine* engine, IoLoop* loop, int id, int fd, bool dialled, std::
   loop->stream_count++;
   const int one = 1;
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-  // With nothing under way, nobody would notice that the path is gone: all was received there, and
-  // the acknowledgement that we wait for cannot come. Probes are given up when sent bytes would be.
+  // Keepalive detects a dead path when this side has nothing in flight and is only waiting for an
+  // acknowledgement. TCP_USER_TIMEOUT applies to the probes too.
   setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &kProbeEverySec, sizeof kProbeEverySec);
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &kProbeEverySec, sizeof kProbeEverySec);
@@ -134,7 +135,7 @@ void Stream::SetUnreadTimeout(uint32_t timeout_ms) {
 void Stream::DropBuffers() {
   if (rdma_ != nullptr) {
     link_->RdmaGone(rdma_->counters());
-    // The card reads and writes nothing of ours from here on.
+    // Destroying the queue pair stops all NIC access to the buffers, so they can be released.
     rdma_.reset();
     ReleaseSent();
   }
@@ -221,7 +222,7 @@ void Stream::Connected() {
   if (out_bytes_ == out_offset_) Want(kOut, false);
 }
 
-// Only an attached stream leaves the lock: a stranger may be closed by any thread at any time.
+// Only an attached stream releases the lock for I/O. Any thread may close an unattached stream.
 template <typename Call>
 ssize_t Stream::Transfer(Call call) {
   if (state_ != State::kAttached) return call();
@@ -251,7 +252,7 @@ void Stream::Read() {
       wanted = frame_.body_bytes - body_got_;
     }
     uint8_t next_header[kHeaderBytes];
-    // After a join message the peer's next bytes belong to a state that is not reached yet.
+    // Read ahead only once attached: bytes after a handshake frame belong to the next state.
     if (in_body_ && state_ == State::kAttached) parts[count++] = {next_header, kHeaderBytes};
     const ssize_t got = Transfer([&] {
       return by_rdma_ ? static_cast<ssize_t>(rdma_->Read(parts, count)) : readv(fd(), parts, count);
@@ -315,7 +316,7 @@ bool Stream::OnHeader() {
   return true;
 }
 
-// False when the stream was closed, or must not be read on.
+// Handles a complete frame. Returns false if the stream was closed or reading must pause.
 bool Stream::OnBody() {
   in_body_ = false;
   header_got_ = 0;
@@ -345,7 +346,7 @@ bool Stream::OpenSmall() {
   const size_t bytes = frame_.plain_bytes();
   const SealPart body{text, bytes};
   if (!keys_->opener.Open(small_, {header_, kHeaderBytes}, &body, 1, text + bytes)) return Forged();
-  // Each of these is sealed for one sending: the second time it is somebody else's.
+  // Control frames are never retransmitted with the same nonce, so a repeated nonce is a replay.
   if (!keys_->opener.Mark(small_)) return Replayed();
   std::memmove(small_, text, bytes);
   return true;
@@ -455,7 +456,7 @@ void Stream::Write() {
     iovec parts[Buffer::kPartsMax];
     msghdr message{};
     message.msg_iov = parts;
-    // A chunk that was begun ends first; small frames go between chunks.
+    // Finish a partly sent chunk first. Control frames are sent between chunks.
     if (tx_ != nullptr) {
       message.msg_iovlen = static_cast<size_t>(tx_->Parts(tx_offset_, parts));
     } else {

@@ -1,4 +1,4 @@
-// One TCP connection: joins, then carries chunks of its link one way and acknowledgements back.
+// One TCP connection of a link. After the join handshake it carries chunks and acknowledgements.
 #pragma once
 #include <array>
 #include <string>
@@ -12,8 +12,9 @@ namespace dwcp {
 
 class Stream final : public Pollable {
  public:
-  // kConnecting -> kJoining (challenge, join, accept) -> kJoined (waits for attach) -> kAttached,
-  // which where queue pairs are wanted comes after kUpgrading (the socket carries, or they do)
+  // kConnecting -> kJoining (challenge, join, accept) -> kJoined (waits for Attach) -> kAttached.
+  // With RDMA enabled, kUpgrading comes before kAttached and ends with a queue pair or a fallback
+  // to TCP.
   enum class State { kConnecting, kJoining, kJoined, kUpgrading, kAttached, kClosed };
 
   Stream(Engine* engine, IoLoop* loop, int id, int fd, bool dialled, std::string remote,
@@ -29,18 +30,18 @@ class Stream final : public Pollable {
 
   void SendJoin(const uint8_t* message, size_t bytes);
   void Attach(Link* link);
-  // Idempotent; tells JavaScript once. An empty code is an orderly end.
+  // Idempotent: JavaScript is notified once. An empty `code` means an orderly close.
   void Close(const std::string& code, const std::string& message, int error_number = 0);
   void Arm() { Want(kOut, true); }
   bool armed() const { return Wants(kOut); }
-  // In the middle of a chunk.
+  // Whether a chunk is partly sent.
   bool writes() const { return tx_ != nullptr; }
   void AcksDue() {
     acks_due_ = true;
     Arm();
   }
   bool OwesAck() const;
-  // The kernel's figures for this connection; 0 while unknown. A queue pair's rate is unknown.
+  // TCP_INFO figures for this connection, or 0 while unknown. The rate is always 0 over RDMA.
   struct Pace {
     uint64_t rtt_min_us = 0;
     uint64_t bytes_per_sec = 0;
@@ -48,7 +49,7 @@ class Stream final : public Pollable {
   Pace Measure() const;
   // Returns 0, or minus errno, as for an algorithm the kernel lacks. An empty name changes nothing.
   int SetCongestion(const std::string& name);
-  // A peer that stopped reading for so long, or is gone without a word, ends the stream.
+  // Sets TCP_USER_TIMEOUT: the stream closes if the peer is unreachable or does not read this long.
   void SetUnreadTimeout(uint32_t timeout_ms);
   void SetUnsentLimit(uint32_t bytes);
   void OnEvents(uint32_t events) override;
@@ -57,7 +58,7 @@ class Stream final : public Pollable {
   RdmaCounters rdma_counters() const {
     return rdma_ == nullptr ? RdmaCounters{} : rdma_->counters();
   }
-  // Callbacks from the queue pair, see stream_rdma.cc. Each callback may end the calling path.
+  // Callbacks from the RdmaPath; see stream_rdma.cc. Each may destroy the RdmaPath that calls it.
   void RdmaConnected();
   void RdmaCalled(std::unique_ptr<RdmaPath> path);
   void RdmaFailed(const std::string& why);
@@ -65,20 +66,21 @@ class Stream final : public Pollable {
   uint32_t RdmaRingBytes() const;
   uint64_t RdmaGroup() const { return static_cast<uint64_t>(link_->id()); }
   RdmaPath* rdma() const { return rdma_.get(); }
-  // Names its queue pair on both sides; zeros where none was offered.
+  // Identifies this stream's queue pair on both hosts. All zeros if RDMA was not offered.
   const RdmaToken& rdma_token() const { return rdma_token_; }
-  // Where our card may write pages of this transfer, or null.
+  // The peer's memory range for zero-copy writes of this transfer, or null.
   const DirectGrant* GrantOf(const TransferName& name) const;
-  // A card writes through this stream into a region, ours or the peer's.
+  // Whether this stream has a zero-copy grant, in either direction.
   bool is_direct() const;
-  // The peer wants the queue pair gone. The stream's own loop ends the stream at its next turn.
+  // The peer asked to destroy this queue pair. The stream's own I/O thread will close the stream.
   void GiveUp() {
     given_up_ = true;
     Arm();
   }
   // Reads arrivals and resumes writing. Runs on the stream's own loop.
   void OnRdma();
-  // The deadline passed. A dialler's pending RDMA call fails; any other stream closes.
+  // Called when the setup deadline passes. An outgoing RDMA connection attempt fails; in any other
+  // state the stream closes.
   void Late();
 
   uint64_t acked_bytes = 0;  // of chunks that it carried and the peer acknowledged
@@ -112,7 +114,7 @@ class Stream final : public Pollable {
   bool Refuse(const char* what);
   bool Forged();
   bool Replayed();
-  // Opens a small frame in place.
+  // Authenticates and decrypts a control frame in place.
   bool OpenSmall();
   bool Corrupt(const std::string& message);
   void BeginRdma();
@@ -141,7 +143,8 @@ class Stream final : public Pollable {
   uint64_t deadline_us_;
   State state_;
   Link* link_ = nullptr;
-  // The keys of the joined session. A stream has no other keys, so no frame has to name its key.
+  // The keys of the session that this stream joined. They never change, so frames need no session
+  // id.
   std::shared_ptr<LinkKeys> keys_;
 
   uint8_t header_[kHeaderBytes];
@@ -164,14 +167,15 @@ class Stream final : public Pollable {
   uint32_t tx_entry_ = 0;  // of a chunk whose pages a card writes: the next run
   // The peer's grants, by transfer.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
-  // Our grants as last told to the peer, by receiver slot.
+  // The grants last sent to the peer, by receiver slot.
   struct Told {
     int handle = 0;
     TransferName name{};
     bool granted = false;
   };
   std::array<Told, kReceiversMax> told_{};
-  // Chunks that the card may still read, until so many work requests are done.
+  // Posted chunks that the NIC may still be reading. Each is held until `until` work requests have
+  // completed.
   struct Sent {
     uint64_t until;
     Buffer* buffer;

@@ -1,5 +1,5 @@
-// A stream's frames for direct writes: grants of memory to a queue pair, and the confirmation that
-// a queue pair writes no more.
+// The control frames for zero-copy RDMA: granting memory to a queue pair, and confirming that a
+// queue pair is destroyed and can write no more.
 #include <algorithm>
 #include <cstring>
 
@@ -22,7 +22,7 @@ bool Stream::is_direct() const {
   return !grants_.empty() || std::any_of(told_.begin(), told_.end(), granted);
 }
 
-// Queues one frame per call, for a receiver whose grant has changed since the peer was told.
+// Queues one frame per call, for a receiver whose grant has changed since it was last sent.
 bool Stream::NextGrant() {
   if (!by_rdma_) return false;
   for (size_t slot = 0; slot < kReceiversMax; slot++) {

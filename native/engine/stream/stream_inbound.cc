@@ -1,5 +1,5 @@
 // An attached stream's inbound frames: acknowledgements, refusals and chunks. A chunk is verified,
-// decoded and checked before any of its bytes land.
+// decoded and checked before any of it is written to the destination.
 #include <cstring>
 
 #include "core/reuse.h"
@@ -9,7 +9,7 @@
 namespace dwcp {
 namespace {
 
-// Small chunks are acknowledged together, at the latest when the turn ends.
+// Small chunks share one acknowledgement, sent after this many bytes or when the read loop ends.
 constexpr uint64_t kAckEveryBytes = 256 * 1024;
 
 }  // namespace
@@ -35,13 +35,13 @@ bool Stream::IsPlainChunk(Buffer* buffer) const {
   return frame_.type == FrameType::kChunkPages && IsPlain(frame_, buffer->map());
 }
 
-// Outside.
+// Verifies the CRC of an unencrypted chunk. Runs without the engine's lock.
 bool Stream::CheckChunk(Buffer* buffer) const {
   const uint32_t start = Crc32c(HeaderCrc(header_), buffer->map(), frame_.map_entries * size_t{8});
   return Crc32c(start, buffer->payload, frame_.encoded_bytes) == frame_.tag;
 }
 
-// The same for one that is sealed.
+// Authenticates and decrypts an encrypted chunk. Runs without the engine's lock.
 bool Stream::OpenChunk(Buffer* buffer) {
   const SealPart body[2] = {{buffer->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
                             {buffer->payload, frame_.encoded_bytes}};
@@ -112,7 +112,7 @@ bool Stream::OnChunk() {
     pool.Give(buffer);
     return Refuse(wrong);
   }
-  // A replay ends the stream. Its real chunks are sealed anew for another stream.
+  // A replay closes the stream. The sender then re-encrypts any genuine chunk for another stream.
   if (IsReplay(is_fresh, receiver->core().Holds(frame_.seq))) {
     pool.Give(buffer);
     return Replayed();

@@ -1,5 +1,6 @@
-// A stream's upgrade to a queue pair, and its I/O afterwards. The socket joins first, so the called
-// host is known to be the peer. The socket stays open, and its loss ends the stream.
+// Upgrades a stream to an RDMA queue pair, and does its I/O afterwards. The join handshake on the
+// TCP socket comes first and authenticates the peer. The socket stays open, and its loss ends the
+// stream.
 #include <errno.h>
 #include <sys/random.h>
 #include <sys/socket.h>
@@ -14,9 +15,9 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kCallWithinUs = 5000000;
-// The listener waits for the dialler's word, which may be that it waited in vain.
+// Longer than kCallWithinUs, so that the listener can still receive the caller's timeout report.
 constexpr uint64_t kWordWithinUs = 15000000;
-// The ring budget for all queue pairs of a link, so that many pairs pin no more than few.
+// The total ring buffer size for a link, so that many queue pairs pin no more memory than a few.
 constexpr uint32_t kRingsBytes = 64u << 20;
 constexpr uint32_t kRingBytesMin = 128 * 1024;
 constexpr uint32_t kRingBytesMax = 4u << 20;
@@ -111,7 +112,7 @@ void Stream::RdmaCalled(std::unique_ptr<RdmaPath> path) {
   if (state_ == State::kUpgrading && rdma_ == nullptr) rdma_ = std::move(path);
 }
 
-// The dialler decides, and says so: its word is the last on the socket.
+// The connecting side confirms the upgrade. kRdmaReady is the last frame on the TCP socket.
 void Stream::RdmaConnected() {
   if (state_ != State::kUpgrading) return;
   FrameHeader header{};
@@ -126,7 +127,7 @@ void Stream::RdmaFailed(const std::string& why) {
     Arm();
     return;
   }
-  // A listener waits for the dialler's word.
+  // Only the connecting side decides to fall back. The listening side waits for its frame.
   if (state_ != State::kUpgrading || !dialled_ || rdma_connected_) return;
   TellRdmaFailed(why);
   FallBack(why);
@@ -166,7 +167,7 @@ void Stream::EnterRdma() {
   Arm();
 }
 
-// The peer has nothing to say on the socket any more but that it is gone.
+// After the upgrade, any data or end-of-file on the TCP socket closes the stream and returns false.
 bool Stream::SocketIsSilent() {
   uint8_t byte;
   const ssize_t got = recv(fd(), &byte, 1, MSG_DONTWAIT);
@@ -193,7 +194,7 @@ void Stream::OnRdma() {
   if (state_ != State::kAttached) return;
   const bool has_begun = tx_ != nullptr || out_offset_ < out_bytes_;
   if (has_begun || acks_due_ || armed()) WriteRdma();
-  // Another turn, after the others had theirs.
+  // More data is waiting. Come back after the other streams have been served.
   if (state_ == State::kAttached && rdma_->readable() > 0) Arm();
 }
 
@@ -208,7 +209,7 @@ void Stream::ReleaseSent() {
   }
 }
 
-// The card may read the chunk until the posted work requests complete.
+// Keeps the chunk's buffer until its work requests complete, because the NIC may still read it.
 void Stream::PostedChunk() {
   sent_[(sent_first_ + sent_count_++) % kSentMax] = {rdma_->posted(), tx_};
   tx_ = nullptr;
@@ -222,8 +223,8 @@ bool Stream::WritesPages() const {
   return ReadHeader(tx_->meta, &header) == FrameError::kNone && tx_entry_ < header.map_entries;
 }
 
-// Runs of pages, each in one piece, as many as there is room for. All of them come before the
-// chunk's frame, which is their doorbell.
+// Posts one RDMA write per run of pages, as many as the send queue takes. All of them precede the
+// chunk's frame, which announces them to the receiver.
 size_t Stream::WritePages() {
   FrameHeader header;
   ReadHeader(tx_->meta, &header);
@@ -240,7 +241,7 @@ size_t Stream::WritePages() {
   return bytes;
 }
 
-// Completions and credits wake us when there is room again.
+// Writes until the send queue or the peer's ring is full. A completion or credit resumes writing.
 void Stream::WriteRdma() {
   bool has_more = true;
   for (int turn = 0; turn < kFramesPerTurn && has_more && !engine_->wanted(); turn++) {
@@ -249,7 +250,7 @@ void Stream::WriteRdma() {
       has_more = false;
       break;
     }
-    // A chunk whose transfer has ended needs no doorbell.
+    // If the transfer has ended, do not announce the chunk's zero-copy pages.
     if (tx_ != nullptr && tx_->direct != nullptr && tx_->released && tx_offset_ == 0) {
       PostedChunk();
       continue;
@@ -268,7 +269,7 @@ void Stream::WriteRdma() {
     link_->Sent(bytes);
     if (tx_ != nullptr && tx_offset_ == tx_->frame_bytes()) PostedChunk();
   }
-  // Before others have their turn: who finds work for this stream meanwhile arms it for good.
+  // Update the epoll interest before releasing the lock, or it could undo another thread's Arm.
   Want(kOut, has_more);
   const bool stands = [&] {
     Engine::Outside outside(engine_);

@@ -1,5 +1,6 @@
-// A carried byte stream: read when a stream pulls, written in order at the other side. A chunk is
-// acknowledged only once it was written, so the local socket's back-pressure reaches the sender.
+// Forwards a local byte stream over a link. Bytes are read when a stream asks for a chunk, and
+// written in order at the other host. A chunk is acknowledged only once it is written, so
+// back-pressure from the local socket reaches the sender.
 #include <errno.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
@@ -17,7 +18,7 @@ namespace {
 
 constexpr size_t kReturnBytesMax = 1 << 20;
 constexpr size_t kReturnPieceBytes = 64 * 1024;
-// On the way to JavaScript; then the local side has to wait.
+// Reading the reverse direction pauses while this many bytes are waiting for JavaScript.
 constexpr size_t kReturnUntakenBytesMax = 4 * kReturnPieceBytes;
 
 }  // namespace
@@ -41,7 +42,8 @@ ByteSender::ByteSender(Link* link, int handle, TransferName name, uint64_t windo
 
 ByteSender::~ByteSender() { Hide(); }
 
-// Closes both sockets; the objects live until no event of this round can name them.
+// Closes both sockets. The objects are freed after the current epoll batch, which may refer to
+// them.
 void ByteSender::Hide() {
   for (auto* socket : {&listener_, &local_}) {
     if (*socket == nullptr) continue;
@@ -98,7 +100,7 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
     }
     break;
   }
-  // Nothing and still readable is the end: it has a chunk of its own, and so has its own place.
+  // No bytes from a readable socket means end-of-file, which is sent in order as an empty chunk.
   if (got == 0 && !readable_) return false;
   buffer->payload_bytes = buffer->raw_bytes = static_cast<uint32_t>(got);
   local_bytes_ += got;
@@ -141,7 +143,7 @@ void ByteSender::FlushReturn() {
         send(local_->fd(), return_.data(), return_.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
     if (sent < 0 && errno == EINTR) continue;
     if (sent < 0) {
-      // A local side that ended wants no answer any more.
+      // If the local process has closed its socket, discard the bytes meant for it.
       if (errno != EAGAIN) return_.clear();
       break;
     }

@@ -1,5 +1,6 @@
-// Pages that a card reads in the region of the source and writes into that of the destination: both
-// ends of a transfer. Code shared with copied pages is in page_sender.cc and page_receiver.cc.
+// Both ends of a zero-copy transfer, in which the NIC reads pages from the source's region and
+// writes them straight into the destination's. Code shared with ordinary transfers is in
+// page_sender.cc and page_receiver.cc.
 #include <algorithm>
 #include <cstring>
 
@@ -41,8 +42,8 @@ std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream) {
   return nullptr;
 }
 
-// The pages are read twice, by us for their digests and by the card, and may differ: then the
-// receiver refuses them, and they come again as a copy.
+// Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
+// between, the receiver's digest check fails, and the page is resent from a staging copy.
 void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin) {
   DWCP_CHECK(&pin->region() == region_.get(), "a card reads the region of its transfer");
   DWCP_CHECK(link_->keys() == nullptr, "no page of a sealed link goes past the cipher");
@@ -91,7 +92,8 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
   batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
 }
 
-// A page that was zero when scanned may still go as zero: a page written since is sent again.
+// Converts a zero-copy chunk into an ordinary one. Zero pages are not checked again: if the guest
+// has written one since, dirty tracking sends it later.
 void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
@@ -119,7 +121,7 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs, nullptr);
 }
 
-// Registering memory that nobody touched yet brings all of it in, which takes its time.
+// Registration faults in the whole region, which is slow, so it runs without the engine's lock.
 Granting PageReceiver::GrantTo(Stream* stream) {
   Granting out;
   if (!takes_writes_ || revoked_ || failed_) return out;
@@ -160,7 +162,7 @@ Granting PageReceiver::GrantTo(Stream* stream) {
   return out;
 }
 
-// A device that does not let go of a key has queue pairs that still use it: without them it does.
+// Deregistration can fail while queue pairs still use the key. If so, destroy them and retry.
 bool PageReceiver::Revoke() {
   revoked_ = true;
   const auto revoke = [this] {
@@ -173,12 +175,13 @@ bool PageReceiver::Revoke() {
     if (!revoke()) return false;
   }
   pins_.clear();
-  // The peer hears of it, and its cards write no more.
+  // Tell the peer that the grant is revoked, so that it stops posting writes.
   for (Stream* stream : link_->streams()) stream->AcksDue();
   return true;
 }
 
-// A page with a newer version was overwritten by the card, so that page must be resent too.
+// The NIC writes without a version check. If it overwrote a newer version, that page is refused
+// too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
   DWCP_CHECK(takes_writes_, "cards write only where the caller allowed it");

@@ -1,4 +1,4 @@
-// Lands the pages of verified chunks in a region, or refuses those whose base is missing.
+// Writes the pages of verified chunks into a region, and refuses those that it cannot rebuild.
 #include <algorithm>
 #include <cstring>
 
@@ -9,7 +9,7 @@
 namespace dwcp {
 namespace {
 
-// Records that stand for a page by something that the receiver may lack.
+// Whether a record refers to data that the receiver might not have.
 bool MayLack(EntryKind kind) {
   return kind == EntryKind::kKnown || kind == EntryKind::kDelta || kind == EntryKind::kCopy;
 }
@@ -78,8 +78,8 @@ PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const 
   return Landed::kHere;
 }
 
-// The base is the landed page, still in the region. The result is built aside and checked, so
-// that nothing but the page that the sender has is ever written.
+// The base is the page's current content in the region. The result is built in a scratch page and
+// verified first, so that a wrong page is never written.
 //
 // A sender bases a delta on the last acknowledged version, and that version is here unless it was
 // refused. This rule alone protects an unkeyed transfer, whose digests prove nothing.
@@ -105,8 +105,8 @@ PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const 
   return LandBuilt(seq, page, has ? built : nullptr, digest);
 }
 
-// The other page is read as it stands, whatever is on its way to it, and checked to be the one
-// that was meant. A CRC cannot show that, so an unkeyed transfer refuses every copy.
+// Copies another page of the region. That page may have changed since, so its digest is verified. A
+// CRC is too weak for that, so an unkeyed transfer refuses every copy record.
 PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy,
                                             uint8_t* built) {
   bool has = digester_.keyed() && copy.page < region_->page_count();
@@ -179,7 +179,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
     DWCP_CHECK(source == source_end, "a chunk is acknowledged only with all its records taken");
   }
   if (const int error = region_->error()) {
-    // Never acknowledged: it may not be there.
+    // A write failed, so the chunk must not be acknowledged.
     Fail("ERR_DWCP_STORAGE", std::string("the target of a disk: ") + std::strerror(error));
     return false;
   }
@@ -197,7 +197,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
     const MapEntry entry = buffer->map()[i];
     news_.AddRange(entry.first_page, entry.count());
   }
-  // Before the chunk counts as landed: its acknowledgement then carries their number.
+  // Log the refusals first, so that the chunk's acknowledgement includes them in its count.
   for (const uint32_t page : missing) refusals_.Add(page);
   core_.Landed(header.seq);
   return false;

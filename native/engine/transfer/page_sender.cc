@@ -1,4 +1,5 @@
-// Pages of a region: the map says which, zero pages are never bytes, each page is read once.
+// Builds chunks from the pages of a region. Each page is read once, and a zero page takes only an
+// entry in the chunk's map.
 #include <algorithm>
 
 #include "codec/thread_time.h"
@@ -11,16 +12,16 @@
 namespace dwcp {
 namespace {
 
-// Looking at zero pages costs time but no payload: a chunk of them ends here all the same, so that
-// no stream waits long for the thread.
+// Zero pages add no payload but take time to scan. This limit keeps one chunk from occupying the
+// I/O thread for long.
 constexpr uint32_t kZeroPagesPerChunkMax = 8192;
 constexpr uint32_t kEncodedPagesPerChunkMax = 1024;
-// A batch that nothing else is under way with is spread over all streams, down to chunks of this
-// many pages: each stream has but its share of the way, so one large chunk would be late. The first
-// chunks after a change of the link have as many.
+// A batch sent on an idle link is split over all streams, into chunks of at least this many pages.
+// Each stream gets only part of the bandwidth, so one large chunk would be slow. The trial chunks
+// after a change of settings have this size too.
 constexpr uint64_t kSpreadPagesMin = 8;
-// After so many chunks that did not compress, the next is not expected to either. Fewer are found
-// in any memory, and the pages after them would be encoded in small groups.
+// After this many incompressible chunks in a row, assume that the next is incompressible too.
+// Shorter runs occur in any memory, and reacting to them would shrink chunks that do compress.
 constexpr uint8_t kRandomChunks = 4;
 
 }  // namespace
@@ -68,12 +69,12 @@ uint32_t PageSender::NextChunkBytes() {
   if (link_->tuning_progress().TakeTrial()) {
     return std::min(most, static_cast<uint32_t>(kSpreadPagesMin * kPageBytes));
   }
-  // Only compressible pages gain from a large group.
+  // Only compressible pages gain from a large chunk.
   const bool gains = EncodesAhead() && random_chunks_ < kRandomChunks;
   return gains ? most : link_->stream_share().ChunkBytes(most);
 }
 
-// As many pages as a chunk holds, or as many as may be looked at where all are zero.
+// Takes as many pages as fit in a chunk, or many more if the last chunk had only zero pages.
 PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
   return batches_.Take(
@@ -101,7 +102,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   uint32_t unchanged = 0;
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
   Keep(seq, buffer);
-  // More than one chunk may be admissible: another thread may build the next meanwhile.
+  // The window may allow more chunks, so wake another stream to build the next one in parallel.
   link_->KickOne();
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
   PageCrc* page_crcs = stream->loop()->page_crcs();
@@ -120,7 +121,8 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
         map.Add(page, true);
         built.zero++;
       } else if (sent && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
-        // The first page goes in any case, because a chunk is never empty.
+        // Skip the unchanged page. The first page is always sent, because a chunk must not be
+        // empty.
         unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
@@ -183,7 +185,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const std::shared_ptr<Baselines> baselines = baselines_;
   const std::shared_ptr<ContentFilter> filter = own_chooser_ == nullptr ? link_->filter() : nullptr;
   const CodecTrial trial = chooser.Next();
-  // A link may get new keys meanwhile: the chunk is then sealed anew when a stream pulls it.
+  // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
   const Share share = TakeShare(chunk_bytes);
@@ -220,7 +222,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     return;
   }
   link_->counters().region_copied_bytes += built.raw_bytes;
-  // Small chunks say little, and random ones nothing, of a codec.
+  // Small or incompressible chunks are not useful measurements of a codec.
   if (!built.random && built.raw_bytes >= chunk_bytes / 2) {
     chooser.Encoded(trial, built.Cost(cpu_us), built.RivalCost(cpu_us), took_us);
   }

@@ -1,4 +1,4 @@
-// Memory of a region that a device may reach, with nothing of verbs in it.
+// An RDMA memory registration of a region, behind an interface without verbs types.
 #pragma once
 #include <cstdint>
 #include <memory>
@@ -18,7 +18,7 @@ class RegionPin {
   virtual const void* domain() const = 0;
   virtual uint32_t local_key() const = 0;
   virtual uint32_t remote_key() const = 0;
-  // No device reaches the region after a true result. False when the device refused.
+  // Deregisters the memory. After true, no device can access it. False means that this failed.
   virtual bool Revoke() = 0;
   const Region& region() const { return *region_; }
 

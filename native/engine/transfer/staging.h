@@ -47,14 +47,14 @@ struct Buffer {
   uint64_t frame_bytes() const {
     return meta_bytes + uint64_t{payload_bytes} + (sealer == nullptr ? 0 : kSealBytes);
   }
-  // The frame plus the pages that a card writes directly.
+  // The size of the frame plus that of any pages written by zero-copy RDMA.
   uint64_t wire_bytes() const { return frame_bytes() + (direct == nullptr ? 0 : raw_bytes); }
   // See FrameHeader::credit_bytes.
   uint64_t credit_bytes() const {
     return direct == nullptr ? frame_bytes() : meta_bytes + uint64_t{raw_bytes};
   }
 
-  // The frame as it goes out from byte `offset` on. Returns how many parts.
+  // Parts fills `parts` with the frame's bytes from `offset` on, and returns the number of iovecs.
   static constexpr int kPartsMax = 5;
   int Parts(size_t offset, iovec* parts) {
     DWCP_CHECK(!pooled, "no stream sends a buffer of the pool");
@@ -74,22 +74,22 @@ struct Buffer {
     sealer = by;
     Encrypt();
   }
-  // The chunk goes from the key of `former` to a fresh nonce of `sealer`. The plain bytes are no
-  // longer at hand, so `former` must open them. False when the bytes were damaged in memory.
+  // Decrypts the chunk with `former` and encrypts it with `sealer` under a fresh nonce, since no
+  // plaintext is kept. Returns false if the buffer was corrupted in memory.
   bool SealAnew(Sealer* former) {
     if (!former->Unseal(nonce, {meta, kHeaderBytes}, Body().data(), 2, seal_tag)) return false;
     Encrypt();
     return true;
   }
 
-  // Registrations that let a card read a posted buffer, kept as long as the payload.
+  // The RDMA memory registrations of this buffer, kept for as long as the payload is allocated.
   struct Pins {
     std::shared_ptr<const void> payload, meta;
     const void* domain = nullptr;
     uint32_t payload_key = 0, meta_key = 0;
   };
   Pins pins;
-  // The source memory and the destination of a chunk whose pages a card reads in place.
+  // For a zero-copy chunk: the local registration to read from, and the remote range to write to.
   std::shared_ptr<const RegionPin> direct;
   DirectGrant grant;
   uint8_t* payload = nullptr;
@@ -147,7 +147,7 @@ class BufferPool {
     buffer->direct.reset();
     free_.push_back(buffer);
   }
-  // For buffers that are taken from now on; those that are out stay as they are.
+  // Applies to buffers that are taken from now on. Buffers in use keep their size.
   void SetChunkBytes(size_t chunk_bytes) { chunk_bytes_ = chunk_bytes; }
   uint64_t bytes() const {
     uint64_t sum = 0;

@@ -42,7 +42,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
     ready->writers++;
     ready->stream = stream->id();
     wire_bytes_ += ready->frame_bytes();
-    // A worker may build the next one.
+    // The queue of ready chunks has space again, so a worker may build another.
     link_->engine()->KickEncoders();
     return ready;
   }

@@ -40,7 +40,7 @@ struct ReceiveCounters {
   uint64_t refused_pages = 0;
 };
 
-// A verified chunk as it is landed. A plain chunk has no records.
+// The decoded records of a verified chunk. `records` is null if the chunk needed no decoding.
 struct Landing {
   const uint8_t* records = nullptr;
   PageDecoder* decoder = nullptr;
@@ -55,17 +55,19 @@ class Sender {
 
   const TransferName& name() const { return name_; }
   int handle() const { return handle_; }
-  // A re-injection or a new chunk for this stream, or null. The caller's thread builds the chunk.
+  // Returns a retransmission or a new chunk for this stream, or null. May build the chunk on the
+  // caller's thread.
   Buffer* Pull(Stream* stream, bool* reinjected);
-  // A stream that asks now would get a chunk.
+  // Whether Pull has a chunk to return.
   bool MayPull();
   void LimitOutstanding(uint64_t bytes) { core_.LimitOutstanding(bytes); }
   bool OnAck(const AckState& ack);
-  // Is there something that only room in the window keeps back?
+  // Whether there is data to send that only the window is holding back.
   bool WantsRoom();
-  // An encode worker that asks now would get a chunk to build.
+  // Whether an encode worker could start building a chunk now.
   virtual bool MayEncode() { return false; }
-  // On a worker, under the lock, after MayEncode: builds one chunk ahead. Leaves the lock.
+  // Builds one chunk ahead of the streams. A worker calls it with the lock held, after MayEncode
+  // returned true. Releases the lock while it encodes.
   virtual void EncodeAhead(PageEncoder*) {}
   // No new worker starts for a retired sender. The sender may be freed once encoding() is false.
   void Retire() { retired_ = true; }
@@ -77,32 +79,34 @@ class Sender {
   void UseOneStream() { one_stream_ = true; }
   bool uses_one_stream() const { return one_stream_; }
   uint32_t StreamDown(int stream) { return core_.StreamDown(stream); }
-  // See SendCore.
+  // See SendCore::Settled and SendCore::HoldsBack.
   uint32_t Settled(int stream) { return core_.Settled(stream); }
   bool HoldsBack(int stream) const { return !failed_ && core_.HoldsBack(stream); }
   virtual void Fail(const std::string& code, const std::string& message) = 0;
   virtual SendCounters counters() const = 0;
-  // Gives all staging back; buffers that a stream still writes go back with that stream.
+  // Returns all buffers to the pool. A buffer that a stream is still sending is returned
+  // afterwards.
   void Drop();
 
  protected:
   friend class Engine;
   virtual bool HasWork() = 0;
-  // Workers build the chunks, so a pull only takes a finished chunk.
+  // Whether encode workers build the chunks, so that Pull only takes finished ones.
   virtual bool EncodesAhead() const { return false; }
   virtual void Heard(const AckState&) {}
-  // Turns a direct chunk that no card will write into a chunk that holds its pages. Goes Outside.
+  // Converts a zero-copy chunk into an ordinary one for retransmission. Releases the lock
+  // meanwhile.
   virtual void Copy(Buffer*, Stream*) {}
-  // Fills the buffer with the next chunk, names and seals it; false when there was nothing after
-  // all. May go Outside, so other threads may be building at the same time.
+  // Builds the next chunk in `buffer`, numbers it and frames it. Returns false if there was nothing
+  // to send. May release the lock, so other threads may be building at the same time.
   virtual bool Build(Buffer* buffer, Stream* stream) = 0;
   virtual void Released(const Buffer& buffer) = 0;
   virtual void Advanced() = 0;  // the cumulative moved
   bool HasRoom() const;
-  // From here on the buffer is chunk `seq`, kept until acknowledged.
+  // Records the buffer as chunk `seq`, and keeps it until it is acknowledged.
   void Keep(uint64_t seq, Buffer* buffer);
-  // Header, map and tag around the payload from Build. `page_crcs` are those of a plain chunk's
-  // pages, or null.
+  // Writes the frame header, then encrypts the chunk or, without keys, computes its CRC.
+  // `page_crcs` are the CRCs of an uncompressed chunk's pages if already known, or null.
   void Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries, uint32_t flags,
             const PageCrc* page_crcs, const std::shared_ptr<LinkKeys>& keys) const;
 
@@ -123,14 +127,14 @@ class PageSender final : public Sender {
  public:
   PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
              std::shared_ptr<Region> region, PageDigester digester);
-  // From the first chunk on: its own policy instead of the link's, and no known contents.
+  // Overrides the link's codec policy and disables the content cache. Call before the first chunk.
   void UsePolicy(const CodecPolicy& policy);
-  // Lets a card read the pages in place. The call must precede the first write protection,
-  // because pinning counts as writing.
+  // Registers the region for zero-copy RDMA. Call it before dirty tracking first write-protects the
+  // pages, because pinning counts as a write.
   void Pin();
-  // False when too many batches wait.
+  // Queues a batch of pages. Returns false if too many batches are queued.
   bool Send(const PageSet& pages);
-  // The sequence up to which chunks name every page that was queued. Empty while some wait.
+  // The sequence of the last chunk, once every queued page is in a chunk. Empty until then.
   std::optional<uint64_t> LastSequence() const;
   void Fail(const std::string& code, const std::string& message) override;
   SendCounters counters() const override;
@@ -148,7 +152,7 @@ class PageSender final : public Sender {
   bool Build(Buffer* buffer, Stream* stream) override;
   void BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin);
   void Copy(Buffer* buffer, Stream* stream) override;
-  // Null unless the next chunk may be written by this stream's card.
+  // The region's registration if this stream may send the next chunk zero-copy, or else null.
   std::shared_ptr<const RegionPin> DirectPin(Stream* stream);
   Share TakeShare(uint32_t chunk_bytes);
   // How large the next chunk may be before it is encoded.
@@ -156,7 +160,7 @@ class PageSender final : public Sender {
   void Count(const EncodedPages& built);
   void Released(const Buffer& buffer) override;
   void Advanced() override;
-  // The peer's cache summary is about to arrive, and makes pages cheaper to send.
+  // Whether to wait for the peer's cache summary, which lets cached pages be sent by hash.
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
@@ -172,12 +176,13 @@ class PageSender final : public Sender {
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
   std::shared_ptr<Baselines> baselines_;
-  // Notes on the sent pages of a coarse region. A chunk built without the notes makes them void.
+  // Digests of the pages sent from a coarse region (see Region::coarse), used to skip unchanged
+  // pages. Discarded whenever a chunk is built without updating them.
   std::shared_ptr<SentPages> sent_;
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per domain
 };
 
-// A host's decision on whether the peer's cards may write into a region.
+// The receiver's decision on whether the peer may write into its region with RDMA.
 struct Granting {
   enum class State { kNo, kRefused, kLater, kGranted };
   State state = State::kNo;
@@ -195,16 +200,18 @@ class Receiver {
   const TransferName& name() const { return name_; }
   int handle() const { return handle_; }
   ReceiveCore& core() { return core_; }
-  // The sender may name pages by contents that this host has.
+  // Whether this transfer receives pages, which the sender may look up in this host's cache
+  // summary.
   virtual bool takes_pages() const { return false; }
   // The reason why the chunk is invalid for this transfer, or null.
   virtual const char* Check(const FrameHeader& header, Buffer* buffer) = 0;
-  // A verified, checked and claimed chunk. True when the buffer was kept. May go Outside.
+  // Writes a chunk that was verified, checked and claimed. Returns true if it keeps the buffer. May
+  // release the lock.
   virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
   RefusalLog& refusals() { return refusals_; }
-  // Whether cards may write by this stream. May go Outside.
+  // Decides whether to grant this stream zero-copy write access. May release the lock.
   virtual Granting GrantTo(Stream*) { return {}; }
-  // No card writes any more. False when a device refused.
+  // Revokes zero-copy write access. Returns false if the memory could not be deregistered.
   virtual bool Revoke() { return true; }
   virtual bool revoked() const { return false; }
   virtual void Fail(const std::string& code, const std::string& message) = 0;
@@ -233,7 +240,7 @@ class PageReceiver final : public Receiver {
         owed_(region_->page_count()),
         news_(region_->page_count()) {}
   bool takes_pages() const override { return true; }
-  // Cards may write pages into their places, where the link and the device allow it.
+  // Allows zero-copy RDMA writes into the region, if the link and the device support them.
   void TakeWrites() { takes_writes_ = true; }
   Granting GrantTo(Stream* stream) override;
   bool Revoke() override;
@@ -242,28 +249,30 @@ class PageReceiver final : public Receiver {
   bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
   void Fail(const std::string& code, const std::string& message) override;
   const PageDigests& digests() const { return digests_; }
-  // Adds to `pages` those that came since the last time, be it that an older version did.
+  // Adds to `pages` every page received since the last call, even if that version was stale.
   void TakeLanded(PageSet* pages);
-  // Every chunk up to `seq` has landed, and every refused page has come again.
+  // Whether every chunk up to `seq` is written and every refused page has been received again.
   bool HasLanded(uint64_t seq) const { return core_.cumulative() >= seq && owed_.empty(); }
 
  private:
-  // Chunks land on several threads. A thread holds a page's stripe from the version check to the
-  // last byte, so that an older chunk cannot overtake a newer chunk half way.
+  // Several threads write chunks at once. A thread holds a page's striped lock from the version
+  // check until the last byte is written, so that an older chunk cannot overwrite a newer one.
   static constexpr uint64_t kStripePages = 256;
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
-  // Under the page's stripe. False for a stale version; otherwise the caller writes the page.
+  // Requires the page's lock. Returns false for a stale version; otherwise the caller writes the
+  // page.
   bool Admit(uint64_t page, uint64_t seq);
-  // The pages of one entry within one stripe. Returns how many were admitted.
+  // Writes a run of pages that lies within one lock stripe. Returns how many were not stale.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
-  // LandRun for pages that a card wrote in place. Pages that fail the check go into `missing`.
+  // Like LandRun, but verifies pages that RDMA already wrote. Pages that fail go into `missing`.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);
 
   enum class Landed { kHere, kStale, kMissing };
-  // Under the page's stripe. `built` is the page, or null when this host lacks what a record names.
+  // Requires the page's lock. `built` is the rebuilt page, or null if its base or content is
+  // missing.
   Landed LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built, PageDigest digest);
   Landed LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta, uint8_t* built);
   Landed LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
@@ -282,8 +291,7 @@ class PageReceiver final : public Receiver {
   std::vector<std::pair<const void*, std::string>> refused_pins_;
 };
 
-// The local end of a carried byte stream: a socket of this host that tells its owner when it is
-// ready.
+// The local socket of a forwarded byte stream. Calls its owner when it is readable or writable.
 class LocalSocket final : public Pollable {
  public:
   using Ready = void (*)(void* owner, uint32_t events);
@@ -300,7 +308,7 @@ class LocalSocket final : public Pollable {
 
 class ByteSender final : public Sender {
  public:
-  // `listen_fd` accepts one connection at `path`; without a path it is the connection.
+  // `listen_fd` accepts one connection at `path`. If `path` is empty, it is already connected.
   ByteSender(Link* link, int handle, TransferName name, uint64_t window_bytes, int listen_fd,
              std::string path);
   ~ByteSender() override;
@@ -333,14 +341,15 @@ class ByteSender final : public Sender {
 
 class ByteReceiver final : public Receiver {
  public:
-  // `one_way`: somebody else reads from `fd`.
+  // With `one_way`, this object only writes to `fd`, and another reader handles the reverse
+  // direction.
   ByteReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes, int fd,
                bool one_way = false);
   ~ByteReceiver() override;
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
   bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
   void Fail(const std::string& code, const std::string& message) override;
-  // JavaScript has consumed this many return bytes, so more may be read.
+  // JavaScript has consumed this many bytes of the reverse direction, so more may be read.
   void ReturnTaken(size_t bytes);
 
  private:
