@@ -5,7 +5,7 @@
     'include_dirs': ['.'],
     'defines': ['DWCP_BUILT_WITH="<(built_with)"'],
   },
-  # What make does not see, as setup.mjs found it: with another one each command is another one, and all is compiled anew.
+  # A fingerprint, from setup.mjs, of inputs that make does not track. It is on every command line, so a change rebuilds everything.
   'variables': {'built_with%': 'unknown'},
   'targets': [
     {

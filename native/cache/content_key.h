@@ -15,7 +15,7 @@ constexpr size_t kContentSecretBytesMin = 32;
 class ContentKey {
  public:
   ContentKey(const uint8_t* secret, size_t bytes);
-  ~ContentKey();  // wipes
+  ~ContentKey();  // zeroes the key material
   ContentKey(const ContentKey&) = delete;
   ContentKey& operator=(const ContentKey&) = delete;
 

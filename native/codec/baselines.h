@@ -53,7 +53,7 @@ class Baselines final : public PageKeeper {
     PageDigest digest = 0;
     uint32_t page = 0;
     bool used = false;
-    bool changed = false;       // since the clock's hand last passed
+    bool changed = false;       // changed since the eviction clock hand last passed
     bool stays = false;         // the region still holds the sent bytes, so no copy is needed
     uint32_t place = kNowhere;  // the copy's page in the arena, assigned at first use
   };
@@ -79,7 +79,7 @@ class Baselines final : public PageKeeper {
   // A lossy table from digest to the first page seen with that digest.
   std::unique_ptr<std::atomic<uint32_t>[]> twins_;
   int twin_shift_ = 63;
-  std::shared_ptr<Region> arena_;  // touched as it fills
+  std::shared_ptr<Region> arena_;  // holds the copies; memory is allocated as it fills
   std::atomic<uint32_t> used_{0};
 };
 

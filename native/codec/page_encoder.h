@@ -19,12 +19,12 @@ struct EncodeContext {
   ContentFilter* filter = nullptr;
   uint64_t seq = 0;
   uint64_t acked_seq = 0;  // every chunk up to here was acknowledged
-  bool whole = false;      // the peer refused these pages: no names, no deltas
+  bool whole = false;      // the peer refused these pages, so send them in full
 };
 
 struct EncodedPages {
   Codec codec = Codec::kNone;
-  bool random = false;  // not even tried: the payload looks incompressible
+  bool random = false;  // compression was skipped, because the payload looks random
   uint32_t map_entries = 0;
   uint32_t raw_bytes = 0;
   uint32_t encoded_bytes = 0;

@@ -131,7 +131,7 @@ class ReceiveCore {
   uint64_t window_bytes_;
   uint64_t cumulative_ = 0;
   uint64_t landed_bytes_ = 0;
-  uint64_t beyond_bytes_ = 0;  // held or landed out of order
+  uint64_t beyond_bytes_ = 0;  // bytes of chunks beyond the cumulative acknowledgement
   uint64_t highest_ = 0;
   std::array<Slot, kOutstandingMax> slots_{};
   PageTable<uint64_t> versions_;

@@ -85,10 +85,10 @@ class PageBatches {
     bool handed_out() const { return cursor >= pages.page_count() && left.empty(); }
 
     PageSet pages;
-    uint64_t cursor;  // the first page that nobody took yet
+    uint64_t cursor;  // the first page that is not in a slice yet
     uint64_t share_pages;
-    std::vector<Share> left;  // the rests of shares that did not fit in their chunks
-    uint32_t building = 0;    // chunks
+    std::vector<Share> left;  // remainders of slices that did not fit in their chunks
+    uint32_t building = 0;    // chunks that are being built
     uint64_t last_seq = 0;    // once staged, every page is in a chunk up to this sequence
   };
 
@@ -98,14 +98,14 @@ class PageBatches {
 
   uint64_t page_count_;
   std::deque<Batch> batches_;
-  size_t staged_ = 0;  // so many of the oldest batches are wholly in chunks
+  size_t staged_ = 0;  // how many of the oldest batches are fully assigned to chunks
   uint64_t pending_pages_ = 0;
   uint64_t named_pages_ = 0, named_acked_ = 0;
   uint64_t direct_chunks_ = 0;
   uint64_t refusals_told_ = 0, refusals_heard_ = 0;
   std::unique_ptr<PageSet> refused_;  // not yet in `resend_`; never empty
   std::unique_ptr<Batch> resend_;
-  uint64_t resend_seq_ = 0;  // every refused page was sent whole up to here, once `resend_` is null
+  uint64_t resend_seq_ = 0;  // the last chunk of resent pages, once `resend_` is null
 };
 
 }  // namespace dwcp

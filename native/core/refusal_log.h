@@ -56,7 +56,7 @@ class RefusalLog {
   uint64_t heard_ = 0;
   uint64_t told_ = 0;
   uint32_t quiet_ticks_ = 0;
-  std::deque<uint32_t> pages_;  // after heard_
+  std::deque<uint32_t> pages_;  // the refusals that the sender has not confirmed
 };
 
 }  // namespace dwcp

@@ -21,7 +21,7 @@ struct SealKey {
   SealKey() = default;
   SealKey(const SealKey&) = default;
   SealKey& operator=(const SealKey&) = default;
-  ~SealKey();  // wipes
+  ~SealKey();  // zeroes the key material
 
   std::array<uint8_t, 32> bytes{};
   size_t size = 0;  // 16 or 32

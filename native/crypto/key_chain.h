@@ -11,7 +11,7 @@ constexpr size_t kLinkSecretBytes = 32;
 class KeyChain {
  public:
   KeyChain(const uint8_t* secret, size_t key_bytes);
-  ~KeyChain();  // wipes
+  ~KeyChain();  // zeroes the key material
   KeyChain(const KeyChain&) = delete;
   KeyChain& operator=(const KeyChain&) = delete;
 

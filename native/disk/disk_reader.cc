@@ -10,7 +10,7 @@ namespace dwcp::disk {
 namespace {
 
 constexpr uint64_t kReadPagesMax = 256;
-constexpr uint32_t kDirty = 1;  // of an extent of a dirty bitmap
+constexpr uint32_t kDirty = 1;  // the extent flag in a qemu:dirty-bitmap context
 
 }  // namespace
 

@@ -13,14 +13,14 @@
 namespace dwcp::disk {
 
 struct Pass {
-  std::shared_ptr<Region> region;  // scratch memory with a page for each of the disk
+  std::shared_ptr<Region> region;  // scratch memory as large as the disk
   std::string socket_path;
   std::string export_name;
   // Selects the pages to copy. With a dirty bitmap: the dirty pages. Otherwise, with a survey (the
   // hashes of the destination's image): the pages that differ. With neither: all non-zero pages.
   std::string bitmap;
   std::shared_ptr<Survey> survey;
-  std::shared_ptr<DiskContents> contents;  // hears of each page that is read; may be null
+  std::shared_ptr<DiskContents> contents;  // indexes each page that is read; may be null
 };
 
 class DiskReader {

@@ -36,7 +36,7 @@ void ImageFile::Read(uint64_t first, uint64_t count, uint8_t* to) {
     const ssize_t got = pread(fd_, to + done, wanted - done, OffsetOf(first, done));
     if (got < 0 && errno == EINTR) continue;
     if (got < 0) Throw(errno, "reading an image");
-    if (got == 0) break;  // behind the end of a file are zeros
+    if (got == 0) break;  // past the end of the file, read zeros
     done += static_cast<size_t>(got);
   }
   std::memset(to + done, 0, count * kPageBytes - done);

@@ -112,7 +112,7 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
                      be64toh(At<uint64_t>(greeting + 8)) == kOptionMagic;
   // Bit 0 is NBD_FLAG_FIXED_NEWSTYLE, the only negotiation that this client supports.
   if (!known || (greeting[17] & 1) == 0) Broken("not a server of this protocol");
-  const uint32_t flags = htobe32(3);  // that negotiation, and no padding behind it
+  const uint32_t flags = htobe32(3);  // NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES
   Put(&flags, sizeof flags);
 
   Option(kOptionStructured, {});

@@ -62,10 +62,10 @@ class ContentExchange {
   void Settle(Hearing* hearing);
 
   std::shared_ptr<ContentStore> store_;
-  std::shared_ptr<ContentSource> source_;  // the store, but for tests
+  std::shared_ptr<ContentSource> source_;  // where received references are looked up
   std::shared_ptr<ContentFilter> filter_;
   std::deque<Telling> telling_;
-  std::shared_ptr<const ContentSummary> told_;  // the piece that was handed out is one of it
+  std::shared_ptr<const ContentSummary> told_;  // keeps NextPiece's last result alive
   // Summaries of several transfers at a time, because pieces come over any stream, in any order.
   std::deque<Hearing> heard_;
 };

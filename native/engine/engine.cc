@@ -87,7 +87,7 @@ Engine::Engine(Notify notify, size_t io_threads, size_t encode_threads)
 Engine::~Engine() { Stop(); }
 
 void Engine::Wake() {
-  if (stopped_) return;  // the descriptors may be somebody else's by now
+  if (stopped_) return;  // the descriptors are closed, and may have been reused
   for (auto& loop : loops_) loop->Wake();
 }
 

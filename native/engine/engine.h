@@ -186,7 +186,7 @@ class Engine {
   std::atomic<bool> stopping_{false};
   std::atomic<bool> stopped_{false};  // the threads are gone and so are the descriptors
   int outside_ = 0;
-  std::condition_variable all_inside_;  // nobody is outside any more
+  std::condition_variable all_inside_;  // signalled when unlocked work has ended
   int next_id_ = 1;
   int next_handle_ = 1;
   std::vector<std::unique_ptr<Pollable>> listeners_;

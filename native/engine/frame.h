@@ -40,20 +40,20 @@ enum class FrameType : uint8_t {
   kChunkPages = 4,
   kChunkBytes = 5,
   kAck = 6,
-  kReset = 7,          // the receiver knows no such transfer: its sender fails instead of waiting
-  kPagesRefused = 8,   // receiver: these lack their base or content; `seq` numbers the first
-  kRefusalsHeard = 9,  // sender: heard of all up to number `seq`
+  kReset = 7,          // from the receiver: unknown transfer, so the sender must fail
+  kPagesRefused = 8,   // from the receiver: pages to resend in full; `seq` numbers the first
+  kRefusalsHeard = 9,  // from the sender: confirms all refusals up to number `seq`
   // From the receiver: piece `seq` (from 0) of its cache summary, which has `raw_bytes` pieces.
   kContent = 10,
   // RDMA setup, after the stream is attached and before its first chunk:
-  kRdmaOffer = 11,   // listener: token and port of rdma_cm where the dialler may call
-  kRdmaReady = 12,   // dialler: the queue pair stands, nothing follows on this socket
-  kRdmaFailed = 13,  // either, with why: this socket carries everything
+  kRdmaOffer = 11,   // from the listener: the token and rdma_cm port to connect with
+  kRdmaReady = 12,   // from the dialler: the queue pair is up; the last frame on the socket
+  kRdmaFailed = 13,  // from either side, with a reason: stay on TCP
   // Zero-copy RDMA writes:
-  kDirectGrant = 14,    // receiver: into this memory, by the queue pair that carries this
-  kDirectRefused = 15,  // receiver, with why: not, or no longer
-  kPathAsk = 16,        // sender: is the queue pair of this token gone? End it.
-  kPathGone = 17,       // receiver: it is, and nothing more comes of it
+  kDirectGrant = 14,    // from the receiver: this queue pair may write into this memory
+  kDirectRefused = 15,  // from the receiver: the grant is denied (with a reason) or revoked
+  kPathAsk = 16,        // from the sender: destroy the queue pair with this token, and confirm
+  kPathGone = 17,       // from the receiver: that queue pair is destroyed and writes no more
   // Announces pages that were just written by zero-copy RDMA. Its payload is their digests.
   kChunkDirect = 18,
 };
@@ -104,7 +104,7 @@ struct FrameHeader {
   uint32_t flags;          // kSealed; kEndOfBytes of a byte chunk, the codec of a page chunk
   uint32_t raw_bytes;      // chunk: bytes before encoding
   uint32_t encoded_bytes;  // chunk: bytes on the wire after the map
-  uint32_t tag;            // CRC32C of header with a zero tag, then body; 0 in a sealed frame
+  uint32_t tag;            // CRC32C of the header (with a zero tag) and body; 0 if encrypted
 
   bool sealed() const { return (flags & kSealed) != 0; }
   // The body's length after decryption.

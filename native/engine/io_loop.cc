@@ -14,7 +14,8 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kTickUs = 20000;
-// A thread rests when no transfer is open and no socket has stirred for this long.
+// The thread ticks less often once no transfer is open and no socket has had an event for this
+// long.
 constexpr uint64_t kRestUs = 1000000;
 
 class WakeUp final : public Pollable {
@@ -52,7 +53,7 @@ void IoLoop::Start() {
 
 void IoLoop::Wake() {
   const uint64_t one = 1;
-  if (write(wake_fd_, &one, sizeof one) < 0) return;  // full means that it is awake
+  if (write(wake_fd_, &one, sizeof one) < 0) return;  // a full eventfd is already readable
 }
 
 void IoLoop::Run() {

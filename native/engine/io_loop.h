@@ -1,5 +1,5 @@
-// One I/O thread with its own epoll set. A socket belongs to one loop for its whole life; the rules
-// belong to the engine, whose lock a loop holds except in the heavy parts of a turn.
+// One I/O thread with its own epoll set. A socket stays with one loop for its whole life. The loop
+// holds the engine's lock while it handles events, except during bulk copies and system calls.
 #pragma once
 #include <memory>
 #include <thread>
@@ -22,15 +22,15 @@ class IoLoop {
 
   void Start();
   void Join() { thread_.join(); }
-  // After Join: from here on no descriptor is touched.
+  // Closes the loop's descriptors. Call it after Join.
   void Close();
-  // Looks at its deadlines again.
+  // Interrupts epoll_wait, so that the loop recomputes its timeout.
   void Wake();
   int epoll_fd() const { return epoll_fd_; }
   // The CRCs of the pages of the chunk that this thread builds.
   PageCrc* page_crcs() { return page_crcs_.data(); }
   PageDecoder& decoder() { return decoder_; }
-  // Frees `object` once no event of this epoll round can name it.
+  // Frees `object` after the current batch of epoll events, which may still point to it.
   void Bury(std::unique_ptr<Pollable> object) { graveyard_.push_back(std::move(object)); }
 
   uint32_t stream_count = 0;

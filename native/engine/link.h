@@ -205,9 +205,9 @@ class Link {
   // The counters at the start of the interval that is reported to the chooser next.
   struct {
     uint64_t at_us = 0, acked_bytes = 0, chunks = 0, hungry_pulls = 0;
-    uint64_t acked_before = 0;  // in the interval before
+    uint64_t acked_before = 0;  // bytes acknowledged in the previous interval
   } interval_;
-  uint64_t hungry_pulls_ = 0;  // found nothing, though more was to be sent and there was room
+  uint64_t hungry_pulls_ = 0;  // pulls that found no chunk although the window was open
   bool MayPull();
   bool LeavesOut();
   // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).

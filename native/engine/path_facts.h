@@ -5,7 +5,7 @@
 namespace dwcp {
 
 struct PathFacts {
-  uint32_t streams = 0;  // that were asked
+  uint32_t streams = 0;  // the number of streams sampled
   uint64_t rtt_us = 0;   // the smallest of their smoothed round trips
   uint64_t rtt_min_us = 0;
   uint64_t rtt_var_us = 0;

@@ -8,7 +8,7 @@
 namespace dwcp {
 
 struct Tuning {
-  std::string congestion;  // as asked; empty leaves each socket as it was
+  std::string congestion;  // TCP congestion control; empty leaves each socket unchanged
   uint32_t chunk_bytes = 0;
   uint32_t unread_timeout_ms = 15000;
 };
@@ -16,8 +16,8 @@ struct Tuning {
 // One stream's progress in applying the last change of settings.
 struct StreamTuning {
   uint32_t number = 0;
-  uint64_t effective_us = 0;  // after the change
-  uint32_t given = 0;         // the last change after which it was given a chunk
+  uint64_t effective_us = 0;  // time from the change until it was effective
+  uint32_t given = 0;         // the latest change after which this stream got a chunk
 };
 
 class TuningProgress {

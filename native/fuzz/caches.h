@@ -1,4 +1,4 @@
-// The content caches of two engines, in directories that go with them.
+// Content caches for the two engines of a test. Each removes its directory when it is destroyed.
 #pragma once
 #include <filesystem>
 #include <memory>
@@ -10,7 +10,7 @@
 
 namespace dwcp {
 
-// The content cache of one side. Small, so that contents come and go.
+// One engine's content cache. It is small, so that evictions happen.
 class Cache {
  public:
   explicit Cache(std::string folder)
@@ -23,7 +23,7 @@ class Cache {
     std::filesystem::remove_all(folder_);
   }
   const std::shared_ptr<ContentStore>& store() { return store_; }
-  // Rounds go on meanwhile.
+  // Fills the cache in the background, while later test rounds run.
   void Keep(std::shared_ptr<Region> region) { filler_.Keep(std::move(region)); }
   uint64_t hits() { return store_->counters().hits; }
 

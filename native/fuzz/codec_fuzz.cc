@@ -1,5 +1,5 @@
-// libFuzzer: whatever a chunk claims to be, decoding stays inside its bounds, and what it lets pass
-// can be landed. See scripts/sanitize.mjs.
+// libFuzzer target for the page decoder. With any chunk, decoding stays in bounds, and records that
+// pass the checks can be applied safely. See scripts/sanitize.mjs.
 #include <cstdlib>
 #include <cstring>
 #include <vector>
@@ -16,7 +16,7 @@ void Require(bool holds) {
   if (!holds) abort();
 }
 
-// Lands everything, as a receiver would, into one page.
+// Applies every record to one scratch page, as a receiver would.
 void Walk(const std::vector<dwcp::MapEntry>& map, const uint8_t* records, uint32_t raw_bytes) {
   static uint8_t page[dwcp::kPageBytes];
   const uint8_t* at = records;
@@ -51,8 +51,8 @@ void Walk(const std::vector<dwcp::MapEntry>& map, const uint8_t* records, uint32
 
 }  // namespace
 
-// mode, map entries, raw bytes, then the map, then the payload. A fuzzer does not guess a codec:
-// where the mode says so the payload is compressed first, so that it sees what lies behind.
+// The input is: mode, map entry count, raw size, map, payload. A fuzzer cannot guess valid
+// compressed data, so some modes compress the payload first, to reach the record parser.
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   static dwcp::PageDecoder decoder;
   static dwcp::Compressor compressor;
@@ -81,7 +81,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
       out.resize(compressor.Compress(choice, payload.data(), bytes, out.data(), out.size()));
       payload = out;
     }
-    // A whole run of one page each is the shape that most inputs miss.
+    // Random maps are rarely valid, so some modes force short ascending runs.
     for (size_t i = 0; i < map.size() && mode / 8 % 2 == 1; i++) {
       map[i].first_page = static_cast<uint32_t>(i * 4);
       map[i].count_and_zero = (map[i].count_and_zero & 0xf0000000u) | (1 + i % 3);

@@ -1,6 +1,5 @@
-// Random pages and edits, encoded and decoded for as long as it is told: what lands is what was
-// there, under every codec, with deltas, known contents and bases that went bad.
-// Usage: codec_property SECONDS [SEED]
+// Property test: random pages and edits must survive encoding and decoding, under every codec, and
+// with deltas, cached pages and corrupted delta bases. Usage: `codec_property SECONDS [SEED]`
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
@@ -71,7 +70,7 @@ class Round {
     for (size_t i = 0; kind > 1 && i < 512; i++) {
       words[i] = kind == 2 ? random_() : kind == 3 ? i * page : random_() % 50;
     }
-    // In two pieces, as it may come.
+    // Write the page in two pieces, as reads from QEMU's socket may deliver it.
     const auto* bytes = reinterpret_cast<const uint8_t*>(words);
     const size_t first = random_() % kPageBytes;
     from_->Change(page, 0, bytes, first);
@@ -95,7 +94,7 @@ class Round {
       std::vector<dwcp::MapEntry> map(dwcp::kMapEntriesMax);
       std::vector<uint8_t> out(chunk_bytes);
       seq_++;
-      // Everything before was acknowledged, mostly.
+      // Usually, all earlier chunks count as acknowledged.
       const uint64_t acked = random_() % 16 == 0 ? 0 : seq_ - 1;
       encoder_.Begin(map.data(), chunk_bytes, {baselines_.get(), &content_, seq_, acked, whole});
       while (next < pages.size() && !encoder_.full()) {

@@ -1,7 +1,9 @@
-// Two real engines on loopback move regions and byte streams while their streams are killed and
-// strangers, some of them joined, send damaged frames. Every page and byte must arrive.
-// The file is long because it is a whole program, with the part that JavaScript plays elsewhere.
-// Built with sanitizers by scripts/sanitize.mjs. Usage: engine_faults SECONDS [SEED]
+// Two real engines on loopback transfer regions and byte streams while their streams are killed and
+// rogue clients, some of them joined, send corrupt frames. Every page and byte must arrive. The
+// file is long because it is a whole program, including the part that JavaScript normally does.
+// Built with sanitizers by scripts/sanitize.mjs.
+//
+// Usage: engine_faults SECONDS [SEED]
 #include <arpa/inet.h>
 #include <poll.h>
 #include <signal.h>
@@ -38,7 +40,7 @@ using Random = std::mt19937_64;
 constexpr uint64_t kRoundMaxUs = 10000000;
 constexpr uint64_t kOvertimeUs = 30000000;
 constexpr size_t kIoThreads = 2, kEncodeThreads = 2;
-// So many rounds in a row move contents that are partly the same.
+// This many consecutive rounds share part of their page contents, so that the cache gets hits.
 constexpr uint64_t kAlike = 16;
 
 [[noreturn]] void Die(const std::string& what, uint64_t seed) {
@@ -55,7 +57,7 @@ struct Tally {
   bool IsEnough() const { return kills > 0 && reinjected > 0 && deltas > 0; }
 };
 
-// A hostile connection: blocking, with a time-out so that the engine can never hold us.
+// A rogue client. Its socket blocks, with a timeout so that the engine cannot hang the test.
 class Stranger {
  public:
   explicit Stranger(int port) : fd_(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
@@ -100,7 +102,7 @@ class Stranger {
   int fd_;
 };
 
-// A bad frame that a joined peer could send and must never get away with.
+// Builds an invalid frame that a joined peer could send, and that the engine must survive.
 std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint64_t page_count) {
   FrameHeader header{};
   header.transfer_id = name.id;
@@ -136,7 +138,7 @@ std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint6
   if (kind == 2) map.back().count_and_zero |= 0x80000000u;
   if (kind == 3) header.raw_bytes = header.encoded_bytes = header.encoded_bytes - kPageBytes;
   if (kind == 4) header.seq = random() % 2 == 0 ? 0 : 1000000;
-  // Names without a payload to match, codecs of noise, and a bomb's promise.
+  // References without matching records, noise marked as compressed, and a huge claimed raw size.
   if (kind == 7) map[0].count_and_zero |= static_cast<uint32_t>(1 + random() % 2) << 28;
   if (kind == 8) header.flags = static_cast<uint32_t>(1 + random() % 4) << dwcp::kCodecShift;
   if (kind == 9) header.raw_bytes = dwcp::kChunkBytesMax - random() % 2 * kPageBytes;
@@ -155,7 +157,7 @@ class Side {
   Side() : engine_(std::make_unique<Engine>([] {}, kIoThreads, kEncodeThreads)) {}
   Engine* operator->() { return engine_.get(); }
   Engine* get() { return engine_.get(); }
-  std::set<int> streams;  // attached ones
+  std::set<int> streams;  // the attached streams
 
  private:
   std::unique_ptr<Engine> engine_;
@@ -344,13 +346,14 @@ class Round {
       std::memset(to->page(page), 0x55, kPageBytes);
       if (page % 5 == 0) continue;
       auto* words = reinterpret_cast<uint64_t*>(from->page(page));
-      // Some compress, some do not.
+      // Make some pages compressible and others random.
       for (size_t i = 0; i < kPageBytes / 8; i++) {
         words[i] = page % 3 == 0 ? random_() : page * 512 + i + seed_ / kAlike;
       }
     }
   }
-  // Between batches: a little in most pages, all of some, and now and then a base goes bad.
+  // Changes memory between batches: a few words in most pages and all of some. Sometimes it also
+  // corrupts pages at the receiver, so that deltas find a wrong base.
   void Edit(dwcp::Region* from, dwcp::Region* to) {
     const uint64_t wrong = random_() % 3 == 0 ? random_() % 8 : 0;
     for (uint64_t i = 0; i < wrong; i++) {
@@ -413,7 +416,7 @@ class Round {
     Engine::Guard guard(side.get());
     side->CloseLink(link);
     side.streams.clear();
-    side->TakeEvents();  // that its transfers ended with it is no news for the next round
+    side->TakeEvents();  // discard the failure events that closing the link caused
   }
 
   void Listen() {
@@ -462,7 +465,7 @@ class Round {
     if (type == "sendFailed" || type == "receiveFailed") Die(type + ": " + event.message, seed_);
   }
 
-  // As a reconnect does: both sides' streams of the old keys end.
+  // Installs new keys on both sides, as a reconnect does. This closes all existing streams.
   void Rekey() {
     std::array<uint8_t, dwcp::kLinkSecretBytes> secrets[2];
     for (auto& secret : secrets) {
@@ -513,10 +516,10 @@ class Round {
       return;
     }
     stranger.Join();
-    // The link attaches the stranger, whose frames then reach the chunk parser.
+    // Attach the rogue client to the link, so that its frames reach the chunk parser.
     Listen();
     for (uint64_t i = 0; i < kind; i++) stranger.Send(DamagedFrame(random_, name_, page_count_));
-    // Some linger, so that chunks are pulled for a peer that never reads, until it is gone.
+    // Keep some connections open, so that chunks are sent to a peer that never reads them.
     if (random_() % 2 == 0) lingering_.push_back(std::move(stranger));
   }
   void Count(Side& source, int source_link, Side& target, int target_link) {
@@ -570,7 +573,7 @@ int main(int count, char** arguments) {
     return Engine::NowUs() < end_us + (tally.IsEnough() ? 0 : kOvertimeUs);
   };
   while (goes_on()) {
-    // New engines now and then, stopped with whatever hangs on them.
+    // Every ten rounds, destroy both engines with whatever is still open, and start new ones.
     Side listening;
     Side dialling;
     int port;

@@ -1,4 +1,4 @@
-// libFuzzer: whatever ReadHeader and CheckMap let pass is inside every bound. See
+// libFuzzer target: every frame that ReadHeader and CheckMap accept is within all limits. See
 // scripts/sanitize.mjs.
 #include <cstdlib>
 #include <cstring>
@@ -59,7 +59,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     if (!entry.zero()) payload_pages += entry.count();
   }
   if (dwcp::IsPlain(header, map.data())) {
-    // A direct chunk carries only digests, but takes as much of the window as a copy.
+    // A zero-copy chunk carries only digests, but uses as much of the window as an ordinary one.
     const uint64_t record_bytes = is_direct ? dwcp::kDirectRecordBytes : 4096;
     Require(payload_pages * record_bytes == header.encoded_bytes);
     const uint64_t copied_bytes = dwcp::kHeaderBytes + map.size() * 8 + payload_pages * 4096;

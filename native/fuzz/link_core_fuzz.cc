@@ -1,5 +1,6 @@
-// libFuzzer: the rules of a link against any order of events, hostile acknowledgements and
-// sequences included. The sanitizers watch the bounds of their arrays, a set watches the rules.
+// libFuzzer target for SendCore and ReceiveCore: events in any order, including malicious
+// acknowledgements and sequence numbers. The sanitizers check array bounds, and a model made of
+// sets checks the protocol's invariants.
 #include <cstdlib>
 #include <set>
 #include <vector>
@@ -20,7 +21,7 @@ class Input {
   Input(const uint8_t* data, size_t bytes) : data_(data), bytes_(bytes) {}
   bool done() const { return at_ >= bytes_; }
   uint64_t Byte() { return done() ? 0 : data_[at_++]; }
-  // Small mostly, with an edge of 64 bits now and then.
+  // Usually a small number, and sometimes one near 0 or 2^64.
   uint64_t Number() {
     const uint64_t first = Byte();
     if (first < 250) return first;
@@ -57,7 +58,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
       case 1:
         sender.StreamDown(static_cast<int>(input.Byte() % 4));
         break;
-      case 2: {  // an acknowledgement that nobody vouches for
+      case 2: {  // an arbitrary acknowledgement
         dwcp::AckState ack;
         ack.cumulative = input.Number();
         ack.credit_bytes = input.Number();
@@ -70,9 +71,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
                 ack.cumulative + ack.word_count * 64 >= sender.next());
         break;
       }
-      case 3: {  // a chunk that nobody vouches for
+      case 3: {  // an arbitrary chunk
         const uint64_t seq = input.Number();
-        const uint64_t size = input.Byte() * 64;  // a header vouches for at most a chunk
+        const uint64_t size = input.Byte() * 64;  // bounded, as ReadHeader guarantees
         const dwcp::Offer offer = receiver.Offered(seq, size);
         if (offer == dwcp::Offer::kDuplicate) Require(landed.count(seq) == 1);
         if (offer != dwcp::Offer::kNew) break;

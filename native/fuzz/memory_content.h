@@ -1,5 +1,5 @@
-// Both sides of a content cache in memory, for tests: the filter believes in contents that the
-// source may have forgotten.
+// An in-memory content cache for tests, for both sides. Its filter can report pages that its store
+// lacks, so that refusals are tested.
 #pragma once
 #include <atomic>
 #include <cstring>
@@ -30,7 +30,7 @@ class MemoryContent final : public ContentSource, public ContentFilter {
     return true;
   }
   void Refused() override { refused++; }
-  // `really`: else only the filter hears of it.
+  // Adds the page to the filter, and to the store too if `really` is true.
   void Learn(const uint8_t* page, bool really) {
     std::lock_guard<std::mutex> lock(mutex_);
     const PageCrc crc = CrcOfPage(page);

@@ -1,8 +1,9 @@
-// Both ends of a QEMU stream whose pages travel apart, with everybody who talks to them played
-// here: a QEMU that writes, one that waits, and the carried stream between the ends. Bytes are cut
-// and damaged, connections die at any time, and the ends are asked for things meanwhile. Nothing
-// may break, and an end that failed must rest until it is closed. Built with sanitizers by
-// scripts/sanitize.mjs. Usage: qemu_relay_faults SECONDS [SEED]
+// Fault test for qemu::Source and qemu::Target. This program plays the source QEMU, the destination
+// QEMU and the link between the two relays. It truncates and corrupts bytes, closes connections at
+// random, and calls the relays' methods meanwhile. Nothing may crash, and a failed relay must not
+// busy-loop. Built with sanitizers by scripts/sanitize.mjs.
+//
+// Usage: qemu_relay_faults SECONDS [SEED]
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -35,7 +36,7 @@ constexpr uint64_t kPages = 512;
 constexpr int kSteps = 200;
 constexpr size_t kPiece = 64 * 1024;
 
-// A guest of one block, written in `rounds` passes: pages, zeros, then devices.
+// A migration stream with one RAM block: `rounds` passes of data and zero pages, then device state.
 std::vector<uint8_t> Stream(Random* random, int rounds) {
   ByteOutput out;
   out.Be32(kFileMagic);
@@ -71,7 +72,7 @@ std::vector<uint8_t> Stream(Random* random, int rounds) {
   return out.bytes;
 }
 
-// One side of a connection, or nothing yet.
+// One end of a connection, which may not be open yet.
 struct End {
   int fd = -1;
   void Close() {
@@ -100,7 +101,7 @@ double CpuSeconds() {
   return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
 }
 
-// Queued work may reach into the first intervals. An end that spins is busy in all of them.
+// Whether CPU use drops. Queued work may fill the first intervals, but a busy loop fills them all.
 bool ComesToRest() {
   for (int interval = 0; interval < 10; interval++) {
     const double before = CpuSeconds();
@@ -179,7 +180,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
           target.Replace(in_path);
           tally->replaced++;
         } catch (const std::system_error&) {
-          // Earlier connections were not accepted yet.
+          // The listen backlog is full, because earlier connections were not accepted yet.
         }
       }
       if (one_in(900)) control.Close();

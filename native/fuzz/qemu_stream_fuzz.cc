@@ -1,5 +1,5 @@
-// libFuzzer: whatever comes, written again from its tokens it is the same stream, however its bytes
-// were cut; and every token is within the bounds that it claims. See scripts/sanitize.mjs.
+// libFuzzer target for the QEMU stream parsers. Any input, split in any way, must serialize from
+// its tokens to the same bytes, and every token must be in bounds. See scripts/sanitize.mjs.
 #include <algorithm>
 #include <cstdlib>
 #include <cstring>
@@ -15,7 +15,7 @@ void Require(bool holds) {
   if (!holds) abort();
 }
 
-// A writer that does not believe what it is told.
+// Checks each token before it serializes it.
 class Checker final : public dwcp::qemu::TokenSink {
  public:
   void OnToken(const dwcp::qemu::Token& token) override {

@@ -1,5 +1,5 @@
-// The ring between two sides of a queue pair, told anything: what the reader admits always lies in
-// its ring and in order, and a writer that hears nonsense never believes more room than there is.
+// libFuzzer target for the RDMA ring buffer's accounting, with arbitrary input from the peer. The
+// reader accepts only in-order data inside its ring, and the writer never overestimates free space.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
@@ -40,7 +40,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   RingReader reader;
   writer.Open(grant);
   reader.Open(grant.ring_bytes, grant.receives);
-  uint64_t held = 0;  // doorbells that the reader has not posted a receive for
+  uint64_t held = 0;  // receives that were consumed and not posted again
   while (size > 0) {
     switch (Take<uint8_t>(&data, &size) % 6) {
       case 0: {  // an honest write
@@ -55,7 +55,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         held++;
         break;
       }
-      case 1: {  // what a peer makes up
+      case 1: {  // an arbitrary write notification
         const uint64_t before = reader.readable();
         const auto bytes = Take<uint32_t>(&data, &size);
         const auto position = Take<uint32_t>(&data, &size);
@@ -74,7 +74,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         if (piece > 0) reader.Took(1 + Take<uint32_t>(&data, &size) % piece);
         break;
       }
-      case 3:  // receives stand ready again
+      case 3:  // the receives are posted again
         reader.Posted(held);
         held = 0;
         break;
@@ -83,7 +83,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         Hold(writer.untaken() <= grant.ring_bytes);
         break;
       }
-      case 5: {  // a credit that a peer makes up
+      case 5: {  // an arbitrary credit
         const RingCredit credit = Take<RingCredit>(&data, &size);
         RingWriter strange = writer;
         const uint64_t room = writer.Room();
@@ -94,7 +94,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       }
     }
   }
-  // Both idle, all of it told: there is room again.
+  // Once the reader has drained the ring and sent its credit, the writer must have space again.
   while (reader.contiguous() > 0) reader.Took(reader.contiguous());
   reader.Posted(held);
   Hold(writer.Hear(reader.Tell()));

@@ -1,6 +1,6 @@
-// Two transcoders between an NBD client and a server that performs requests in any order.
-// Undamaged, the server's disk is the client's at every FLUSH that is answered, and no FLUSH hangs.
-// With bytes of client, server or peer damaged, a transcoder may break off and may do no worse.
+// libFuzzer target: two transcoders between an NBD client and a server that executes requests in
+// any order. Without corruption, the server's disk equals the client's at every completed FLUSH,
+// and no FLUSH hangs. With corrupted bytes, a transcoder may end the connection but must not crash.
 #include <fuzzer/FuzzedDataProvider.h>
 
 #include <cassert>
@@ -75,7 +75,7 @@ class Scene {
     is_serving_ = true;
   }
 
-  // Writes a range as the disk has it, but for a part: what a mirror does.
+  // Writes a range of which only a part has changed, as QEMU's disk mirror does.
   void Write() {
     const uint32_t command = dice_.PickValueInArray({kWrite, kWrite, kForcedWrite, kWriteZeroes});
     const uint32_t first = Pick(kDiskSectors), offset = first * kSector;

@@ -1,6 +1,7 @@
-// Arbitrary bytes at both inputs of a transcoder. As a stream of memory they arrive unchanged and
-// in bounded time, however the page finder reads them. As a peer's frames they may break the
-// connection and may do no worse. The first byte chooses the size of the pieces.
+// libFuzzer target: arbitrary bytes at both inputs of a transcoder. As a migration stream, they
+// must arrive unchanged and in bounded time, however the page finder parses them. As a peer's
+// frames, they may end the connection but must not crash. The first byte chooses the size of the
+// pieces.
 #include <cassert>
 
 #include "fuzz/map_cache.h"
@@ -39,7 +40,7 @@ void TakeFrames(const uint8_t* data, size_t size, PageCache* cache) {
   try {
     transcoder.Step(kTurnUs);
   } catch (const Broken&) {
-    // A refusal is the right answer to damaged frames.
+    // Ending the connection is the correct response to corrupt frames.
   }
 }
 
@@ -49,7 +50,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const size_t piece_bytes = 16 + data[0] * data[0];
   MapCache cache;
-  // Only a whole stream has enough pages in a batch for an offer. Its repetition finds them cached.
+  // Only an unsplit stream has enough pages in a batch to query the cache. Its second run gets
+  // hits.
   for (const size_t each : {piece_bytes, size, size}) CarryStream(data + 1, size - 1, each, &cache);
   TakeFrames(data + 1, size - 1, &cache);
   return 0;

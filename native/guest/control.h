@@ -1,4 +1,4 @@
-// The guest's control socket: one line asked, one line of JSON answered.
+// The test guest's control socket. Each request is one line, and each reply is one line of JSON.
 #pragma once
 #include <functional>
 #include <string>

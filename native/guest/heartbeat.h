@@ -1,4 +1,5 @@
-// The guest's own evidence that it runs: lines in a pipe that an observer outside dwcp reads.
+// Heartbeat lines that the guest writes to a pipe, so that a test can see independently of dwcp
+// when and where it runs.
 #pragma once
 #include <cstdint>
 #include <string>

@@ -1,10 +1,10 @@
-// The layout of a memory guest's memory. Everything that must survive a move is here, so that
-// a new process which maps the moved bytes goes on exactly where the old one parked.
+// The layout of a memory guest's memory. All state that must survive a migration is here, so that
+// a new process which maps the migrated bytes continues exactly where the old one paused.
 //
 //   page 0            GuestHeader
 //   accounts          uint64 balances, constant sum
 //   ring              the latest operations, gap-free by number
-//   the rest          dirtied by the writer at the asked rate
+//   the rest          dirtied by the writer at the configured rate
 #pragma once
 #include <cstddef>
 #include <cstdint>

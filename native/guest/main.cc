@@ -1,5 +1,5 @@
-// dwcp-guest: a small real workload in a process of its own, to be moved like a VM.
-// The guest outlives its agent (own session), and creates and keeps its memory and dirty tracking.
+// dwcp-guest: a small real workload in its own process, which dwcp migrates like a VM. It runs in
+// its own session, so it outlives its agent, and it owns its memory and its dirty tracking.
 #include <signal.h>
 #include <unistd.h>
 
@@ -116,7 +116,8 @@ int main(int argc, char** argv) {
                  "--size is a multiple of 4096, at least 1 MiB\n");
     return 2;
   }
-  // A new session: otherwise the agent's death can orphan the group and wake a stopped guest.
+  // Start a new session. Otherwise the agent's death could orphan the process group, and the kernel
+  // would send SIGCONT to a stopped guest.
   setsid();
   signal(SIGPIPE, SIG_IGN);
   try {

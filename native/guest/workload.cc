@@ -18,7 +18,7 @@ uint64_t ClockUs(clockid_t clock) {
   return static_cast<uint64_t>(time.tv_sec) * 1000000 + static_cast<uint64_t>(time.tv_nsec) / 1000;
 }
 
-// A full-period mix, so that operation n alone decides what operation n does.
+// SplitMix64's mixing function. It makes each operation depend only on its own number.
 uint64_t Mix(uint64_t value) {
   value += 0x9e3779b97f4a7c15;
   value = (value ^ (value >> 30)) * 0xbf58476d1ce4e5b9;
@@ -156,7 +156,7 @@ void Workload::Writer() {
     if (!Park(lock)) break;
     lock.unlock();
     const uint64_t now_us = ClockUs(CLOCK_MONOTONIC);
-    // Paused time owes no writes, and a starved writer catches up by at most kCatchUpUsMax.
+    // Paused time is not made up for, and a starved writer catches up by at most kCatchUpUsMax.
     const uint64_t elapsed_us = was_running ? std::min(now_us - last_us, kCatchUpUsMax) : 0;
     owed_pages += pages_per_us * static_cast<double>(elapsed_us);
     last_us = now_us;

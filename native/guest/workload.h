@@ -31,13 +31,13 @@ class Workload {
   Workload(uint8_t* memory, uint64_t size_bytes, const char* heartbeat_pipe);
   ~Workload();
 
-  // Writes the opening state: a fresh guest.
+  // Writes the initial state of a new guest.
   void Initialize(const WorkloadOptions& options);
   // False when the memory holds no guest of this size.
   bool IsValid() const;
-  // Starts the workers, or lets parked ones go on.
+  // Starts the worker threads, or resumes paused ones.
   void Resume();
-  // Returns when both workers are parked between two operations.
+  // Returns once both worker threads have paused between two operations.
   void Pause();
   bool is_running() const { return running_; }
   Report MakeReport();

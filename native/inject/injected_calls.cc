@@ -28,7 +28,7 @@ constexpr int kEventStop = 128;
   throw std::system_error(error, std::generic_category(), step);
 }
 
-// Gives up after a while. That is safe only as long as the thread is unchanged.
+// Waits with a timeout, which is safe only while the thread's registers are still unchanged.
 int AwaitFirstStop(pid_t pid) {
   const auto deadline = std::chrono::steady_clock::now() + kStopsWithin;
   for (;;) {
@@ -41,7 +41,7 @@ int AwaitFirstStop(pid_t pid) {
   }
 }
 
-// Waits however long it takes, because registers can be restored only in a stopped thread.
+// Waits without a timeout, because registers can be restored only in a stopped thread.
 int AwaitStop(pid_t pid) {
   int status = 0;
   while (waitpid(pid, &status, __WALL) < 0) {
@@ -57,7 +57,8 @@ int AwaitStop(pid_t pid) {
 
 InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
   for (int tries = 0; tries < kTriesMax; tries++) {
-    // Tracing changes a frozen process's state from T to t, which would fail the fence's check.
+    // Tracing changes a stopped process's state from T to t, which would fail the agent's check
+    // that a VM is frozen for switchover.
     if (IsStopped(pid)) Refused(EBUSY, "the process is frozen");
     if (ptrace(PTRACE_SEIZE, pid, nullptr, nullptr) != 0) Refused(errno, "PTRACE_SEIZE");
     bool is_held = false;

@@ -1,4 +1,4 @@
-// InjectedCalls: system calls that another process makes for us.
+// Makes another process execute system calls, using ptrace.
 #pragma once
 #include <signal.h>
 #include <sys/types.h>

@@ -26,7 +26,7 @@ bool Rescue(const uint8_t* address) {
     uint8_t* data = slot.data;
     const uint64_t size_bytes = slot.size_bytes;
     if (data == nullptr || address < data || address >= data + size_bytes) continue;
-    // The slot went to another mapping between the two reads.
+    // Another mapping took this slot between the two reads.
     if (slot.data != data) continue;
     slot.lost = true;
     constexpr int kFlags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED;

@@ -1,5 +1,5 @@
-// A mapped file that somebody truncates, or whose tmpfs is full, answers a touch with SIGBUS, which
-// would end the agent. A guarded mapping turns into private zeros instead and reports the loss.
+// Accessing a mapped file that was truncated, or whose tmpfs is full, raises SIGBUS, which would
+// kill the agent. A guarded mapping is replaced with anonymous zero pages instead, and marked lost.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -14,7 +14,7 @@ class BusGuard {
   BusGuard(const BusGuard&) = delete;
   BusGuard& operator=(const BusGuard&) = delete;
 
-  // The mapping no longer shows its file. True before any thread can read the zeros.
+  // Whether the file's mapping was replaced. Becomes true before any thread can read the zeros.
   bool lost() const;
 
  private:

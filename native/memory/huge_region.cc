@@ -9,7 +9,7 @@
 namespace dwcp {
 namespace {
 
-// Where memfd_create looks for the page size's exponent.
+// MFD_HUGE_SHIFT: the position of log2(page size) in the flags of memfd_create.
 constexpr int kPageSizeShift = 26;
 
 // Mapping a file once reserves its huge pages for the file's lifetime. Returns 0 or an errno.

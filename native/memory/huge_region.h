@@ -1,4 +1,4 @@
-// Regions of the host's pool of huge pages.
+// Regions backed by the host's pool of huge pages (hugetlbfs).
 #pragma once
 #include <cstdint>
 #include <memory>

@@ -1,5 +1,6 @@
-// The loops that touch every guest byte: zero test, CRC32C, copy with CRC. Each has a SIMD or
-// hardware form chosen once at run time, and a scalar form that tests compare it with.
+// The inner loops that process every guest byte: zero test, CRC32C, copy with CRC. Each has a SIMD
+// or hardware version that is chosen once at run time, and a scalar version that tests compare it
+// with.
 #pragma once
 #include <cstddef>
 #include <cstdint>

@@ -1,4 +1,4 @@
-// PageSet: which pages of a region, as a bitmap.
+// A set of a region's pages, stored as a bitmap.
 #pragma once
 #include <cstdint>
 #include <vector>

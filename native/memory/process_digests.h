@@ -1,4 +1,4 @@
-// Digests of pages that are private to another process, which no file lets us map.
+// Computes digests of another process's private memory, which cannot be mapped through a file.
 #pragma once
 #include <sys/types.h>
 

@@ -25,7 +25,7 @@ void RequireWholePages(uint64_t size_bytes, uint64_t offset_bytes) {
   }
 }
 
-// Past the end of a file a touch would be SIGBUS.
+// Accessing a mapping past the end of its file would raise SIGBUS.
 bool IsShorter(int fd, uint64_t size_bytes) {
   const off_t end = lseek(fd, 0, SEEK_END);
   return end < 0 || static_cast<uint64_t>(end) < size_bytes;
@@ -101,7 +101,8 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
     size_bytes += part.size_bytes;
   }
   RequireWholePages(size_bytes, 0);
-  // Files of huge pages need aligned addresses, so extra room is reserved and then trimmed.
+  // Files of huge pages need aligned addresses, so extra address space is reserved and then
+  // trimmed.
   void* reserved = mmap(nullptr, size_bytes + kHugestPageBytes, PROT_NONE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (reserved == MAP_FAILED) ThrowErrno(errno, "mmap of room for the region");

@@ -1,5 +1,5 @@
-// Region: memory that can move. As a rule a memfd mapped shared, so that a file descriptor is
-// enough to share it.
+// A Region is a range of pages that can be migrated. It is usually a memfd mapped with MAP_SHARED,
+// so that passing the file descriptor is enough to share it.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -23,7 +23,7 @@ class PageKeeper {
   virtual void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) = 0;
 };
 
-// Pages that are not memory, such as those of a disk's image. Each call answers 0 or an errno.
+// Backing store for a region that is not memory, such as a disk image. Calls return 0 or an errno.
 class PageFile {
  public:
   virtual ~PageFile() = default;
@@ -59,7 +59,7 @@ class Region {
   uint64_t size_bytes() const { return size_bytes_; }
   uint64_t page_count() const { return size_bytes_ / kPageBytes; }
   uint8_t* page(uint64_t index) const { return data_ + index * kPageBytes; }
-  // -1 without a file.
+  // The file descriptor, or -1 if the region has none.
   int fd() const { return fd_; }
   // False for a region on a PageFile, whose pages only Read, Write and Clear can reach.
   bool mapped() const { return data_ != nullptr; }
@@ -69,9 +69,10 @@ class Region {
   void Clear(uint64_t page);
   // The PageFile's first errno, or 0.
   int error() const { return error_; }
-  // A joined file was truncated or ran out of room, and the region shows zeros since.
+  // Whether a file of a joined region was truncated or ran out of space. The region then reads as
+  // zeros.
   bool lost() const { return guard_ != nullptr && guard_->lost(); }
-  // Writes are tracked by huge pages, so most pages that count as written have not changed.
+  // Whether writes are tracked per huge page, so that most pages reported dirty have not changed.
   bool coarse() const { return coarse_; }
 
   // Promises that from now on pages change only through Change. The keeper then needs no copies of

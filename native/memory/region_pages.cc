@@ -1,4 +1,4 @@
-// Whole pages of a region, be they memory or in a file.
+// Reads and writes whole pages of a region, whether it is mapped memory or a PageFile.
 #include <cstring>
 
 #include "memory/page_kernels.h"

@@ -11,7 +11,7 @@ constexpr size_t kPacketUnusedBytes = 28;
 constexpr size_t kBlockNameBytes = 256;
 constexpr uint32_t kPagesMax = 128;
 constexpr uint32_t kFlagSync = 0x01;
-// Which compression, from QEMU 10 on; the two lowest of them are all that 7.2 has.
+// The compression method bits, as of QEMU 10. QEMU 7.2 uses only the lowest two.
 constexpr uint32_t kFlagsMethod = 0x3e;
 constexpr uint64_t kPayloadBytesMax = 2 * uint64_t{kPagesMax} * kTargetPageBytes;
 constexpr uint64_t kStateBytesMax = uint64_t{64} << 20;
@@ -58,7 +58,7 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
   if (token.pages_allocated > kPagesMax || pages > token.pages_allocated) {
     return BecomeOpaque("a packet of impossible length");
   }
-  // A packet's offsets fill the same room whether the packet names pages or only ends a round.
+  // The offset array has a fixed size, even in a sync packet that carries no pages.
   token.text = in.Text(kPacketUnusedBytes + kBlockNameBytes + kPagesMax * 8);
   if (!in.complete()) return 0;
   if (token.normal_pages > 0) {

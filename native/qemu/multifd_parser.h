@@ -1,6 +1,6 @@
-// An extra connection of a migration with multifd: a hello, then packets of pages. From QEMU 9 on a
-// packet also names zero pages; before that the field is zero. The payload length is stale in a
-// packet without pages.
+// Parses a multifd channel of a migration: an initial packet, then packets of pages. From QEMU 9 on
+// a packet also lists zero pages; before that the field is zero. In a packet without pages, the
+// payload length is stale.
 #pragma once
 #include "qemu/token_reader.h"
 

@@ -58,7 +58,7 @@ Written RamSections::Write(const RamPart& part, std::vector<uint8_t>* out) {
   return written;
 }
 
-// `block` is where the one before was found: pages mostly ascend.
+// `block` is the previous page's block. The search starts there, because pages mostly ascend.
 void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vector<uint8_t>* out) {
   size_t at = page < blocks_[*block].first_page ? 0 : *block;
   while (page - blocks_[at].first_page >= blocks_[at].page_count) {
@@ -75,7 +75,7 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
   Append(record, out);
   if (zero) return fed_->NoteZeros(page);
   out->insert(out->end(), staging_->page(page), staging_->page(page) + kPageBytes);
-  // A newer version may be landing in staging, so only the copy shows what QEMU gets.
+  // Digest the copy: a newer version of the page may be arriving in staging right now.
   fed_->Note(page, out->data() + out->size() - kPageBytes);
 }
 

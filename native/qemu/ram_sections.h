@@ -1,4 +1,4 @@
-// RAM as the waiting QEMU gets it: sections of our own making, filled from staging.
+// Generates the RAM sections of a migration stream for the destination QEMU, from staging pages.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -12,7 +12,7 @@
 
 namespace dwcp::qemu {
 
-// Pages that went with their bytes, and as zeros.
+// How many data pages and zero pages a section contains.
 struct Written {
   uint64_t pages = 0, zeros = 0;
 };
@@ -22,7 +22,7 @@ class RamSections {
   RamSections(std::shared_ptr<Region> staging, FedPages* fed)
       : staging_(std::move(staging)), fed_(fed) {}
 
-  // Reads a kControlLayout body. False when no QEMU has such RAM, or staging is too small.
+  // Reads a kControlLayout body. Returns false if it is invalid or does not fit in staging.
   bool ReadLayout(const uint8_t* bytes, size_t count);
   uint64_t page_count() const { return page_count_; }  // 0 before the layout is known
   // Appends one section to `out`.

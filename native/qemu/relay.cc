@@ -70,7 +70,7 @@ void Relay::Stop() {
 
 void Relay::Wake() {
   const uint64_t one = 1;
-  // A full counter wakes as well.
+  // Ignore failure: an eventfd whose counter is full is already readable.
   (void)!write(wake_fd_, &one, sizeof one);
 }
 

@@ -1,5 +1,6 @@
-// A thread between two unix sockets of this host: a QEMU on one side, a carried byte stream of ours
-// on the other. The thread outlives neither socket. The relay's creator must stop the thread.
+// The base of Source and Target: a thread that relays between two local Unix sockets, one to QEMU
+// and one to a byte stream that the engine forwards. The owner must stop the thread before the
+// sockets are destroyed.
 #pragma once
 #include <poll.h>
 
@@ -12,7 +13,7 @@
 
 namespace dwcp::qemu {
 
-// More than this waits nowhere: the other side has to.
+// Reading stops while a write queue holds this many bytes, which applies back-pressure.
 constexpr size_t kQueuedBytesMax = 1 << 20;
 constexpr size_t kPieceBytes = 256 * 1024;
 
@@ -31,11 +32,11 @@ class Peer {
   void Close();
   size_t queued_bytes() const { return queue_.size() - written_; }
   bool full() const { return queued_bytes() >= kQueuedBytesMax; }
-  // The other side has read every byte, also those in the kernel's buffer.
+  // Whether the other side has read every byte, including those in the kernel's buffer.
   bool IsAllRead() const;
   void Write(const uint8_t* bytes, size_t count);
   std::vector<uint8_t>& queue() { return queue_; }
-  // Ends our direction once all was written.
+  // Shuts down the sending direction once the queue is written.
   void EndAfterQueue() { ending_ = true; }
   // False when the other side is gone.
   bool Flush();
@@ -58,7 +59,7 @@ class Relay {
   Relay(const Relay&) = delete;
   Relay& operator=(const Relay&) = delete;
   std::vector<RelayEvent> TakeEvents();
-  // Idempotent. Must be called before the derived object goes.
+  // Stops the thread. Idempotent. Must be called before the derived object is destroyed.
   void Stop();
 
  protected:
@@ -68,10 +69,10 @@ class Relay {
   // Prepare lists descriptors to poll, Turn handles the result. Both run on the thread, unlocked.
   virtual void Prepare(std::vector<pollfd>* wanted) = 0;
   virtual void Turn(const std::vector<pollfd>& ready) = 0;
-  // After which time to look again though nothing came; -1: never.
+  // The poll timeout in milliseconds, or -1 for none.
   virtual int WaitMs() const { return -1; }
-  // Takes the one connection that is waited for and listens no more; -1 when none is there. `error`
-  // is set when accepting fails for good, because the listener would otherwise wake for ever.
+  // Accepts one connection and closes the listener. Returns -1 if none is waiting. A permanent
+  // failure sets `error` and closes the listener too, which would otherwise stay readable for ever.
   static int AcceptOnce(int* listen_fd, const std::string& path, int* error);
   static short EventsOf(const std::vector<pollfd>& ready, int fd);
 

@@ -12,13 +12,13 @@
 namespace dwcp::qemu {
 namespace {
 
-// Enough for a chunk; fewer are told of only when QEMU pauses.
+// Dirty pages are reported once there are enough for a chunk, or earlier if QEMU's output pauses.
 constexpr uint64_t kTellPages = 256;
 // The search for the end of the device state gives up beyond this size.
 constexpr size_t kDevicesBytesMax = 16 << 20;
 
-// QEMU ends its stream with an end mark and a description of the devices, as JSON of a length that
-// it says first. It does so for every machine type since 2.3.
+// Whether the device state is complete. For every machine type since 2.3, QEMU ends its stream with
+// an EOF marker and a length-prefixed JSON description of the devices.
 bool IsWhole(const std::vector<uint8_t>& devices) {
   constexpr size_t kHeadBytes = 6;
   if (devices.size() <= kHeadBytes || devices.back() != '}') return false;
@@ -136,7 +136,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
   if (qemu_.open()) {
     short events = MayRead() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
-    // A closed socket that nobody reads would wake for ever.
+    // Do not poll without an interest: a hung-up socket would wake the thread for ever.
     if (events != 0) wanted->push_back({qemu_.fd(), events, 0});
   }
   if (control_.open()) {
@@ -153,13 +153,13 @@ void Source::Turn(const std::vector<pollfd>& ready) {
     const ssize_t got = control_.Read(piece_.data(), piece_.size());
     if (got > 0) qemu_.Write(piece_.data(), static_cast<size_t>(got));
     if (got < 0) {
-      // Our side ended the attempt: QEMU sees its connection go.
+      // The agent ended the migration. Close QEMU's connection so that QEMU notices.
       control_.Close();
       qemu_.Close();
     }
   }
   if (!qemu_.Flush()) {
-    // With words left for it that nobody takes, it would be ready to be told them for ever.
+    // QEMU is gone. Close the socket, or its unsent bytes would keep poll returning for ever.
     qemu_ended_ = true;
     qemu_.Close();
   }
@@ -190,8 +190,8 @@ void Source::ReadQemu() {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     const bool pauses = got < static_cast<ssize_t>(piece_.size());
-    // Dirty pages are reported once when few and again when enough, because the listener may have
-    // waited for more.
+    // Report dirty pages once when there are few and again when there are enough, because the agent
+    // may have decided to wait for more.
     const bool is_enough = counters_.dirty_pages >= kTellPages;
     tell = (is_enough && !told_enough_) || (pauses && !told_dirty_ && counters_.dirty_pages > 0);
     told_dirty_ = told_dirty_ || tell;
@@ -229,7 +229,8 @@ void Source::Frame(uint8_t type, size_t count) {
   control_.Write(frame.bytes.data(), frame.bytes.size());
 }
 
-// At the first section with pages: all that was said so far is known and kept.
+// Chooses between extracting pages and pass-through, at the first section with pages. All earlier
+// bytes are still buffered, so either is possible.
 void Source::Decide() {
   uint64_t pages = 0;
   for (const RamBlock& block : parser_.blocks()) {
@@ -296,7 +297,8 @@ void Source::PageToken(const Token& token) {
       in_page_ = true;
       return;
     default:
-      // Pages are in the shadow already: there is no way back to passing through.
+      // Pages were already extracted into the shadow, so it is too late to fall back to
+      // pass-through.
       return Fail(token.kind == TokenKind::kOpaque ? token.text : "a record that nobody asked for");
   }
 }
@@ -314,9 +316,11 @@ void Source::OnBytes(const uint8_t* bytes, size_t count) {
   TakePage(page_, false);
 }
 
-// A page may be sent only once fully written, so that the last version sent is whole.
+// Marks a page dirty. Call it only after the whole page is written, so that the last version sent
+// is never torn.
 void Source::TakePage(uint64_t page, bool zero) {
-  // A shadow begins as zeros, and so does its twin: such a page need not travel, nor be touched.
+  // The shadow and the destination's staging both start as zeros, so a page that has only ever been
+  // zero is neither written nor sent.
   const bool untouched = zero && !ever_.Has(page);
   if (zero && !untouched) shadow_->Change(page, 0, nullptr, kPageBytes);
   std::lock_guard<std::mutex> lock(mutex_);

@@ -1,7 +1,7 @@
-// The source's end: QEMU writes its migration into a socket of ours. Pages go into a shadow of the
-// guest's RAM, one block behind the other, and into the dirty set. All other bytes go, in
-// order, into the control stream. A stream that is not understood is passed through as it is, which
-// is decided before its first page.
+// The source's relay. QEMU writes its migration stream to this relay's socket. Pages are copied
+// into the shadow (a copy of all RAM blocks, concatenated) and marked dirty. All other bytes go, in
+// order, into the control stream. If the stream cannot be parsed up to its first page, it is passed
+// through unchanged.
 #pragma once
 #include <memory>
 
@@ -14,11 +14,11 @@
 namespace dwcp::qemu {
 
 struct SourceCounters {
-  uint64_t pages = 0;             // records with bytes
-  uint64_t zero_pages = 0;        // records of zeros, whether the page travels or not
-  uint64_t still_zero_pages = 0;  // of those: never were anything else, and do not travel
+  uint64_t pages = 0;             // data page records
+  uint64_t zero_pages = 0;        // zero page records, whether they are sent or not
+  uint64_t still_zero_pages = 0;  // of those, pages that were always zero and are not sent
   uint64_t dirty_pages = 0;
-  uint64_t shadow_pages = 0;  // that hold or held something
+  uint64_t shadow_pages = 0;  // pages of the shadow that were ever written
 };
 
 class Source final : public Relay, private TokenSink {
@@ -31,12 +31,12 @@ class Source final : public Relay, private TokenSink {
 
   // Moves the dirty set into `pages`, which must have the shadow's size. Returns the number moved.
   uint64_t TakeDirty(PageSet* pages);
-  // QEMU's writes block while the source does not read.
+  // Pauses or resumes reading from QEMU. QEMU's writes block during a pause.
   void SetReading(bool reading);
   uint64_t page_count() const { return shadow_->page_count(); }
   void EndRound();
-  // The last page was taken, so the devices may follow. The Target holds them back until the pages
-  // have landed up to chunk `last_sequence`; 0 says that all pages have landed already.
+  // Sends the device state. Call it once the last dirty page was taken. The Target holds it back
+  // until all chunks up to `last_sequence` have arrived; 0 means that they already have.
   void Release(uint64_t last_sequence);
   SourceCounters counters();
 
@@ -72,13 +72,13 @@ class Source final : public Relay, private TokenSink {
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
   bool ram_ended_ = false;
-  bool held_ = false;  // the devices wait until the last page was taken
+  bool held_ = false;  // the device state is held back until Release
   bool qemu_ended_ = false;
   bool seeks_end_ = true;
-  std::vector<uint8_t> devices_;       // all that followed RAM so far, while its end is sought
-  std::vector<uint64_t> first_pages_;  // of each block, in the shadow
-  PageSet ever_;                       // pages that the shadow holds something of
-  uint64_t page_ = 0;                  // being written, and how far
+  std::vector<uint8_t> devices_;       // the bytes after RAM, kept while SeekEnd is searching
+  std::vector<uint64_t> first_pages_;  // each RAM block's first page in the shadow
+  PageSet ever_;                       // pages of the shadow that were ever written
+  uint64_t page_ = 0;                  // the page that is being written
   size_t page_bytes_ = 0;
   bool in_page_ = false;
 

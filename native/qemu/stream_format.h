@@ -1,4 +1,4 @@
-// The numbers of QEMU's migration stream.
+// Constants of QEMU's migration stream format.
 #pragma once
 #include <cstdint>
 

@@ -5,7 +5,7 @@
 namespace dwcp::qemu {
 namespace {
 
-// Machine types and capabilities have short names; QEMU itself would take any.
+// A limit of this parser, not of QEMU. Real machine types and capabilities have short names.
 constexpr uint32_t kNameBytesMax = 255;
 constexpr uint32_t kCapabilitiesMax = 64;
 constexpr uint32_t kPageBits = 12;
@@ -152,7 +152,7 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
   token.value = in->Be16();
   token.payload_bytes = in->Be16();
   if (!in->complete()) return 0;
-  // Post-copy changes who reads what, and may add fields to the list of blocks.
+  // Post-copy commands change how the stream is read, and may add fields to the list of blocks.
   const bool known = token.value == kCommandOpenReturnPath || token.value == kCommandPing ||
                      token.value == kCommandSwitchoverStart ||
                      (token.value == kCommandPostcopyAdvise && reads_until_postcopy_);

@@ -1,9 +1,9 @@
-// The main connection of QEMU's migration stream (facts of 7.2 to 10.0): header, configuration,
-// commands, the RAM section with its records, and the unparsed rest.
+// Parses the main channel of QEMU's migration stream (versions 7.2 to 10.0): header, configuration,
+// commands, and the RAM section with its records.
 //
-// A device section has no length, so everything from the first device section on
-// is opaque. The same goes for anything unknown, never guessed: a caller that changed nothing yet
-// passes the whole connection through.
+// A device section has no length field, so everything from the first device section on is opaque.
+// Anything unknown also makes the rest opaque, because the parser never guesses. A caller that has
+// not changed anything yet can then pass the whole connection through.
 #pragma once
 #include <string>
 #include <vector>
@@ -24,19 +24,19 @@ struct RamBlock {
 class StreamParser final : public TokenReader {
  public:
   using TokenReader::TokenReader;
-  // Reads on when post-copy is announced, until post-copy begins. Only for a caller that passes
-  // every byte on as it came.
+  // Keeps parsing after POSTCOPY_ADVISE, until post-copy actually starts. Only for a caller that
+  // forwards every byte unchanged.
   void ReadUntilPostcopy() { reads_until_postcopy_ = true; }
   const std::vector<RamBlock>& blocks() const { return blocks_; }
   uint32_t ram_section() const { return ram_section_; }
-  // All of RAM was said, and its section closed.
+  // Whether the final RAM section and its footer have been read.
   bool ram_ended() const { return ram_ended_; }
 
  private:
   enum class State : uint8_t {
     kHeader,
-    kConfiguration,  // may follow, or not
-    kSubsection,     // may follow, or not
+    kConfiguration,  // optional
+    kSubsection,     // optional
     kPageBits,
     kCapabilityCount,
     kCapability,

@@ -1,4 +1,4 @@
-// Writes tokens as the stream that they were read from, byte for byte.
+// Serializes tokens back into the exact bytes that they were parsed from.
 #pragma once
 #include <vector>
 

@@ -88,7 +88,7 @@ TargetCounters Target::counters() {
 
 bool Target::MayReadControl() {
   if (control_ended_ || qemu_.full() || later_.size() >= kQueuedBytesMax) return false;
-  // Rounds go by while a fresh one is started.
+  // Keep reading frames while a replacement QEMU starts, so that pre-copy rounds continue.
   if (!qemu_.open() && mode_ != Mode::kControl) return false;
   return mode_ != Mode::kAwaitFinish && mode_ != Mode::kFailed;
 }
@@ -160,7 +160,7 @@ void Target::ReadControl() {
   }
 }
 
-// False when there is no whole frame, or none may be read now.
+// Handles one frame. Returns false if none is complete, or if no more may be read now.
 bool Target::ReadFrame() {
   if (mode_ != Mode::kControl) return false;
   FieldReader in(unread_.data(), unread_.size());
@@ -206,7 +206,7 @@ void Target::EndRam(const uint8_t* bytes, size_t count) {
     std::lock_guard<std::mutex> lock(mutex_);
     counters_.last_sequence = count == 0 ? 0 : FieldReader(bytes, count).Be64();
   }
-  // Due pages wait for the last pages, because a due page may be on its way once more.
+  // Hold the queued pages until Finish, because a newer version of one may still be in flight.
   mode_ = Mode::kAwaitFinish;
   Emit("ramEnded");
 }
@@ -264,7 +264,7 @@ void Target::WriteRam(const RamPart& part) {
   counters_.fed_zero_pages += written.zeros;
 }
 
-// A QEMU that got the device state holds the only copy, and cannot be replaced.
+// A QEMU that has received device state cannot be replaced, because that state is not kept.
 bool Target::MayBeReplaced() const {
   return is_kept_ && (mode_ == Mode::kUndecided || mode_ == Mode::kControl);
 }
@@ -273,7 +273,7 @@ void Target::QemuGone() {
   qemu_.Close();
   busy_since_us_ = 0;
   if (!MayBeReplaced()) {
-    // The carried stream's end gets QEMU's last bytes first, then the close.
+    // Forward QEMU's last bytes to the source before closing the control stream.
     control_.EndAfterQueue();
     return;
   }

@@ -1,8 +1,7 @@
-// The destination's end: a QEMU that waits for its migration gets it from here. Pages come out of a
-// staging region, in sections of our own making. The control stream supplies the bytes before and
-// behind the pages. The carried stream's local end gets only QEMU's replies. A QEMU that
-// goes away before RAM has ended may be replaced: the bytes beside the pages are kept, and the
-// pages are in staging.
+// The destination's relay, which feeds a QEMU that waits for an incoming migration. It generates
+// RAM sections from a staging region, and takes the bytes before and after them from the control
+// stream. QEMU's return path is forwarded to the source. If QEMU dies before RAM is complete, it
+// can be replaced: the other bytes are kept, and the pages are still in staging.
 #pragma once
 #include <memory>
 
@@ -14,31 +13,32 @@
 namespace dwcp::qemu {
 
 struct TargetCounters {
-  uint64_t pages = 0;  // of the layout; 0 before it is known
+  uint64_t pages = 0;  // total pages of all RAM blocks; 0 before the layout is known
   uint64_t fed_pages = 0;
   uint64_t fed_zero_pages = 0;
   uint64_t queued_pages = 0, queued_zero_pages = 0;
-  // Time in which pages with bytes waited for QEMU to take them.
+  // The time that data pages have spent waiting for QEMU to read them.
   uint64_t busy_us = 0;
-  // After "ramEnded": Finish must wait until the pages have landed up to this chunk.
+  // Valid after the "ramEnded" event: call Finish only once all chunks up to this one have arrived.
   uint64_t last_sequence = 0;
 };
 
 class Target final : public Relay {
  public:
-  // Listens at `listen_path` for the carried stream and connects to QEMU at `qemu_path`. Throws
+  // Listens at `listen_path` for the control stream and connects to QEMU at `qemu_path`. Throws
   // std::system_error.
   Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
          const std::string& qemu_path, PageDigester digester, uint64_t ram_pages);
   ~Target() override;
 
-  // Gives QEMU these pages as they are in staging, `zeros` as zeros, when it takes them. Pages
-  // beyond the layout are nobody's and are left out.
+  // Queues `pages` to be sent to QEMU from staging, and `zeros` as zero pages. Pages beyond the
+  // last RAM block are ignored.
   void Feed(const PageSet& pages, const PageSet& zeros);
-  // The same for the last of them, once RAM has ended and every page has landed: then the devices.
+  // Like Feed, for the last pages, and then sends the device state. Call it once RAM has ended and
+  // every page has arrived.
   void Finish(const PageSet& pages, const PageSet& zeros);
-  // "lost" was told, or is about to be: another QEMU, which has got nothing yet, waits at this
-  // path. Throws std::system_error.
+  // Switches to a new QEMU that listens at this path, after the old one died (the "lost" event,
+  // which may still be pending). Throws std::system_error.
   void Replace(const std::string& qemu_path);
   TargetCounters counters();
   const FedPages& fed() const { return fed_; }
@@ -74,23 +74,23 @@ class Target final : public Relay {
 
   // State that only the relay thread touches.
   Mode mode_ = Mode::kUndecided;
-  std::vector<uint8_t> unread_;  // of the control stream: at most a piece and a frame
+  std::vector<uint8_t> unread_;  // unparsed control stream: at most a piece and a frame
   RamSections ram_;
   StreamTap tap_;
-  std::vector<uint8_t> later_;  // bytes that wait behind pages
-  std::vector<uint8_t> kept_;   // all that went beside the pages so far
-  bool is_kept_ = true;         // false: that was too much
+  std::vector<uint8_t> later_;  // control bytes queued until the current section is written
+  std::vector<uint8_t> kept_;   // all control bytes so far, to replay to a replacement QEMU
+  bool is_kept_ = true;         // false once `kept_` has exceeded its limit
   bool control_ended_ = false;
   uint64_t busy_since_us_ = 0;
 
   std::mutex mutex_;  // guards the fields below
   DuePages due_;
   TargetCounters counters_;
-  // Zeros that were written and not read yet. A socket's buffer holds 20,000 zeros, which may be
-  // 0.2 s of QEMU's work, so nothing follows until they are read.
+  // Zero-page records that QEMU has not read yet. A socket buffer holds 20,000 of them, which can
+  // take QEMU 0.2 s, so nothing more is written until they are read.
   uint64_t unread_zeros_ = 0;
   bool is_last_ = false;  // no RAM follows the due pages
-  bool lost_ = false;     // nobody takes pages now
+  bool lost_ = false;     // QEMU has died, and has not been replaced yet
   int fresh_fd_ = -1;
 };
 

@@ -1,5 +1,5 @@
-// QEMU's migration stream as a row of tokens. Each is a few fields and, for some, bytes that follow
-// it; written again by the same fields they are the same stream, byte for byte.
+// The tokens of QEMU's migration stream. A token has a few fields and may be followed by a payload.
+// Serializing the tokens reproduces the stream byte for byte.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -16,14 +16,14 @@ enum class TokenKind : uint8_t {
   kWord,           // value: a be32 of a subsection
   kName,           // text: a name of a subsection
   kUuid,           // text: its 16 bytes
-  kCommand,        // value: which; its data follow
+  kCommand,        // value: the command number; its data follows
   kSectionStart,   // section, text, instance, version
   kSectionPart,    // section
   kSectionEnd,     // section
   kFooter,         // section
-  kRamSize,        // value: of all blocks together
-  kRamBlock,       // text, value: how long; it is block number `block`
-  kGuestAddress,   // value: of the block before, where memory is shared
+  kRamSize,        // value: the total size of all blocks
+  kRamBlock,       // text: its name; value: its size; block: its index
+  kGuestAddress,   // value: the previous block's guest address (with x-ignore-shared)
   kZero,           // block, offset, named, fill: a page that has this byte everywhere
   kPage,           // block, offset, named; the page follows
   kXbzrle,         // block, offset, named; the delta follows
@@ -34,7 +34,7 @@ enum class TokenKind : uint8_t {
   kMultifdPacket,  // value: its number; flags, pages allocated, normal, zero; text: the rest of its
                    // header; pages follow
   kMultifdState,   // flags; text: the device; instance; its state follows
-  kOpaque,         // nobody knows what follows, to the end of the connection; text says why
+  kOpaque,         // the rest of the connection is not parsed; text says why
 };
 
 struct Token {
@@ -51,7 +51,7 @@ struct Token {
   uint32_t pages_allocated = 0;
   uint32_t normal_pages = 0;
   uint32_t zero_pages = 0;
-  uint32_t next_bytes = 0;  // as a multifd packet says, whether it means it or not
+  uint32_t next_bytes = 0;  // a multifd packet's next_packet_size, which may be stale
   // Bytes that follow this token. A kOpaque token covers the rest of the connection.
   uint64_t payload_bytes = 0;
   std::string text;

@@ -41,7 +41,7 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
     }
     if (opaque_ && used == 0) sink_->OnBytes(held_.data(), held_.size());
     held_.clear();
-    // Without the bytes of this piece it was unfinished, so it ends within them.
+    // The token was incomplete before this piece, so it ends inside this piece.
     const size_t taken = used == 0 ? added : used - before;
     bytes += taken;
     count -= taken;

@@ -1,5 +1,5 @@
-// Cuts a stream into tokens as its bytes come, in pieces of any length. A token's size is
-// bounded, and its payload is passed on without being kept.
+// Splits a stream into tokens incrementally, from pieces of any length. A token's size is bounded,
+// and its payload is passed on without buffering.
 #pragma once
 #include <vector>
 
@@ -22,8 +22,8 @@ class TokenReader {
   bool opaque() const { return opaque_; }
 
  protected:
-  // Reads one token from these bytes: how many it took, or 0 when it needs more, or called
-  // BecomeOpaque. The same bytes must always be read the same way.
+  // Parses one token and returns its size. Returns 0 if it needs more bytes or has called
+  // BecomeOpaque. It must be deterministic, because incomplete input is parsed again.
   virtual size_t Read(const uint8_t* bytes, size_t count) = 0;
   size_t Emit(Token& token, size_t token_bytes);
   size_t BecomeOpaque(const char* why);
@@ -35,7 +35,8 @@ class TokenReader {
   bool opaque_ = false;
 };
 
-// Fields of a token whose bytes may not all be there yet. Once it ran out, every read gives zeros.
+// Reads big-endian fields from a buffer that may be incomplete. Once it runs out of bytes, every
+// read returns zero and complete() is false.
 class FieldReader {
  public:
   FieldReader(const uint8_t* bytes, size_t count) : bytes_(bytes), count_(count) {}
@@ -46,7 +47,7 @@ class FieldReader {
   uint16_t Be16();
   uint32_t Be32();
   uint64_t Be64();
-  // A length of one byte and so many characters.
+  // Reads a string with a one-byte length prefix.
   std::string Str8();
   std::string Text(size_t count);
 

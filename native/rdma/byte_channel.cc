@@ -19,7 +19,7 @@ constexpr int kAbortPollsMax = 2000000;
 
 void ByteChannel::Unmap::operator()(uint8_t* start) const { munmap(start, bytes); }
 
-// Prefers huge pages, so that the card has fewer addresses to translate.
+// Prefers huge pages, so that the NIC has fewer addresses to translate.
 ByteChannel::Mapping ByteChannel::Map(size_t bytes) {
   constexpr int kFlags = MAP_PRIVATE | MAP_ANONYMOUS;
   void* start = MAP_FAILED;
@@ -48,7 +48,8 @@ bool ByteChannel::MapRing(std::string* why) {
 std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> connection,
                                                  const ByteChannelLimits& limits,
                                                  std::string* why) {
-  // The refusal comes before the stream leaves TCP: such a card would connect, and carry nothing.
+  // Reject iWARP now, while the stream can still fall back to TCP: it would connect, but every
+  // write with immediate data would fail.
   if (connection->device()->device->transport_type == IBV_TRANSPORT_IWARP) {
     *why = "the RDMA device speaks iWARP, which has no write with immediate data";
     return nullptr;
@@ -80,7 +81,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   const QueuePair::Depth depth{limits.sends, limits.receives, kPiecesMax, sizeof(RingCredit)};
   self.pair_ = QueuePair::Create(connection, self.domain_, self.completions_, depth, why);
   if (self.pair_ == nullptr) return nullptr;
-  // The ring comes last: it takes the locked memory that the card's own queues have left.
+  // Register the ring last, so that it can shrink to the locked memory that the queues have left.
   if (!self.MapRing(why)) return nullptr;
   self.copies_.resize(limits.sends);
   self.taken_slots_.reserve(limits.receives);
@@ -276,7 +277,7 @@ bool ByteChannel::Poll() {
     for (int i = 0; i < count; i++) {
       const ibv_wc& each = done[i];
       if (each.status != IBV_WC_SUCCESS) {
-        // The first failed completion gives the cause. All later requests come back as flushed.
+        // The first failed completion gives the cause. All later requests complete as flushed.
         if (each.status == IBV_WC_WR_FLUSH_ERR) counters_.flushed++;
         if ((each.wr_id & kReceiveBit) == 0) completed_ = std::max(completed_, each.wr_id + 1);
         Break(std::string("a queue pair failed: ") + pair_->StatusText(each.status));
@@ -335,7 +336,7 @@ size_t ByteChannel::Read(const iovec* parts, int count) {
 
 uint64_t ByteChannel::Abort() {
   Break("the queue pair was given up");
-  // Requests that Flush has not posted never reached the card.
+  // Requests that Flush has not posted never reached the NIC.
   posted_ -= pending_;
   pending_ = 0;
   if (pair_->MoveToError() != 0) return outstanding();

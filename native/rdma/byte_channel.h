@@ -1,7 +1,7 @@
-// Bytes in order from one process to another over one queue pair: written by the sender's card into
-// a ring of the receiver (one-sided, straight from registered memory), each write with an immediate
-// value as the doorbell. Credits come back by send and receive. Nothing blocks, nothing is
-// allocated after Create, and everything is bounded by what the peer granted.
+// An ordered byte stream over one RDMA queue pair. The sender uses RDMA WRITE with immediate to
+// write from registered memory into the receiver's ring buffer, and the immediate value notifies
+// the receiver. Credits return by SEND. No call blocks, nothing is allocated after Create, and the
+// sender never exceeds what the peer granted.
 #pragma once
 #include <sys/uio.h>
 
@@ -21,20 +21,20 @@ struct ByteChannelLimits {
   uint32_t ring_bytes = 4u << 20;
   uint32_t receives = 128;
   uint32_t sends = 64;
-  // Queue pairs of one group share their registered memory: see ProtectionDomain.
+  // Queue pairs of one group share a protection domain, and thus their registered memory.
   uint64_t group = 0;
 };
 
 struct ByteChannelCounters {
   uint64_t work_requests = 0;  // writes and credits
-  uint64_t doorbells = 0;      // calls that posted work requests to the card
+  uint64_t doorbells = 0;      // calls that posted work requests to the NIC
   uint64_t completions = 0;    // completions of signalled sends
   uint64_t arrivals = 0;       // completions of receives
   uint64_t polls = 0;
   uint64_t written_bytes = 0;
   uint64_t copied_bytes = 0;                       // the part written through the bounce buffer
   uint64_t direct_requests = 0, direct_bytes = 0;  // writes that bypassed the ring
-  uint64_t flushed = 0;                            // work requests that came back undone
+  uint64_t flushed = 0;                            // work requests that were flushed with an error
 };
 
 class ByteChannel {
@@ -50,7 +50,7 @@ class ByteChannel {
   // Returns null and sets `why` on failure. The connection must already know its device.
   static std::unique_ptr<ByteChannel> Create(std::shared_ptr<Connection> connection,
                                              const ByteChannelLimits& limits, std::string* why);
-  // The card touches nothing any more once this returns.
+  // Once this returns, the NIC no longer accesses any memory for this channel.
   ~ByteChannel();
   ByteChannel(const ByteChannel&) = delete;
   ByteChannel& operator=(const ByteChannel&) = delete;
@@ -62,15 +62,15 @@ class ByteChannel {
   int fd() const { return completions_->fd(); }
   QueuePair& pair() { return *pair_; }
 
-  // Queues as many bytes as fit and returns their number. Flush hands them to the card.
+  // Queues as many bytes as fit and returns their number. Flush posts them to the NIC.
   size_t Post(const Piece* pieces, int count);
   // Like Post, but copies the bytes, so that the caller may reuse them at once.
   size_t PostCopy(const uint8_t* bytes, size_t count);
   // Queues a write into memory that the peer granted under `key`, bypassing the ring. The peer gets
   // no notice, but later posts arrive after this write. Returns false if there is no room now.
   bool PostDirect(const Piece& piece, uint64_t address, uint32_t key);
-  // Hands the queued requests to the card. Without `wants_completion` they may be reported only
-  // with a later batch. Returns false if the channel is broken.
+  // Posts the queued work requests. Without `wants_completion` they may be unsignalled, and then
+  // complete only with a later batch. Returns false if the channel is broken.
   bool Flush(bool wants_completion = false);
   // The totals of work requests queued and finished.
   uint64_t posted() const { return posted_; }
@@ -81,7 +81,7 @@ class ByteChannel {
   bool broken() const { return !why_.empty(); }
   const std::string& why() const { return why_; }
   size_t readable() const { return reader_.readable(); }
-  // Copies out received bytes in order, and credits their room in the ring to the peer.
+  // Copies out received bytes in order, and returns the freed ring space to the peer as credit.
   size_t Read(const iovec* parts, int count);
   // Ends the channel: moves the queue pair to the error state and polls, for a bounded time, until
   // every work request is back. Returns the number still outstanding: 0 unless the device fails.
@@ -91,7 +91,7 @@ class ByteChannel {
  private:
   static constexpr uint32_t kBatch = 8;
   static constexpr size_t kMessageBytesMax = 1 << 20;
-  // A smaller partial write is not worth a work request, since the peer will free more room.
+  // A smaller partial write is not worth a work request, since the peer will soon free more space.
   static constexpr size_t kMessageBytesMin = 64 * 1024;
   static constexpr uint32_t kBounceBytes = 64 * 1024;
   static constexpr uint64_t kReceiveBit = uint64_t{1} << 63;
@@ -134,7 +134,7 @@ class ByteChannel {
   uint32_t pending_ = 0;
   ibv_send_wr requests_[kBatch];
   ibv_sge pieces_[kBatch][kPiecesMax];
-  // The bounce buffer is a ring, too. A copy's room is free once its request has completed.
+  // The bounce buffer is a ring too. A copy's space is free once its work request has completed.
   struct Copied {
     uint64_t request;
     uint64_t end;

@@ -11,7 +11,7 @@
 namespace dwcp {
 namespace {
 
-// The card retries after 4.096 us * 2^17, about 0.5 s, and fails the queue pair after kRetries. A
+// The local ACK timeout is 4.096 us * 2^17, about 0.5 s, and the queue pair fails after kRetries. A
 // dead host is noticed in about four seconds; rdma_cm's default takes half a minute.
 constexpr uint8_t kAnswerTimeout = 17;
 constexpr uint8_t kRetries = 6;  // soft-RoCE treats 7 as unlimited

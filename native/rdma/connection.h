@@ -1,4 +1,4 @@
-// Connection set-up through rdma_cm. No call blocks: an event of the channel answers each step.
+// Connection setup through rdma_cm. No call blocks: each step completes with a channel event.
 #pragma once
 #include <sys/socket.h>
 

@@ -1,4 +1,4 @@
-// libibverbs and librdmacm as this machine has them: every function that the headers do not inline.
+// The functions of libibverbs and librdmacm that the headers do not inline, loaded with dlopen.
 #pragma once
 #include <string>
 

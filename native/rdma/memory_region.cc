@@ -27,7 +27,8 @@ PinBudget& PinBudget::Process() {
 }
 
 bool PinBudget::Take(size_t bytes) {
-  // A refused request never counts, or a concurrent small request would be refused too.
+  // Compare and swap, so that a request over the limit is never counted even briefly. Otherwise it
+  // could make a concurrent small request fail.
   size_t before = pinned_;
   while (before + bytes <= limit_) {
     if (pinned_.compare_exchange_weak(before, before + bytes)) return true;

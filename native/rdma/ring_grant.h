@@ -1,5 +1,5 @@
-// The grant to the other side of a queue pair: a ring to write into, and how many receives stand
-// ready for doorbells and credits. Plain bytes on the wire, without any verbs.
+// What each side of a queue pair tells its peer at connection time: the ring buffer to write into,
+// and the number of receives posted for write notifications and credits. Uses no verbs types.
 #pragma once
 #include <cstdint>
 #include <cstring>

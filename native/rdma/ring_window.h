@@ -1,5 +1,5 @@
-// The arithmetic of a ring that the peer reads, without any device: the next offset, the free room,
-// and the checks of the peer's credits.
+// Flow-control accounting for an RDMA ring buffer, independent of any device: offsets, free space,
+// and validation of the peer's credits.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -18,7 +18,7 @@ class RingWriter {
     ring_bytes_ = peer.ring_bytes;
     receives_ = receives_max_ = peer.receives;
   }
-  // The contiguous bytes that one message may have now.
+  // The largest contiguous write that may be posted now.
   uint64_t Room() const {
     if (receives_ - messages_ <= kReserved) return 0;
     const uint64_t left = ring_bytes_ - (written_ - taken_);
@@ -59,7 +59,7 @@ class RingReader {
     ring_bytes_ = ring_bytes;
     receives_ = posted_ = told_posted_ = receives;
   }
-  // Takes a doorbell for `bytes` new bytes at `position`. Returns false for an impossible write.
+  // Records a write of `bytes` at `position` (its immediate value). Returns false if it is invalid.
   bool Arrived(uint64_t bytes, uint32_t position) {
     if (bytes == 0 || position != static_cast<uint32_t>(arrived_)) return false;
     if (bytes > ring_bytes_ - arrived_ % ring_bytes_) return false;

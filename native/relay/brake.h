@@ -1,7 +1,8 @@
-// How fast QEMU's memory is read. QEMU stops its guest once the rest would take 300 ms at the rate
-// of the last 100 ms. Bursts, compression and known pages flatter that rate, and the rest may then
-// take seconds. So the rate falls towards the end of the first round, to a part of the link's rate.
-// The brake then holds for a bounded time, since a busy guest needs the whole rate.
+// Throttles how fast the relay reads QEMU's memory stream. QEMU pauses the VM once the remaining
+// data would take 300 ms at the rate of the last 100 ms. Bursts, compression and cache hits inflate
+// that rate, and the downtime can then be seconds. So the rate is lowered towards the end of the
+// first round, to a fraction of the link's rate. It is held there for a limited time only, since a
+// busy guest needs the full rate to converge.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -31,7 +32,7 @@ class Brake {
     if (state_ == State::kHolding && now_us >= ends_us_) Release();
   }
 
-  // How many of `wanted` bytes may be read now, unless the brake blocks.
+  // Returns how many of `wanted` bytes may be read now. Call it only while blocks() is false.
   size_t Take(size_t wanted) {
     if (!is_on()) return wanted;
     const size_t taken = std::min(wanted, static_cast<size_t>(credit_bytes_) + kStepBytes);
@@ -40,18 +41,18 @@ class Brake {
   }
 
   bool is_on() const { return state_ == State::kFalling || state_ == State::kHolding; }
-  // Only time lets more be read.
+  // Whether reading must wait for more time to pass.
   bool blocks() const { return is_on() && credit_bytes_ < 0; }
-  // Queues have time to empty before the guest stops.
+  // Whether the first round's end is far enough away for queues to drain before the VM is paused.
   bool is_far() const { return is_far_; }
 
  private:
   enum class State { kUnused, kFalling, kHolding, kReleased };
-  // Together these let a quarter of the rest through in 100 ms; QEMU would stop at a third.
+  // These two allow a quarter of the remaining data in 100 ms. QEMU would pause the VM at a third.
   static constexpr double kRestUs = 500e3, kBurstUs = 25e3;
   static constexpr double kLinkShare = 0.35;
   static constexpr double kFarUs = 1e6;
-  // Taken on credit, since smaller batches compress badly.
+  // A read may overdraw the budget by this much, since smaller batches compress badly.
   static constexpr size_t kStepBytes = 64 * 1024;
 
   State state_ = State::kUnused;

@@ -1,4 +1,4 @@
-// Bytes that are appended at one end and taken from the other, always in one piece.
+// A FIFO of bytes whose contents are always contiguous in memory.
 #pragma once
 #include <cstdint>
 #include <cstring>
@@ -12,7 +12,7 @@ class ByteQueue {
   size_t size() const { return end_ - begin_; }
   bool empty() const { return begin_ == end_; }
 
-  // Room for `count` bytes behind the last byte. `Grow` says how many were written there.
+  // Returns space for `count` bytes at the end. Call Grow with the number actually written.
   uint8_t* Room(size_t count) {
     if (end_ + count > bytes_.size() && begin_ > 0) {
       std::memmove(bytes_.data(), data(), size());
@@ -29,7 +29,7 @@ class ByteQueue {
     std::memcpy(Room(count), bytes, count);
     Grow(count);
   }
-  // Big-endian, as NBD and the relays' frames write every number.
+  // Appends a number in big-endian order, as NBD and the relay's frames require.
   template <typename Number>
   void Put(Number number) {
     uint8_t* out = Room(sizeof number);

@@ -1,5 +1,6 @@
-// The last content written to each page of a disk, as a hash under a key that no guest knows.
-// libvirt's mirror writes 64 KiB for each page that a guest changed; the ledger finds that page.
+// Records a hash of the last content written to each page of a disk, under a key that no guest
+// knows. libvirt's mirror writes 64 KiB for each page that a guest changed, and these hashes show
+// which of its pages really differ.
 #pragma once
 #include <openssl/rand.h>
 
@@ -16,7 +17,7 @@ class DiskLedger {
  public:
   DiskLedger() : hasher_(DrawKey().data()) {}
 
-  // Notes the page at `offset`. False when the disk has these bytes there already.
+  // Records the page's hash for `offset`. Returns false if the disk already has this content there.
   bool Changes(uint64_t offset, const uint8_t* page) {
     Hash hash;
     hasher_.Hash(page, hash.data());
@@ -52,7 +53,7 @@ class DiskLedger {
 
   Group& GroupOf(uint64_t number) {
     if (groups_.size() == kGroupsMax && groups_.count(number) == 0) {
-      // Groups leave in turn, so the places that a guest keeps writing stay for a whole lap.
+      // Evict round-robin, so that a range that the guest keeps writing stays for a whole cycle.
       auto leaving = groups_.upper_bound(evicted_);
       if (leaving == groups_.end()) leaving = groups_.begin();
       evicted_ = leaving->first;

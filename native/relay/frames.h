@@ -3,13 +3,14 @@
 //   hello      u8 whether the sender keeps a cache
 //   offer      the hash of each page that a later batch may leave out
 //   held       u8 for each hash of the oldest offer: 1 for a page that the cache holds
-//   batch      u64 barrier, u32 raw bytes, u32 marks, u32 packed bytes, u8 codec, and through the
-//              codec: the marks, then all bytes that were not left out
+//   batch      u64 barrier, u32 raw bytes, u32 marks, u32 packed bytes, u8 codec, and then,
+//              compressed: the marks, then all bytes that were not left out
 //   end        the program ended its stream
-//   delivered  the program was given the oldest batch, or the end
+//   delivered  the oldest batch, or the end, was delivered to the program
 //
-// A mark is a page of the batch: its offset times two, plus 1 for zeros and 0 for the next page of
-// the offers. A batch waits until the receiving program has written `barrier` bytes in all.
+// A mark locates a page in the batch. It is the page's offset times two, plus 1 for a zero page or
+// 0 for the next offered page. A batch is delivered only once the receiving program has written
+// `barrier` bytes in total.
 #pragma once
 #include <stdexcept>
 
@@ -27,12 +28,12 @@ constexpr size_t kBatchBytesMax = 256 * 1024;
 constexpr size_t kBatchHeadBytes = 21;
 constexpr size_t kMarkBytes = 4;
 constexpr size_t kFrameBytesMax = kBatchBytesMax + kPage;
-// A sender takes no more from its program while so much is undelivered. A receiver bears twice as
-// much, since the sender's last step overshoots.
+// A sender stops reading from its local program while this much is undelivered. A receiver accepts
+// twice as much, since the sender's last step can overshoot.
 constexpr size_t kUndeliveredBytesMax = 16 << 20;
 constexpr size_t kUndeliveredBatchesMax = 512;
 
-// The connection cannot go on. The message is for the operator.
+// A fatal error on this connection. The message is shown to the operator.
 struct Broken : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
@@ -46,7 +47,7 @@ inline void BeginFrame(ByteQueue* out, FrameKind kind, size_t body_bytes) {
   out->Put(static_cast<uint32_t>(body_bytes));
 }
 
-// Pages and round trips that the link was spared.
+// Counts the pages and round trips that did not have to cross the link.
 struct Savings {
   uint64_t zero_pages = 0, known_pages = 0, unchanged_pages = 0, early_writes = 0;
 };

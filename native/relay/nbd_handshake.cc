@@ -8,7 +8,7 @@ constexpr size_t kGreetingMagicBytes = 16, kGreetingBytes = 18;
 constexpr uint64_t kOptionMagic = 0x49484156454f5054, kReplyMagic = 0x3e889045565a9;
 constexpr uint32_t kFixedNewstyle = 1;
 constexpr uint32_t kOptionList = 3, kOptionInfo = 6, kOptionGo = 7;
-// Between these two lie the options for metadata contexts.
+// The options for metadata contexts have the numbers between these two.
 constexpr uint32_t kOptionStructuredReplies = 8, kOptionExtendedHeaders = 11;
 constexpr uint32_t kReplyAck = 1, kReplyInfo = 3, kReplyError = 1u << 31;
 constexpr uint32_t kReplyUnsupported = kReplyError | 1;
@@ -81,7 +81,8 @@ bool NbdHandshake::TakeReply() {
   const uint16_t info = body.Be16();
   if (type == kReplyInfo && info == kInfoExport && bytes == kInfoExportBytes) {
     body.Be64();
-    // A FLUSH on a second connection would not cover the writes that were answered early here.
+    // Clear CAN_MULTI_CONN: a FLUSH on a second connection would not cover the writes that this
+    // relay acknowledged early.
     export_flags_ = body.Be16() & ~kMultiConnection;
     ways_.to_client->Append(ways_.from_server->data(), in.used() - sizeof export_flags_);
     ways_.to_client->Put(export_flags_);

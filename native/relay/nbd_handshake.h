@@ -1,6 +1,6 @@
-// NBD's handshake, beside the client. A guest stands still while its QEMU shakes hands, so only
-// questions about the export cross the link. Wishes for richer replies are declined here, which
-// also gives every later reply a known length.
+// Proxies the NBD handshake on the client's host. The VM is paused while its QEMU negotiates, so
+// only options about the export cross the link. Structured replies, metadata contexts and extended
+// headers are declined locally, which also gives every later reply a known length.
 #pragma once
 #include "relay/packer.h"
 
@@ -21,13 +21,13 @@ class NbdHandshake {
     kClientFlags,
     kOption,
     kReplies,
-    kMirror,  // over: an NbdMirror can take what follows
-    kOpaque,  // over: TLS, an export without FLUSH, or no NBD at all
+    kMirror,  // finished: an NbdMirror can handle the requests
+    kOpaque,  // finished, pass through: TLS, an export without FLUSH, or not NBD at all
   };
 
   explicit NbdHandshake(const NbdWays& ways) : ways_(ways) {}
   State state() const { return state_; }
-  // Takes one message. False when none is whole.
+  // Handles one message. Returns false if none is complete.
   bool Step();
 
  private:
@@ -41,7 +41,7 @@ class NbdHandshake {
 
   NbdWays ways_;
   State state_ = State::kGreeting;
-  uint32_t option_ = 0;  // that the server is answering
+  uint32_t option_ = 0;  // the option that the server is answering
   uint16_t export_flags_ = 0;
   uint32_t block_bytes_min_ = 1;
 };

@@ -13,7 +13,7 @@ constexpr const char* kCommandNames[] = {"READ", "WRITE", "DISC",        "FLUSH"
                                          "TRIM", "CACHE", "WRITE_ZEROES"};
 constexpr uint16_t kForceUnitAccess = 1, kFastZero = 16;
 constexpr size_t kUnansweredMax = 4096;
-// A piece of a long WRITE fits into one batch with its request.
+// A long WRITE is split into pieces that each fit into one batch together with a request header.
 constexpr uint64_t kPieceBytes = kBatchBytesMax - kPage;
 
 uint64_t NextPage(uint64_t offset) { return offset - offset % kPage + kPage; }
@@ -24,13 +24,13 @@ bool NbdMirror::Request::is_early() const {
   return (type == kWrite || type == kWriteZeroes) && (flags & (kForceUnitAccess | kFastZero)) == 0;
 }
 
-// Clients ask for these on the off chance, and have another way.
+// Whether an error is harmless: clients try these commands optimistically and have a fallback.
 bool NbdMirror::Request::may_fail() const {
   return type == kTrim || type == kCache || (type == kWriteZeroes && (flags & kFastZero) != 0);
 }
 
 bool NbdMirror::TakesRequests() const {
-  // An early answer must not land within the data of a READ.
+  // An early reply must not be inserted into the data of a READ reply.
   return read_left_ == 0 && unanswered_.size() < kUnansweredMax && ways_.to_server->HasRoom();
 }
 
@@ -49,10 +49,12 @@ bool NbdMirror::TakeRequest() {
   Require(magic == kRequestMagic && request.type <= kWriteZeroes && request.offset <= INT64_MAX,
           "the NBD client sent a request that the handshake does not allow");
   ways_.from_client->Drop(in.used());
-  // A mirror flushes when its first copy is complete.
+  // QEMU's mirror flushes when its first copy is complete, so later traffic may affect the
+  // downtime.
   ways_.to_server->pace().SetTraffic(flushed_cookie_ ? Traffic::kUrgent : Traffic::kBulk);
   if (request.type == kFlush && flushed_cookie_ == last_cookie_) {
-    // Nothing was sent since the server flushed. QEMU repeats its FLUSH while the guest stands.
+    // Nothing was sent since the last FLUSH, so reply locally. QEMU repeats it while the VM is
+    // paused.
     Answer(request, 0);
     return true;
   }

@@ -1,9 +1,10 @@
-// NBD's requests, beside the client. Writes are answered at once, and only their changed pages go
-// on. NBD allows both: it promises durability only with FLUSH or FUA, which the server answers.
+// Proxies NBD requests on the client's host. Writes are acknowledged at once ("early"), and only
+// their changed pages are forwarded. NBD allows both: it promises durability only with FLUSH or
+// FUA, and those wait for the server's reply.
 //
-// A server may perform requests in any order. So a FLUSH, and a request that overlaps an unanswered
-// request, wait at the server's host until all before them were answered: a barrier.
-// A failed write ends the connection. Its reply comes before any later FLUSH reaches the server.
+// A server may execute requests in any order. So a FLUSH, or a request that overlaps one in flight,
+// waits at the server's host until all earlier requests are complete: a barrier. A failed write
+// ends the connection, and its reply arrives before any later FLUSH reaches the server.
 #pragma once
 #include <map>
 #include <optional>
@@ -21,7 +22,7 @@ class NbdMirror {
 
   // Takes one request or reply, or a piece of its data. False when nothing can be taken.
   bool Step();
-  // False while requests have to wait, even whole ones.
+  // Whether new requests can be taken now. If not, even complete ones have to wait.
   bool TakesRequests() const;
   bool awaits_server() const { return !unanswered_.empty() || read_left_ > 0; }
   bool awaits_client() const { return write_.bytes > 0 || !ways_.from_client->empty(); }
@@ -51,9 +52,9 @@ class NbdMirror {
   ByteQueue head_;
   Request write_{};  // the part of a WRITE whose data is still to come
   uint32_t read_left_ = 0;
-  // Requests get cookies of ours, since a client reuses a cookie once it has the answer.
+  // Forwarded requests get new cookies, since the client may reuse one after an early reply.
   uint64_t last_cookie_ = 0, barrier_cookie_ = 0;
-  std::optional<uint64_t> flushed_cookie_;  // of the last FLUSH that succeeded
+  std::optional<uint64_t> flushed_cookie_;  // the cookie of the last successful FLUSH
   std::map<uint64_t, Request> unanswered_;
   // Begin and end of the unanswered requests since the last barrier. No two overlap.
   std::map<uint64_t, uint64_t> busy_;

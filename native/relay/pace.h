@@ -1,5 +1,5 @@
-// How much a connection keeps on the way, and how hard its bytes are compressed. QEMU takes what
-// the relay has read for delivered, so every byte beyond what fills the path adds to the downtime.
+// Sizes a connection's window and chooses its compression. QEMU treats whatever the relay has read
+// as delivered, so every byte in flight beyond what fills the path adds to the downtime.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -9,24 +9,24 @@
 namespace dwcp::relay {
 
 enum class Traffic {
-  kUrgent,  // a stopped guest may soon wait behind these bytes
+  kUrgent,  // these bytes may add to the downtime
   kBulk,    // a disk's first copy, or most of memory's first round
-  kBraked,  // urgent, and too thin to say anything about the path
+  kBraked,  // urgent, and throttled, so the rate says nothing about the path
 };
 
 class Pace {
  public:
   CodecChooser& chooser() { return chooser_; }
   void SetTraffic(Traffic traffic) { traffic_ = traffic; }
-  // A mean, since deliveries come in bursts. The window follows the peaks.
+  // The mean rate, since deliveries come in bursts. The window is sized from the peak rate instead.
   double link_bytes_per_us() const { return AtLeastMin(mean_bytes_per_us_); }
-  // In bytes on the link.
+  // The window, in bytes after compression.
   double window_bytes() const {
     const double bulk_bytes = traffic_ == Traffic::kBulk ? link_bytes_per_us() * kBulkSlackUs : 0;
     return AtLeastMin(bytes_per_us_) * span_us() + bulk_bytes;
   }
 
-  // `was_full`: the window kept the program waiting.
+  // Records a delivered batch. `was_full` means that the window was limiting the sender.
   void Delivered(uint64_t wire_bytes, uint64_t sent_us, uint64_t now_us, bool was_full) {
     round_trip_us_ = std::min(round_trip_us_, static_cast<double>(now_us - sent_us));
     if (interval_.began_us == 0 || traffic_ == Traffic::kBraked) interval_ = {now_us, 0, 0, 0};
@@ -49,16 +49,16 @@ class Pace {
   double AtLeastMin(double rate) const { return std::max(rate, kWindowBytesMin / span_us()); }
 
   static constexpr double kWindowBytesMin = 512 * 1024;
-  // A lost packet holds back all behind it for a second round trip. The third lets the rate grow.
+  // A lost packet delays all data behind it by a second round trip. The third lets the rate grow.
   static constexpr double kRoundTrips = 3;
-  // Threads of both hosts wait for their turns.
+  // Extra window to cover scheduling delays of the threads on both hosts.
   static constexpr double kSlackUs = 20e3, kBulkSlackUs = 200e3;
   // One thread compresses and feeds the link. A codec that only just keeps up would slow the link,
   // and a slower link would be given a still slower codec.
   static constexpr uint64_t kCodecHeadroom = 2;
   static constexpr double kIntervalUs = 200e3;
   static constexpr double kGrowth = 1.25;
-  // A pause of the program is not a slower path.
+  // The peak rate decays slowly, because a pause in the input does not mean a slower path.
   static constexpr double kRateKept = 0.9;
   static constexpr double kMeanWeight = 0.2;
 

@@ -10,11 +10,13 @@
 namespace dwcp::relay {
 namespace {
 
-// Fewer pages are a guest's fresh writes, which no cache holds and somebody waits for.
+// A batch with fewer pages holds fresh guest writes, which are not cached and are
+// latency-sensitive.
 constexpr size_t kOfferPagesMin = 8;
 constexpr size_t kCompressBytesMin = 256;
 constexpr size_t kUnwrittenBytesMax = 64 * 1024;
-// A run of known pages may end at any time, and then all that waits has to cross the link.
+// Assume that at least this fraction of queued bytes crosses the link, because a run of cache hits
+// may end at any time.
 constexpr double kWireShareMin = 0.25;
 constexpr double kWireShareWeight = 0.125;
 
@@ -27,7 +29,7 @@ Packer::Packer(ByteQueue* to_peer, Savings* savings) : to_peer_(to_peer), saving
 bool Packer::HasRoom() const {
   const uint64_t unsent_bytes = waiting_bytes_ + open_.bytes.size();
   const double wire_bytes = sent_wire_bytes_ + unsent_bytes * std::max(kWireShareMin, wire_share_);
-  // An offered batch travels twice: as hashes, then as bytes.
+  // A batch that queries the peer's cache takes two round trips: hashes first, then data.
   const double trips = offers_ ? 2 : 1;
   return greeted_ && wire_bytes < trips * pace_.window_bytes() &&
          sent_raw_bytes_ + unsent_bytes < kUndeliveredBytesMax &&

@@ -1,5 +1,5 @@
-// The sending half of a transcoder: makes batches of a program's bytes, leaves out zeros and pages
-// that the peer holds, and compresses the rest.
+// The sending half of a transcoder: groups the local program's bytes into batches, omits zero pages
+// and pages that the peer has cached, and compresses the rest.
 #pragma once
 #include <deque>
 #include <vector>
@@ -15,7 +15,7 @@ class Packer {
   Packer(ByteQueue* to_peer, Savings* savings);
 
   Pace& pace() { return pace_; }
-  // A caller checks for room first, and then adds about a batch at most.
+  // Whether the window is open. After checking, the caller may add up to about one batch.
   bool HasRoom() const;
   void AddBytes(const uint8_t* bytes, size_t count);
   // `may_be_known`: asking the peer's cache for this page is worth a round trip.
@@ -26,7 +26,7 @@ class Packer {
   // Sends added data that needs no answer from the peer. Stops early while `to_peer` is long, so
   // that the link carries one batch while the next is compressed.
   void Flush(uint64_t now_us);
-  // The peer's program has everything, and the end.
+  // Whether the peer's program has received all data and the end of the stream.
   bool done() const { return end_sent_ && sent_.empty(); }
 
   void OnHello(bool peer_caches);
@@ -42,7 +42,7 @@ class Packer {
     std::vector<uint8_t> bytes;
     std::vector<Page> pages;
     uint64_t barrier = 0;
-    size_t unanswered = 0;  // offered pages
+    size_t unanswered = 0;  // offered pages that await the peer's answer
   };
   struct Sent {
     uint64_t raw_bytes, wire_bytes, at_us;
@@ -62,10 +62,10 @@ class Packer {
   Compressor compressor_;
   ByteQueue packed_, compressed_;
   Batch open_;
-  std::deque<Batch> waiting_;  // for the answer to an offer, or behind such a batch
+  std::deque<Batch> waiting_;  // batches that await an offer's answer, and those behind them
   std::deque<Sent> sent_;
   uint64_t waiting_bytes_ = 0, sent_raw_bytes_ = 0, sent_wire_bytes_ = 0;
-  double wire_share_ = 1;  // of the raw bytes of the last batches
+  double wire_share_ = 1;  // recent ratio of wire bytes to raw bytes
   bool greeted_ = false, peer_caches_ = false, was_full_ = false;
   bool offers_ = false;  // the last batch was offered
   bool ended_ = false, end_sent_ = false;

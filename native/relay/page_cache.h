@@ -1,4 +1,4 @@
-// Pages that came to this host before, in disks or in memory. All connections share the cache.
+// A cache of the disk and memory pages that this host has received. All connections share it.
 #pragma once
 #include <memory>
 #include <mutex>
@@ -8,7 +8,8 @@
 
 namespace dwcp::relay {
 
-// The key is no secret: hashes travel only on sealed links, and so a source needs no set-up.
+// The key is public, so that a source needs no configuration. Hashes travel only on encrypted
+// links.
 inline const std::shared_ptr<const ContentKey>& PageKey() {
   static const uint8_t kName[] = "the pages that dwcp's relays carry";
   static const auto key = std::make_shared<const ContentKey>(kName, sizeof kName);
@@ -18,7 +19,7 @@ inline const std::shared_ptr<const ContentKey>& PageKey() {
 class PageCache {
  public:
   virtual ~PageCache() = default;
-  // True only when `out` has this hash, whatever `Keep` was given.
+  // Returns true only if the page in `out` has this hash, even if Keep was given a wrong page.
   virtual bool Read(const ContentHash& hash, uint8_t* out) = 0;
   virtual void Keep(const ContentHash& hash, const uint8_t* page) = 0;
 };
@@ -30,7 +31,7 @@ class StoredPageCache final : public PageCache {
       : store_(ContentStore::Open(directory, bytes_max, PageKey())) {}
 
   bool Read(const ContentHash& hash, uint8_t* out) override { return store_->Read(hash, out); }
-  // A full disk costs later hits and nothing else. Relays exchange no fingerprints.
+  // Write errors are ignored: they only cost later hits. Relays do not use the fingerprint field.
   void Keep(const ContentHash& hash, const uint8_t* page) override {
     std::lock_guard<std::mutex> lock(appending_);
     store_->Append(page, {hash, 0});

@@ -1,5 +1,5 @@
 // Finds the pages in QEMU's migration stream and its multifd channels. Every byte goes to the
-// packer in its order, so a stream that is misread costs savings and nothing else.
+// packer in order, so a parsing mistake only loses savings and cannot corrupt the stream.
 #pragma once
 #include <algorithm>
 #include <memory>
@@ -60,7 +60,8 @@ class PageFinder final : qemu::TokenSink {
       page_.Append(bytes, taken);
       bytes += taken;
       if (page_.size() < kPage) return;
-      // Later rounds carry what the guest has just written, and the last round is downtime.
+      // Query the cache only in the first round. Later rounds carry fresh writes, and a round trip
+      // in the last one adds to the downtime.
       packer_->AddPage(page_.data(), pages_ <= first_round_pages_);
       page_.Clear();
     }
@@ -69,10 +70,10 @@ class PageFinder final : qemu::TokenSink {
   Packer* packer_;
   Brake* brake_;
   std::unique_ptr<qemu::TokenReader> parser_;
-  const uint8_t* unpassed_ = nullptr;  // within what is being fed
+  const uint8_t* unpassed_ = nullptr;  // the first byte of this piece not yet given to the packer
   ByteQueue page_;
   bool in_pages_ = false;
-  // A multifd channel tells of no rounds: both counts stay 0 there.
+  // A multifd channel has no information about rounds, so both counts stay 0 there.
   uint64_t pages_ = 0, first_round_pages_ = 0;
 };
 

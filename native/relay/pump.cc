@@ -12,7 +12,7 @@
 namespace dwcp::relay {
 namespace {
 
-// The kernel would let a TCP socket's buffer grow to megabytes, which count into the downtime.
+// The kernel would let a TCP socket's buffer grow to megabytes, which would add to the downtime.
 constexpr int kSocketBufferBytes = kBatchBytesMax;
 constexpr int kBrakedWaitMs = 2;
 
@@ -26,7 +26,7 @@ size_t Moved(ssize_t result) {
   return Checked(static_cast<int>(result), "the program's connection broke");
 }
 
-// A socket of no interest is left out, or its hang-up would wake the thread without end.
+// A socket with no events of interest is left out, or its hang-up would wake the thread for ever.
 pollfd Interest(int fd, size_t room, const ByteQueue& out) {
   const auto events = static_cast<short>((room > 0 ? POLLIN : 0) | (out.empty() ? 0 : POLLOUT));
   return {events == 0 ? -1 : fd, events, 0};

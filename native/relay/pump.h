@@ -1,5 +1,5 @@
-// The thread that drives a transcoder, between the program's socket and a socket that a link
-// carries.
+// The thread that drives a transcoder. It moves bytes between the local program's socket and a
+// socket that the engine forwards over a link.
 #pragma once
 #include <unistd.h>
 
@@ -27,8 +27,8 @@ class Pump {
  public:
   using OnBroken = std::function<void(const std::string& reason)>;
 
-  // Duplicates the descriptors by which the program is read and written. `on_broken` runs on the
-  // thread, once at most. Throws std::system_error.
+  // Duplicates `read_fd` and `write_fd`, the program's connection. `on_broken` runs at most once,
+  // on the pump's thread. Throws std::system_error.
   Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken on_broken);
   ~Pump();
 

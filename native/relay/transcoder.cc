@@ -6,7 +6,7 @@ size_t Transcoder::program_room() const {
   return program_ended_ ? 0 : kBatchBytesMax - from_program.size();
 }
 
-// Only a peer that asks on without reading the answers fills `to_peer` so far.
+// Stops reading from a peer that keeps sending queries without reading the replies.
 size_t Transcoder::peer_room() const {
   return to_peer.size() < 2 * kUndeliveredBytesMax ? kFrameBytesMax : 0;
 }
@@ -14,7 +14,7 @@ size_t Transcoder::peer_room() const {
 void Transcoder::Step(uint64_t now_us) {
   while (TakeFrame(now_us)) continue;
   brake_.Advance(now_us, packer_.pace().link_bytes_per_us());
-  // Compression makes room in the window, so a flush may let more through.
+  // Compressing frees space in the window, so more input may fit after each flush.
   do {
     while (Translate() || Deliver()) continue;
     packer_.Flush(now_us);
@@ -106,7 +106,8 @@ bool Transcoder::Mirror() {
           "the NBD server ended before it had answered every request");
   if (program_ended_ && mirror_->TakesRequests()) {
     Require(!mirror_->awaits_client(), "the NBD client ended within a request");
-    // A server that sees the end may drop requests whose writer was told that they are done.
+    // End only after all replies: a server that sees end-of-file may drop writes that were already
+    // acknowledged to the client.
     if (!mirror_->awaits_server()) packer_.End();
   }
   return false;

@@ -4,7 +4,8 @@
 //   from_program -> PageFinder, or NbdHandshake and NbdMirror -> Packer   -> to_peer
 //   to_program   <-                NbdHandshake and NbdMirror <- Unpacker <- from_peer
 //
-// The first speaker reveals the protocol: the sender of memory, or the server of a disk.
+// The side that sends first determines the protocol: the local program for a migration stream, or
+// the remote server for NBD.
 #pragma once
 #include <optional>
 
@@ -32,7 +33,7 @@ class Transcoder {
   // How many bytes the driver may add to `from_program`, and to `from_peer`.
   size_t program_room() const;
   size_t peer_room() const;
-  // The program has all that the peer's program wrote before it ended its stream.
+  // Whether the local program has received everything up to the end of the peer's stream.
   bool delivered_all() const { return unpacker_.done() && to_program.empty() && unpacked_.empty(); }
   bool done() const { return delivered_all() && packer_.done() && to_peer.empty(); }
   // The driver has to step again soon, even if no queue changes.
@@ -60,8 +61,8 @@ class Transcoder {
   std::optional<PageFinder> finder_;
   std::optional<NbdHandshake> handshake_;
   std::optional<NbdMirror> mirror_;
-  uint64_t passed_bytes_ = 0;     // of this program's stream: what barriers wait for
-  uint64_t handshake_bytes_ = 0;  // of the peer's program
+  uint64_t passed_bytes_ = 0;     // bytes read from the local program; barriers wait for this
+  uint64_t handshake_bytes_ = 0;  // handshake bytes received from the NBD server
   bool program_ended_ = false;
 };
 

@@ -1,5 +1,6 @@
-// The receiving half of a transcoder: answers offers from the cache, and makes the program's bytes
-// of batches. Batches wait here still packed, so that answers behind them are never held up.
+// The receiving half of a transcoder: answers the peer's cache queries (offers), and unpacks
+// batches into the original bytes. Batches are queued still packed, so that frames behind them are
+// not delayed.
 #pragma once
 #include <deque>
 #include <vector>
@@ -19,8 +20,8 @@ class Unpacker {
   void OnBatch(const uint8_t* body, size_t bytes);
   void OnEnd();
 
-  // Appends the next batch to `out`, or takes the end. False when nothing is due for a program
-  // that has written `written_bytes`.
+  // Appends the next batch to `out`, or handles the end of the stream. Returns false if there is
+  // nothing to deliver, or if the batch's barrier is beyond `written_bytes`.
   bool Deliver(uint64_t written_bytes, ByteQueue* out);
   bool HasBarrierBeyond(uint64_t written_bytes) const {
     return !batches_.empty() && batches_.front().barrier > written_bytes;

@@ -21,8 +21,8 @@ struct Buffer;
 // Whether a link's streams should use RDMA.
 enum class RdmaWish : uint8_t {
   kOff,
-  kPrefer,   // and by their sockets where that does not work, which is told
-  kRequire,  // a stream without one ends
+  kPrefer,   // fall back to TCP if RDMA fails, and report why
+  kRequire,  // close a stream that cannot use RDMA
 };
 
 struct RdmaCounters {

@@ -68,7 +68,7 @@ void Stream::QueueFrame(FrameHeader header, const uint8_t* body) {
     header.flags |= kSealed;
     header.body_bytes += kSealBytes;
   }
-  if (out_bytes_ + kHeaderBytes + header.body_bytes > out_.size()) return;  // repeated later
+  if (out_bytes_ + kHeaderBytes + header.body_bytes > out_.size()) return;  // full: resent later
   uint8_t* out = out_.data() + out_bytes_;
   WriteHeader(out, header);
   uint8_t* text = out + kHeaderBytes + (keys_ == nullptr ? 0 : kNonceBytes);

@@ -83,7 +83,7 @@ class Stream final : public Pollable {
   // state the stream closes.
   void Late();
 
-  uint64_t acked_bytes = 0;  // of chunks that it carried and the peer acknowledged
+  uint64_t acked_bytes = 0;  // acknowledged bytes of the chunks that this stream sent
   StreamTuning tuning;
 
  private:
@@ -161,10 +161,10 @@ class Stream final : public Pollable {
   size_t tx_offset_ = 0;
   std::unique_ptr<RdmaPath> rdma_;
   bool by_rdma_ = false;
-  bool rdma_connected_ = false;  // the dialler's: its word of it is the last on the socket
+  bool rdma_connected_ = false;  // dialler only: kRdmaReady is queued on the socket
   bool given_up_ = false;
   RdmaToken rdma_token_{};
-  uint32_t tx_entry_ = 0;  // of a chunk whose pages a card writes: the next run
+  uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
   // The peer's grants, by transfer.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
   // The grants last sent to the peer, by receiver slot.
@@ -184,7 +184,7 @@ class Stream final : public Pollable {
   std::array<Sent, kSentMax> sent_{};
   size_t sent_first_ = 0, sent_count_ = 0;
   bool acks_due_ = false;
-  uint64_t unacked_bytes_ = 0;  // landed since the last acknowledgement went out
+  uint64_t unacked_bytes_ = 0;  // bytes received since the last acknowledgement was sent
   std::array<uint64_t, kReceiversMax> ack_sent_{};
   std::array<uint8_t, kChallengeBytes> challenge_{};
 };

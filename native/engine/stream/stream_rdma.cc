@@ -39,7 +39,7 @@ void Stream::RdmaNote(const std::string& why) {
 void Stream::BeginRdma() {
   state_ = State::kUpgrading;
   deadline_us_ = Engine::NowUs() + (dialled_ ? kCallWithinUs : kWordWithinUs);
-  if (dialled_) return;  // the next frame is an offer, or the reason for none
+  if (dialled_) return;  // wait for the listener's kRdmaOffer or kRdmaFailed
   std::string why;
   RdmaFabric* fabric = engine_->rdma(&why);
   RdmaToken token;

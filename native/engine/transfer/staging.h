@@ -97,15 +97,15 @@ struct Buffer {
   uint32_t meta_bytes = 0;  // header and map
   uint32_t payload_bytes = 0;
   uint32_t raw_bytes = 0;          // the payload's length before the codec
-  uint32_t page_count = 0;         // pages that this chunk names, zero pages included
-  uint32_t named_pages = 0;        // of these, as a delta or by their hash
+  uint32_t page_count = 0;         // pages in this chunk, including zero pages
+  uint32_t named_pages = 0;        // of these, the pages that the receiver may refuse
   bool end = false;                // the last chunk of a byte stream
   int writers = 0;                 // streams that are sending it right now
-  int stream = -1;                 // that it was last given to
-  uint32_t tuning = 0;             // of the link, when it was named
-  bool pooled = false;             // lies in the pool, for anybody to overwrite
-  bool released = false;           // acknowledged: goes back to the pool with its last writer
-  std::shared_ptr<Sealer> sealer;  // set once an outgoing chunk is sealed
+  int stream = -1;                 // the stream that sent it last
+  uint32_t tuning = 0;             // the link's settings version when it was built
+  bool pooled = false;             // free in the pool, and may be overwritten
+  bool released = false;           // return it to the pool once `writers` is 0
+  std::shared_ptr<Sealer> sealer;  // set once an outgoing chunk is encrypted
   uint8_t nonce[kNonceBytes];
   uint8_t seal_tag[kSealTagBytes];
   alignas(64) uint8_t meta[kHeaderBytes + kMapBytesMax];

@@ -101,7 +101,7 @@ class Sender {
   // to send. May release the lock, so other threads may be building at the same time.
   virtual bool Build(Buffer* buffer, Stream* stream) = 0;
   virtual void Released(const Buffer& buffer) = 0;
-  virtual void Advanced() = 0;  // the cumulative moved
+  virtual void Advanced() = 0;  // called when the cumulative acknowledgement advances
   bool HasRoom() const;
   // Records the buffer as chunk `seq`, and keeps it until it is acknowledged.
   void Keep(uint64_t seq, Buffer* buffer);
@@ -115,7 +115,7 @@ class Sender {
   TransferName name_;
   SendCore core_;
   std::array<Buffer*, kOutstandingMax> staged_{};
-  std::deque<uint64_t> ready_;  // built ahead, in no stream's hands yet
+  std::deque<uint64_t> ready_;  // chunks built ahead that no stream has taken yet
   uint32_t encoding_ = 0;       // workers that build right now
   uint64_t wire_bytes_ = 0;
   bool failed_ = false;
@@ -165,12 +165,12 @@ class PageSender final : public Sender {
 
   std::shared_ptr<Region> region_;
   const PageDigester digester_;
-  uint64_t content_since_us_ = 0;  // asked for the first time
+  uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
   PageBatches batches_;
   SendCounters counters_;
-  bool all_zero_ = false;      // so was the last chunk
-  uint8_t random_chunks_ = 0;  // one after the other, as far as that counts
+  bool all_zero_ = false;      // the last chunk had only zero pages
+  uint8_t random_chunks_ = 0;  // consecutive incompressible chunks, up to kRandomChunks
   // The page count for an encoded chunk: as many pages as filled the last chunk.
   uint32_t pages_per_chunk_ = 0;
   CodecChooser& chooser() const;
@@ -179,7 +179,7 @@ class PageSender final : public Sender {
   // Digests of the pages sent from a coarse region (see Region::coarse), used to skip unchanged
   // pages. Discarded whenever a chunk is built without updating them.
   std::shared_ptr<SentPages> sent_;
-  std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per domain
+  std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per protection domain
 };
 
 // The receiver's decision on whether the peer may write into its region with RDMA.
@@ -217,7 +217,7 @@ class Receiver {
   virtual void Fail(const std::string& code, const std::string& message) = 0;
   ReceiveCounters counters() const { return counters_; }
 
-  uint64_t generation = 0;  // of its acknowledgement; each stream remembers the last it sent
+  uint64_t generation = 0;  // version of the acknowledgement; each stream tracks the last it sent
 
  protected:
   Link* link_;
@@ -286,8 +286,8 @@ class PageReceiver final : public Receiver {
   std::array<std::mutex, kStripes> stripes_;
   bool takes_writes_ = false;
   bool revoked_ = false;
-  bool pinning_ = false;                          // a thread is at it
-  std::vector<std::shared_ptr<RegionPin>> pins_;  // one per domain
+  bool pinning_ = false;                          // a thread is registering the region
+  std::vector<std::shared_ptr<RegionPin>> pins_;  // one per protection domain
   std::vector<std::pair<const void*, std::string>> refused_pins_;
 };
 

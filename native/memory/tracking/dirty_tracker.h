@@ -1,9 +1,9 @@
-// DirtyTracker: which pages were written since the last look.
+// DirtyTracker: finds the pages that were written since the last scan. The backends:
 //
 // pagemap-scan  Linux 6.7: the kernel write-protects (userfaultfd WP_ASYNC, registered by the
 //               process that owns the mapping) and PAGEMAP_SCAN fetches and protects again in one
 //               call.
-// soft-dirty    CONFIG_MEM_SOFT_DIRTY: the process is held while its bits are read and cleared.
+// soft-dirty    CONFIG_MEM_SOFT_DIRTY: the process is stopped while its bits are read and cleared.
 // rehash        anywhere: a digest of every page, compared with the last one.
 #pragma once
 #include <sys/types.h>
@@ -48,8 +48,8 @@ struct SharedMapping {
   int fd;
 };
 // Tracks a process that does not cooperate, such as QEMU. `mappings` are that process's mappings,
-// in the order of the region. `has_own_tables`: the guest has its own page tables (KVM), which a
-// protecting scan would drop for the whole range.
+// in the order of the region. Set `has_own_tables` for a KVM guest: a scan that also write-protects
+// would invalidate its second-level page tables for the whole range.
 //
 // A device may write to a pinned page after the scan. The caller must let such writes end before it
 // reads the pages.

@@ -1,5 +1,5 @@
-// The pages of a file that nobody touched. Reading such a page through a shared mapping allocates
-// it, so a mover that reads all of an idle guest's RAM fills both hosts.
+// Finds the holes of a sparse file. Reading a hole through a shared mapping allocates it, so
+// reading all of an idle guest's RAM would allocate all of it on both hosts.
 #pragma once
 #include <cstdint>
 

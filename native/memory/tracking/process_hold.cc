@@ -58,7 +58,7 @@ bool IsStopped(pid_t pid) {
 
 ProcessHold::ProcessHold(pid_t pid) : pid_(pid) {
   try {
-    // A thread that still ran may have started another thread.
+    // Repeat, because a thread that was still running may have started another one.
     while (HoldNewThreads()) {
     }
   } catch (...) {

@@ -6,11 +6,11 @@
 
 namespace dwcp {
 
-// The hold uses ptrace instead of SIGSTOP, so it ends if the agent dies and never undoes another
-// SIGSTOP. A hold must be brief. One thread must create and destroy the object.
+// Uses ptrace instead of SIGSTOP, so the process resumes if the agent dies, and a SIGSTOP from
+// elsewhere is never undone. Keep it brief. The same thread must create and destroy the object.
 class ProcessHold {
  public:
-  // Throws std::system_error where the process is gone, may not be held, or does not stop.
+  // Throws std::system_error if the process is gone, cannot be traced, or does not stop in time.
   explicit ProcessHold(pid_t pid);
   ~ProcessHold();
   ProcessHold(const ProcessHold&) = delete;

@@ -1,5 +1,5 @@
-// The content with which each page was sent last. The kernel reports a write to a huge page for all
-// of its 512 small pages, and most of those have not changed.
+// Remembers the digest with which each page was last sent. The kernel reports a write to a huge
+// page as dirtying all 512 of its small pages, and most of those have not changed.
 #pragma once
 #include <cstdint>
 
@@ -17,9 +17,9 @@ class SentPages {
   bool IsUnchanged(uint64_t page, const uint8_t* live) const {
     return digests_[page] != kNeverLanded && digests_[page] == digester_.Digest(live);
   }
-  // `copy` is what travels, and nobody writes to it.
+  // Records a sent page. `copy` is the staging copy, which cannot change.
   void Note(uint64_t page, const uint8_t* copy) { digests_.Set(page, digester_.Digest(copy)); }
-  // The page goes as zeros, so any other content is new.
+  // Call when the page is sent as a zero page, so that any later content counts as changed.
   void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }
 
  private:

@@ -1,10 +1,11 @@
-// The kernel's soft-dirty bits (CONFIG_MEM_SOFT_DIRTY, Linux 3.11): clear_refs write-protects all
-// of a process, and pagemap says of each page whether it was written since.
+// Dirty tracking with soft-dirty bits (CONFIG_MEM_SOFT_DIRTY, Linux 3.11): clear_refs
+// write-protects a whole process, and pagemap reports which pages were written since.
 //
-// Reading and clearing are two steps, so the process is held meanwhile, or a write would be lost.
-// The bits belong to the whole process: one tracker per process. A new or merged mapping reads as
-// written, which only costs a resend. An unmapped page has no bit, and the kernel may unmap shared
-// pages to swap them or to build a huge page. Unmapped pages are therefore compared by digest.
+// Reading and clearing are two steps, so the process is stopped meanwhile, or a write would be
+// lost. The bits belong to the whole process: one tracker per process. A new or merged mapping
+// reads as written, which only costs a resend. An unmapped page has no bit, and the kernel may
+// unmap shared pages to swap them or to build a huge page. Unmapped pages are therefore compared by
+// digest.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -78,8 +79,8 @@ class SoftDirtyTracker : public DirtyTracker {
   }
 
  private:
-  // Our own process cannot be held, so the caller must prevent writes. A stopped process is not
-  // traced, so that its state stays T.
+  // This process cannot stop itself, so there the caller must prevent writes. A process that is
+  // already stopped is not traced, so that its state stays T.
   std::optional<ProcessHold> Hold() const {
     if (pid_ == getpid() || IsStopped(pid_)) return std::nullopt;
     return std::optional<ProcessHold>(std::in_place, pid_);

@@ -45,7 +45,7 @@ class OtherProcess {
     }
     pid_ = fork();
     const int error = errno;
-    // With only one end on each side, either process sees the other's death.
+    // Each process closes the other's end, so that it sees end-of-file if the other dies.
     close(ends_[pid_ == 0 ? 0 : 1]);
     if (pid_ > 0) return;
     if (pid_ < 0) {

@@ -1,4 +1,4 @@
-// Whether this kernel tracks writes for this user, found by trying it.
+// Tests whether dirty tracking works with this kernel and this user, by trying it.
 #pragma once
 
 namespace dwcp {

@@ -38,7 +38,7 @@ constexpr uint64_t kPageIsSwapped = 1 << 4;
 // A protected page has a page table entry even if no memory backs it.
 constexpr uint64_t kHasEntry = kPageIsPresent | kPageIsSwapped;
 constexpr size_t kRangesPerCall = 1024;
-// What one page table maps, and the size of the smallest huge page.
+// The range that one page table maps, which is also the smallest huge page size.
 constexpr uint64_t kTableBytes = 512 * kPageBytes;
 
 }  // namespace
@@ -48,7 +48,7 @@ WrittenPages::WrittenPages(pid_t pid, uint64_t address, uint64_t size_bytes)
   const std::string path = "/proc/" + std::to_string(pid) + "/pagemap";
   fd_ = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd_ < 0) throw std::system_error(errno, std::generic_category(), path);
-  // An empty probe tells whether this kernel knows the call and the range is watched.
+  // Scan one page to check that the kernel supports the ioctl and that the range is registered.
   uint64_t start = address_;
   const Look probe{kCheckWriteProtectAsync, 0, kPageIsWritten};
   if (Ask(&start, address_ + kPageBytes, probe) < 0) {

@@ -29,7 +29,7 @@ void DuePages::Add(uint32_t page) {
 
 RamPart DuePages::Take() {
   RamPart part;
-  // To find that there is none takes a look at the whole set.
+  // Test the counts first, because finding a set empty would scan its whole bitmap.
   if (zero_count_ > 0) {
     Move(&zeros_, &next_zero_, kSectionZeroPages, &part.zeros);
   } else if (page_count_ > 0) {
@@ -40,7 +40,7 @@ RamPart DuePages::Take() {
   return part;
 }
 
-// From the cursor on, and once from the start: pages ascend within a part, but for that.
+// Takes pages from the cursor on, and wraps around once. They ascend except at the wraparound.
 void DuePages::Move(PageSet* from, uint64_t* cursor, size_t most, std::vector<uint32_t>* to) {
   for (int turn = 0; turn < 2 && to->size() < most; turn++) {
     for (*cursor = from->Next(*cursor); *cursor < from->page_count() && to->size() < most;

@@ -1,5 +1,5 @@
-// Pages that the waiting QEMU is to get next: as they are in staging, or as zeros. Each goes once,
-// however often it is said.
+// The pages queued for the destination QEMU, either from staging or as zero pages. A page that is
+// added several times is sent once.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -26,7 +26,8 @@ class DuePages {
   bool empty() const { return page_count_ + zero_count_ == 0; }
   uint64_t page_count() const { return page_count_; }
   uint64_t zero_count() const { return zero_count_; }
-  // Zeros go first and alone, so that their time does not spoil the measured rate of pages.
+  // Takes the next section's pages. Zero pages go first and separately, so that the time they take
+  // does not distort the measured rate of data pages.
   RamPart Take();
   void Clear();
 
@@ -34,9 +35,9 @@ class DuePages {
   static void Move(PageSet* from, uint64_t* cursor, size_t most, std::vector<uint32_t>* to);
 
   PageSet pages_;
-  PageSet zeros_;  // none of `pages_`
+  PageSet zeros_;  // disjoint from `pages_`
   uint64_t page_count_ = 0, zero_count_ = 0;
-  uint64_t next_page_ = 0, next_zero_ = 0;  // where to look on
+  uint64_t next_page_ = 0, next_zero_ = 0;  // where the next search starts
 };
 
 }  // namespace dwcp::qemu

@@ -1,5 +1,6 @@
-// The digest of each page as the waiting QEMU got it last. The comparison uses these, and not
-// QEMU's memory: loading the devices writes to that memory, for example the wall clock of kvmclock.
+// The digest of each page as it was last given to the destination QEMU. Verification uses these and
+// not QEMU's memory, because loading device state writes to it (kvmclock's wall clock, for
+// example).
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -21,7 +22,7 @@ class FedPages {
   void NoteZeros(uint64_t page) { digests_.Set(page, digester_.of_zeros()); }
   // Starts over for a QEMU that has read nothing yet.
   void Clear() { digests_.Clear(); }
-  // No page follows. `block_pages` is the size of each block; together they fit page_count().
+  // Call after the last page. `block_pages` is the size of each block; the sum fits page_count().
   void End(std::vector<uint64_t> block_pages);
 
   // Copies the digests of the guest's RAM, which is the only block of `ram_pages` pages. False

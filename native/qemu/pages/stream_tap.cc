@@ -20,7 +20,7 @@ void StreamTap::OnToken(const Token& token) {
       is_over_ = parser_.ram_ended();
       if (is_over_ && ram_block_) fed_->End({ram_pages_});
       return;
-    // With these, the stream does not spell out what a page holds.
+    // With these records, page contents cannot be read from the stream, so give up.
     case TokenKind::kGuestAddress:
     case TokenKind::kXbzrle:
     case TokenKind::kCompressed:

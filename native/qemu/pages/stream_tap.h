@@ -1,7 +1,7 @@
-// Reads along in a migration stream that goes to QEMU unchanged, and notes the digest of each page
-// of the guest's RAM, which is the only block of `ram_pages` pages. Other blocks, such as memory
-// modules, may be of any size. If any page is not understood, the digests never end, and nothing is
-// compared by them.
+// Parses a migration stream that is passed to QEMU unchanged, and records the digest of each page
+// of the guest's main RAM, which is the only block of `ram_pages` pages. Other blocks, such as
+// memory modules, may have any size. If any page cannot be parsed, FedPages::End is never called,
+// and the digests are not used for verification.
 #pragma once
 #include <optional>
 #include <vector>
@@ -30,7 +30,7 @@ class StreamTap final : private TokenSink {
   StreamParser parser_;
   bool is_over_ = false;
   std::optional<uint32_t> ram_block_;
-  // The page whose bytes come next, and those that came in earlier pieces.
+  // The page that is being read, and its bytes from earlier pieces.
   bool in_page_ = false;
   uint64_t page_ = 0;
   std::vector<uint8_t> partial_;

@@ -24,7 +24,7 @@ constexpr timeval kReplyWithin{10, 0};
   throw std::system_error(error, std::generic_category(), step);
 }
 
-// The program lies next to the addon.
+// dwcp-inject is installed in the same directory as the addon.
 std::string ProgramPath() {
   Dl_info addon{};
   if (dladdr(&kReplyWithin, &addon) == 0) Refused(ENOENT, "the directory of dwcp-inject");
@@ -89,7 +89,7 @@ int FetchUserfaultfd(pid_t pid) {
     std::thread(Reap, child).detach();
     Refused(ETIMEDOUT, "reply of dwcp-inject");
   }
-  // Only after the program's exit is our descriptor the last one, whose close ends the tracking.
+  // Wait for the exit, so that this descriptor is the only one and closing it ends the tracking.
   Reap(child);
   if (received != sizeof reply) Refused(EPIPE, "dwcp-inject ended without a reply");
   if (reply.error != 0) Refused(reply.error, {reply.step, strnlen(reply.step, sizeof reply.step)});

@@ -23,7 +23,7 @@
 namespace dwcp {
 namespace {
 
-// From 1 GiB on, a walk of the page tables takes much longer than the start of a thread.
+// From 1 GiB on, walking the page tables takes much longer than starting a thread.
 constexpr uint64_t kParallelPagesMin = 1 << 18;
 
 // One mapping of the process. Its pages are numbered from 0.
@@ -51,7 +51,7 @@ class TrackedFile {
       Protect(first, count);
       add(first, count);
     };
-    // The last scan is downtime, so the two walks run side by side.
+    // The last scan adds to the downtime, so the two page table walks run in parallel.
     const bool is_large = page_count() >= kParallelPagesMin;
     auto punched = std::async(is_large ? std::launch::async : std::launch::deferred,
                               [this] { return ScanPunched(); });

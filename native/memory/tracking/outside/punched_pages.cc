@@ -73,8 +73,8 @@ PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
 }
 
 void PunchedPages::WatchAll() {
-  // Until the mapping is isolated a fault also maps the page's neighbours. That is much faster, and
-  // harmless now, because every page is yet to be read.
+  // Until Isolate runs, a fault also maps neighbouring pages (fault-around). That is much faster,
+  // and harmless now, because no page has been sent yet.
   const uint64_t end = watched_.page_count();
   std::atomic<uint64_t> next{0};
   const auto watch_slices = [&] {
@@ -142,7 +142,7 @@ void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
   }
 }
 
-// hugetlbfs does not tell its holes, so the userfaultfd makes the mapping of a hole fail.
+// hugetlbfs does not report holes, so the userfaultfd is set up to make mapping a hole fail.
 void PunchedPages::WatchHugePages(uint64_t page, uint64_t end) {
   while (page < end) {
     const uint64_t stop = std::min(end, (page / pages_per_huge_page_ + 1) * pages_per_huge_page_);
