@@ -28,11 +28,11 @@ export class Admission {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return unknownGuest(guestName);
     if (managed.migrationId !== null) {
-      const what = `"${guestName}" is in migration ${managed.migrationId}`;
+      const what = `"${guestName}" is already in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what);
     }
     if (to === this.#options.id) {
-      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is on "${to}" already`, {
+      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is already on "${to}"`, {
         hint: 'Name another host: dwcp host list',
       });
     }
@@ -40,7 +40,7 @@ export class Admission {
       const { leader, problem } = this.#options.ownership.group();
       if (leader === null && problem !== null) return noMajority(guestName, problem);
       return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${to}" is not connected`, {
-        hint: `Check that the agent on ${to} runs and that the configuration of this node names it.`,
+        hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
       });
     }
     return null;
@@ -60,7 +60,7 @@ export class Admission {
     const pid = view.silent.get(guestName);
     if (pid !== undefined) return mayRun(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;
-    const what = `"${id}" already has a guest "${guestName}"`;
+    const what = `"${id}" already has a VM named "${guestName}"`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what);
   }
 
@@ -71,9 +71,9 @@ export class Admission {
 }
 
 export function limitReached(host: string, max: number): DwcpError {
-  const what = `"${host}" is already in ${max} migrations, as many as it may`;
+  const what = `"${host}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
-    hint: 'Wait for one to end, or raise maxConcurrentMigrations.',
+    hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',
   });
 }
 
@@ -84,7 +84,7 @@ export function limitReached(host: string, max: number): DwcpError {
 export function noMajority(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: 'Bring back enough of the hosts in group.voters for a majority. It goes on running meanwhile.',
+    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile.',
   });
 }
 
@@ -93,14 +93,14 @@ export function noMajority(guestName: string, problem: string): DwcpError {
  * answers later could be mistaken for the new VM and resumed.
  */
 export function mayRun(guestName: string, host: string, pid: number): DwcpError {
-  const what = `"${guestName}" may run on "${host}" already: process ${pid} does not answer`;
+  const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `The agent asks it again every few seconds. If it stays silent, end process ${pid} first.`,
+    hint: `The agent retries every few seconds. If the process stays unresponsive, kill process ${pid} first.`,
   });
 }
 
 export function unknownGuest(name: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no guest "${name}" on this host`, {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
     hint: 'See what runs here with: dwcp vm list',
   });
 }

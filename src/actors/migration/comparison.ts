@@ -60,6 +60,6 @@ export function differenceIn(receipt: MigrationReceipt): DwcpError | null {
       ? 'Restart the VM and check its data.'
       : `Stop the VM and check its file systems. The images from before the switchover are still on ${from}.`;
   return new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what, {
-    hint: `${remedy} The log of ${from} names the first page. Look for a device or process that writes to the VM past QEMU, and for bad memory; --verify strict keeps a VM at its source when its memory differs.`,
+    hint: `${remedy} The log of ${from} names the first page. Look for a device or process that writes to the VM without going through QEMU, and for bad memory; --verify strict keeps a VM at its source when its memory differs.`,
   });
 }

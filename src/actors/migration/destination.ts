@@ -149,7 +149,10 @@ export class DestinationSession {
   /** The source sends `returnTaken` before `reattach`, so only the missing bytes are resent. */
   #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
     if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
-      const error = new DwcpError('ERR_DWCP_PROTOCOL', 'it took more than was said to it');
+      const error = new DwcpError(
+        'ERR_DWCP_PROTOCOL',
+        `${this.#options.from} acknowledged more return-path bytes of "${this.#guestName}" than were sent`,
+      );
       return this.#step({ type: 'incomingFailed', error }, context);
     }
     if (!reattach) return;
@@ -247,7 +250,11 @@ export class DestinationSession {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);
     if (hypervisor === null || options === null) {
-      const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `no ${terms.guestKind} guests here`);
+      const error = new DwcpError(
+        'ERR_DWCP_UNSUPPORTED',
+        `${this.#options.to} cannot run VMs of kind ${terms.guestKind}`,
+        { hint: 'Choose another destination: dwcp host list' },
+      );
       return context.effect(() => done(failed(error)));
     }
     context.effect(() => hypervisor.prepareIncoming(options, this.#end.opening(done)));
@@ -373,17 +380,29 @@ export class DestinationSession {
 }
 
 function notReattachable(): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', 'nothing of this guest can be regained', {
-    hint: 'Start the migration anew.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    'the destination cannot continue the interrupted migration of this VM',
+    {
+      hint: 'Start the migration again.',
+    },
+  );
 }
 
 function deafSource(): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', 'the source takes nothing of the return path any more');
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    "the source stopped acknowledging QEMU's return-path messages",
+    { hint: 'Check the link between the hosts, and start the migration again.' },
+  );
 }
 
 function deafSession(): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', 'the session could not be told of a new process');
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    'the destination agent was too busy to record that its QEMU was replaced',
+    { hint: 'Start the migration again.' },
+  );
 }
 
 function toInput(input: DestinationInput): DestinationMessage {

@@ -126,12 +126,12 @@ export class DryRuns {
   #refusalByLog(guestName: string): DwcpError | null {
     const { id, ownership } = this.#host;
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};
-    const hint = 'See what the log says with: dwcp status';
+    const hint = 'See the owner and migration of each VM with: dwcp status';
     if (owner !== id) {
       return new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" owns "${guestName}"`, { hint });
     }
     if (migration === null) return null;
-    const what = `"${guestName}" is in migration ${migration.migrationId}`;
+    const what = `"${guestName}" is already in migration ${migration.migrationId}`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
 
@@ -168,7 +168,7 @@ export class DryRuns {
   }
 }
 
-const NEEDS_STREAM = "post-copy and throttling need QEMU's own stream";
+const NEEDS_STREAM = "post-copy and throttling need QEMU's migration stream";
 
 function examine(
   { id, guest, options }: DryRun,
@@ -203,16 +203,20 @@ function dirtyRateOf(guest: Guest, then: (bytesPerSec: number | null) => void): 
 function silence({ guestName, options, examined }: DryRun): DwcpError {
   const [who, hint] =
     examined === null
-      ? [guestName, 'See what state the guest is in with: dwcp vm list']
+      ? [guestName, 'See the state of the VM with: dwcp vm list']
       : [
           options.to,
-          'Its agent may be busy, or of a release without --check. A move may work all the same.',
+          'Its agent may be busy, or too old to support --check. The migration itself may still work.',
         ];
   return new DwcpError('ERR_DWCP_TIMEOUT', `"${who}" did not answer the check`, { hint });
 }
 
 export function tooManyDryRuns(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `"${host}" is checking ${DRY_RUNS_MAX} moves already`, {
-    hint: 'Ask again in a few seconds.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `"${host}" is already checking ${DRY_RUNS_MAX} migrations`,
+    {
+      hint: 'Try again in a few seconds.',
+    },
+  );
 }

@@ -57,7 +57,10 @@ export class NodeInbox {
     if (envelope.resumedQuery) return this.#answerQuery(peer, migrationId, context);
     const { fenced, digestBlock, reattach, regain } = envelope;
     if (fenced || digestBlock || reattach || regain) {
-      const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `no migration ${migrationId} here`);
+      const error = new DwcpError(
+        'ERR_DWCP_MIGRATION_UNKNOWN',
+        `${this.#options.id} has no migration ${migrationId}`,
+      );
       this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
     }
   }
@@ -79,7 +82,10 @@ export class NodeInbox {
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
     const hypervisor = this.#options.hypervisors.get(guestKind);
     if (hypervisor?.checkIncoming === undefined) {
-      const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `no check of ${guestKind} guests here`);
+      const error = new DwcpError(
+        'ERR_DWCP_UNSUPPORTED',
+        `${this.#options.id} does not support --check for VMs of kind ${guestKind}`,
+      );
       return this.#refuse(peer, id, error, context);
     }
     this.#checkCount += 1;
@@ -111,7 +117,7 @@ export class NodeInbox {
       const isWhole = status?.phase === 'completed' && status.error === null;
       return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
     }
-    const what = `"${vm.vm}" is ${id}'s in the log and does not run there`;
+    const what = `${id} owns "${vm.vm}", but the VM is not running there`;
     // The VM may have run here before the host restarted, so the error code must not claim that the
     // resume failed.
     const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what);

@@ -173,7 +173,10 @@ export class MoveQueue {
     const move = this.#moves.get(migrationId);
     const isRunning = move?.stage === 'running' && this.#parts.sessions.ofMove(migrationId);
     if (move === undefined || isRunning) return false;
-    const error = new DwcpError('ERR_DWCP_CANCELLED', 'cancelled before it began');
+    const error = new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      `the migration of "${move.command.guestName}" was cancelled before it began`,
+    );
     this.settle(migrationId, error, context);
     return true;
   }
@@ -223,7 +226,7 @@ export class MoveQueue {
   #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
     const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
     if (earlier === undefined) return null;
-    const what = `"${guestName}" is in migration ${earlier.command.migrationId}`;
+    const what = `"${guestName}" is already in migration ${earlier.command.migrationId}`;
     const hint = 'See what it waits for with: dwcp migrations';
     return new DwcpError(mayWait ? 'ERR_DWCP_GUEST_STATE' : 'ERR_DWCP_LIMIT', what, { hint });
   }
@@ -237,7 +240,7 @@ export class MoveQueue {
     const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#parts.options.ownership.group();
     if (refusal !== null || leader !== null || !isShown) return refusal;
-    return noMajority(guestName, problem ?? 'the group has no leader');
+    return noMajority(guestName, problem ?? 'the cluster has no leader');
   }
 
   #isRoom(to: string, context: NodeContext): boolean {
@@ -327,8 +330,8 @@ export class MoveQueue {
       maxBandwidth: options.maxBandwidth ?? 0,
       etaMs: null,
       reason: view.links.has(to)
-        ? `waits until "${busy}" is in fewer moves`
-        : `waits for a link to "${to}"`,
+        ? `queued: "${busy}" is at its limit of concurrent migrations`
+        : `queued: waiting for a link to "${to}"`,
       error: faultOf(error),
       receipt: null,
     };
@@ -337,7 +340,11 @@ export class MoveQueue {
 }
 
 function queueFull(id: string): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `${WAITING_MAX} moves wait on "${id}" already`, {
-    hint: 'Wait for some of them to end: dwcp migrations',
-  });
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `${WAITING_MAX} migrations are already queued on "${id}"`,
+    {
+      hint: 'Wait for some of them to end: dwcp migrations',
+    },
+  );
 }

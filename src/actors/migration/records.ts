@@ -154,6 +154,6 @@ function count(record: StoredRecord, fields: Fields, name: string): number {
 
 function damaged(record: StoredRecord, name: string): DwcpError {
   return new DwcpError('ERR_DWCP_CORRUPT', `the record "${record.key}" has a bad ${name}`, {
-    hint: 'It was written by another version or by hand; nothing starts over it.',
+    hint: 'Another release wrote this record in the data directory, or it was edited. Run that release, or restore the record; the agent does not start until then.',
   });
 }

@@ -169,13 +169,17 @@ export class MigrationShell<M> {
 }
 
 export function nothingToClaim(guestName: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${guestName}" is this host's already`, {
-    hint: 'Nothing is to be claimed. A guest that stands still goes on by itself once the group has a majority; "dwcp vm list" says what it waits for.',
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `this host already owns "${guestName}"`, {
+    hint: 'No claim is needed. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
   });
 }
 
 export function tooLate(migrationId: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `${migrationId} is past the point of no return`, {
-    hint: 'The log of the group decides now; "dwcp migrations" shows what became of it.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_GUEST_STATE',
+    `migration ${migrationId} is past the point of no return and cannot be cancelled`,
+    {
+      hint: 'The switchover has begun. See its outcome with: dwcp migrations',
+    },
+  );
 }

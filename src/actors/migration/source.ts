@@ -161,7 +161,11 @@ export class SourceSession {
     if (returns === null) return;
     const data = returns.take({ offset: piece.offset ?? 0, data: piece.data ?? NOTHING });
     if (data === null) {
-      const error = new DwcpError('ERR_DWCP_PROTOCOL', 'the return path has a hole');
+      const error = new DwcpError(
+        'ERR_DWCP_PROTOCOL',
+        `return-path bytes from ${this.#options.to} are missing in the migration of "${this.#options.terms.guestName}"`,
+        { hint: 'Start the migration again.' },
+      );
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
@@ -287,7 +291,11 @@ export class SourceSession {
     );
     const onWritten = context.listener<void>(() => toInput({ type: 'written' }));
     if (guest === null || link === null) {
-      return context.effect(() => opening(failed(new DwcpError('ERR_DWCP_CLOSED', 'link lost'))));
+      return context.effect(() =>
+        opening(
+          failed(new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.#options.to} was lost`)),
+        ),
+      );
     }
     const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
     const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
@@ -320,12 +328,14 @@ export class SourceSession {
       return context.effect(() => opened(outgoing).throttle(help.percent, done));
     }
     if (this.#options.asked?.profile === 'v1') {
-      const what = 'profile v1 has one stream and one way to encode';
+      const what = 'profile v1 cannot add streams or change its encoding';
       return context.effect(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
     }
     const told = link?.tell({ type: 'press', migrationId, what: help.type, done });
     if (told === 'accepted') return;
-    context.effect(() => done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the link is down'))));
+    context.effect(() =>
+      done(failed(new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.#options.to} is down`))),
+    );
   }
 
   #unfence(done: Completion<void>): void {
@@ -337,7 +347,7 @@ export class SourceSession {
   #gone(): DwcpError {
     const what = `the process of "${this.#options.terms.guestName}" is gone`;
     return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'Its memory is lost on this host; start it anew, or look for it at the destination.',
+      hint: 'Its memory on this host is lost. Check whether it runs at the destination; if not, start it again.',
     });
   }
 
@@ -348,7 +358,7 @@ export class SourceSession {
     if (guest?.hasLeft === undefined) return done(failed(this.#gone()));
     guest.hasLeft((left) => {
       if (!left.ok) return done(left);
-      const what = 'its agent restarted in the middle of post-copy';
+      const what = `the agent of ${this.#options.from} restarted in the middle of post-copy`;
       done(left.value ? succeeded(undefined) : failed(new DwcpError('ERR_DWCP_CLOSED', what)));
     });
   }

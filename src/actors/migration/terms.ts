@@ -1,4 +1,7 @@
-/** The terms of a move, from the operator's options, the guest's current description and the host's defaults. */
+/**
+ * Builds a migration's terms (the parameters that both hosts agree on) from the operator's options,
+ * the VM's description and the host's defaults.
+ */
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
@@ -8,7 +11,7 @@ import type { NodeActorOptions } from '../node/options.ts';
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
-/** Gets the guest's current description for a move with these options. */
+/** Gets the VM's current description for a migration with these options. */
 export function describeFor(
   guest: Guest,
   options: MigrateOptions,
@@ -34,7 +37,8 @@ export function termsOf(
 ): Outcome<MigrationTerms> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
   const unfit = unfitForPostcopy(kind, options, disks.length > 0);
-  // The host's default merely does not apply where post-copy cannot be had.
+  // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
+  // skipped.
   if (unfit !== null && options.allowPostcopy === true) return failed(unfit);
   return succeeded({
     ...name,
@@ -57,7 +61,7 @@ export function bytesOf({ memoryBytes, disks = [] }: MigrationTerms): number {
   return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
 }
 
-/** The guest as its destination knows it. */
+/** Rebuilds the VM's description from the terms, for the destination. */
 export function descriptionOf(terms: MigrationTerms): GuestDescription {
   return {
     kind: terms.guestKind,
@@ -77,19 +81,24 @@ function unfitForPostcopy(
   hasDisks: boolean,
 ): DwcpError | null {
   if (hasDisks) {
-    const what = 'a guest whose disks move along cannot run before they are there';
+    const what = 'post-copy cannot be used for a VM whose disks are copied';
     return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'Leave --allow-postcopy out, or put the disks on shared storage.',
+      hint: 'Omit --allow-postcopy, or put the disks on shared storage.',
     });
   }
   if (!ABILITIES[kind].postcopy) {
-    return new DwcpError('ERR_DWCP_UNSUPPORTED', `a ${kind} guest cannot be moved by post-copy`, {
-      hint: 'Leave --allow-postcopy out; only QEMU guests know it.',
-    });
+    return new DwcpError(
+      'ERR_DWCP_UNSUPPORTED',
+      `a VM of kind ${kind} cannot be migrated by post-copy`,
+      {
+        hint: 'Omit --allow-postcopy; only QEMU VMs support it.',
+      },
+    );
   }
   if (options.verify !== 'strict') return null;
-  const what = 'a guest that runs before its memory came cannot be compared before it runs';
+  const what =
+    'post-copy resumes the VM before its memory has arrived, so strict verification is impossible';
   return new DwcpError('ERR_DWCP_USAGE', what, {
-    hint: 'Choose --allow-postcopy or --verify strict.',
+    hint: 'Choose either --allow-postcopy or --verify strict.',
   });
 }

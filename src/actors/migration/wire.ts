@@ -1,6 +1,6 @@
 /**
- * Converts a migration's messages between the wire form and the machines' form. Every message from
- * a peer is checked here once; an invalid message is `ERR_DWCP_PROTOCOL`.
+ * Converts migration messages between the wire format and the state machines' types. Every message
+ * from a peer is validated here once; an invalid message is `ERR_DWCP_PROTOCOL`.
  */
 
 import { dwcp } from '#wire';
@@ -133,7 +133,10 @@ export function encodeTerms(terms: MigrationTerms): dwcp.IPrepareRequest {
   return { ...plain, ...rest };
 }
 
-/** Null for payloads that are no concern of the machines, such as a link's own. */
+/**
+ * Returns null for payloads that do not concern the state machines, such as the link's own
+ * messages.
+ */
 export function decodeMessage(
   migrationId: string,
   envelope: dwcp.IEnvelope,
@@ -234,7 +237,12 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
   check(verify !== undefined, `verify mode ${request.verify}`);
   return {
     migrationId,
-    guestName: accept(guestNameForm, 'the guest name of the peer', guestName, 'ERR_DWCP_PROTOCOL'),
+    guestName: accept(
+      guestNameForm,
+      'the VM name that the peer sent',
+      guestName,
+      'ERR_DWCP_PROTOCOL',
+    ),
     guestKind,
     transferId: integer(request.transferId, 'transferId'),
     epoch: integer(request.epoch, 'epoch'),
@@ -259,7 +267,7 @@ function decodeDigestKey(hex: string): string {
 function decodeDisks(disks: readonly dwcp.IMovedDisk[]): readonly DiskDescription[] {
   check(disks.length <= DISKS_MAX, `${disks.length} disks`);
   const names = new Set(disks.map(({ name }) => name));
-  check(names.size === disks.length, 'two disks of one name');
+  check(names.size === disks.length, 'two disks with the same name');
   return disks.map((disk) => {
     const { name = '', format = '' } = disk;
     check(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$/.test(name ?? ''), `disk name "${name}"`);
@@ -322,7 +330,10 @@ function json(text: string): Readonly<Record<string, unknown>> {
   return value as Readonly<Record<string, unknown>>;
 }
 
-/** Caps the grace period, so that an absent source holds this host's memory for an hour at most. */
+/**
+ * Caps the grace period, so that an unreachable source ties up this host's memory for at most an
+ * hour.
+ */
 function resumeGrace(value: number | null | undefined): number {
   return Math.min(RESUME_GRACE_MS_MAX, integer(value, 'resumeGraceMs'));
 }
@@ -334,5 +345,10 @@ function integer(value: number | null | undefined, name: string): number {
 }
 
 function check(condition: boolean, what: string): asserts condition {
-  if (!condition) throw new DwcpError('ERR_DWCP_PROTOCOL', `the peer sent ${what}`);
+  if (!condition)
+    throw new DwcpError(
+      'ERR_DWCP_PROTOCOL',
+      `the peer sent an invalid migration message: ${what}`,
+      { hint: 'Check that both hosts run compatible releases of dwcp.' },
+    );
 }

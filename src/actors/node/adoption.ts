@@ -1,6 +1,6 @@
 /**
- * The adoption of a guest. The log registers the guest before its process starts, so nothing starts without a majority.
- * A failed start is unregistered again, once its process is gone.
+ * Starts managing a VM. The VM is registered in the log before its process starts, so nothing
+ * starts without a quorum. If the start fails, the VM is unregistered once its process is gone.
  */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -31,7 +31,10 @@ export interface Candidate {
   readonly name: string;
   /** Finds or starts the guest. */
   readonly open: (done: Completion<Guest>) => void;
-  /** `open` finds a running process. That makes no second copy, and the process is never killed here. */
+  /**
+   * True if `open` attaches to a running process. That cannot create a second copy, and the process
+   * is never killed on failure.
+   */
   readonly adoptsProcess?: boolean;
 }
 
@@ -55,7 +58,8 @@ export class Adoption {
     const { name } = candidate;
     const { host, view } = this.#parts;
     const pid = view.silent.get(name);
-    // The log already gives a silent guest to this host, and so would not prevent a second copy.
+    // The log already names this host as the owner of an unresponsive VM, so it would not prevent a
+    // second copy.
     if (pid !== undefined) return done(failed(mayRun(name, host, pid)));
     if (this.#names.has(name) || view.guests.has(name)) {
       return done(failed(guestState(`"${name}" is already managed here`)));
@@ -85,8 +89,9 @@ export class Adoption {
   }
 
   /**
-   * Frees the name of a VM that this host owns and does not run, so that another host may start the VM. `isSaidOff` is an
-   * operator's word that no process of the VM lives here, which replaces the host's own knowledge.
+   * Frees the name of a VM that this host owns but does not run, so that another host may start it.
+   * With `isSaidOff` the operator asserts that the VM has no process here, even if this host cannot
+   * confirm that.
    */
   giveUp(vm: string, isSaidOff: boolean, done: Completion<unknown>): void {
     const { host, ownership, view } = this.#parts;
@@ -95,12 +100,12 @@ export class Adoption {
     if (logged === null) return done(succeeded(null));
     const verdict = this.#verdict(logged);
     if (mayBeHere || verdict === 'migrating' || (isSaidOff && this.#isArriving(vm))) {
-      return done(failed(guestState(`"${vm}" may run on "${host}" already`)));
+      return done(failed(guestState(`"${vm}" may already be running on "${host}"`)));
     }
     if (verdict === 'mayRun' && !isSaidOff && logged.owner === host) {
       return done(failed(unrecorded(vm, host)));
     }
-    // Until the log answers, a guest that started here would lose its entry.
+    // Block starts until the log answers: the pending `unregister` would remove the new VM's entry.
     this.#names.add(vm);
     ownership.propose({ type: 'unregister', vm, host, epoch: logged.epoch }, null, (answered) => {
       this.#names.delete(vm);
@@ -115,7 +120,8 @@ export class Adoption {
       const entry = entryOf(vm, host, answered);
       if (!entry.ok) return done(entry);
       const { epoch } = entry.value;
-      // The `unregister` of an earlier process may have been applied right behind this registration.
+      // The `unregister` for an earlier process of the VM may have been applied right after this
+      // registration.
       const verdict = ownership.get(vm)?.epoch === epoch ? this.#verdict(entry.value) : 'renew';
       if (verdict === 'migrating' || this.#isArriving(vm)) {
         return done(failed(guestState(`"${vm}" is in a migration`)));
@@ -138,7 +144,10 @@ export class Adoption {
     return startVerdict(entry, offNotes.get(entry.vm), ownership.history(entry.vm));
   }
 
-  /** The log gives a VM to its destination before the destination manages the guest. */
+  /**
+   * Needed because the log names the destination as owner before the destination starts managing
+   * the VM.
+   */
   #isArriving(vm: string): boolean {
     return [...this.#parts.view.migrations.values()].some(({ guest, side, phase }) => {
       return guest === vm && side === 'destination' && !ENDED.has(phase);
@@ -147,10 +156,21 @@ export class Adoption {
 
   #manage(guest: Guest, epoch: number, done: Completion<string>): void {
     if (this.#parts.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
-    done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node does not take a guest now')));
+    done(
+      failed(
+        new DwcpError(
+          'ERR_DWCP_CLOSED',
+          `the agent of ${this.#parts.host} is stopping or overloaded, and cannot manage "${guest.reference.name}"`,
+          { hint: 'Try again once the agent responds: dwcp status' },
+        ),
+      ),
+    );
   }
 
-  /** Undoes `open`. A started process that cannot be killed keeps its name, and is not known to be off. */
+  /**
+   * Undoes `open`. If a started process cannot be killed, the VM stays registered and no longer
+   * counts as known to be off.
+   */
   #takeBack({ name, adoptsProcess }: Candidate, guest: Guest, done: Completion<void>): void {
     if (adoptsProcess === true) {
       guest.detach();
@@ -165,7 +185,7 @@ export class Adoption {
     });
   }
 
-  /** The proposal has no time-out, because the name of a guest that never ran must not stay taken. */
+  /** The proposal has no timeout, because the name of a VM that never ran must not stay taken. */
   #unregister(vm: string, epoch: number): void {
     const { host, ownership, offNotes } = this.#parts;
     offNotes.ended(vm, epoch);
@@ -184,15 +204,19 @@ function entryOf(
   const owner = value.vm?.owner;
   if (owner !== undefined && owner !== host) {
     return failed(
-      new DwcpError('ERR_DWCP_NOT_OWNER', `"${name}" is a VM of "${owner}"`, {
-        hint: `Choose another name, or move it from "${owner}". If that host is gone for good: dwcp vm claim ${shellWord(name)} --host-is-fenced`,
+      new DwcpError('ERR_DWCP_NOT_OWNER', `the VM "${name}" is owned by "${owner}"`, {
+        hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellWord(name)} --host-is-fenced`,
       }),
     );
   }
   return failed(
-    new DwcpError('ERR_DWCP_LIMIT', 'the group knows as many VMs as it can', {
-      hint: 'End a guest that is not needed any more.',
-    }),
+    new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `cannot register "${name}": the cluster is at its limit of VMs`,
+      {
+        hint: 'Stop a VM that is no longer needed.',
+      },
+    ),
   );
 }
 
@@ -201,17 +225,17 @@ function guestState(message: string): DwcpError {
 }
 
 function unrecorded(vm: string, host: string): DwcpError {
-  const what = `"${vm}" may still run on "${host}": the log gives it to that host, whose agent has no record of its process`;
+  const what = `"${vm}" may still run on "${host}": that host owns it, but its agent has no record of the process`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `An emptied or restored data directory does that. Look for the process on ${host}, and adopt it or end it. Once none runs: dwcp vm stop ${shellWord(vm)} --already-off`,
+    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellWord(vm)} --already-off`,
   });
 }
 
 function leftRunning({ reference }: Guest, cause: DwcpError, unkilled: DwcpError): DwcpError {
   const { name, pid } = reference;
-  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be ended: ${unkilled.message}`;
+  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${unkilled.message}`;
   return new DwcpError(cause.code, what, {
-    hint: `End that process, and then: dwcp vm stop ${shellWord(name)} --already-off`,
+    hint: `Kill that process, and then run: dwcp vm stop ${shellWord(name)} --already-off`,
     cause,
   });
 }

@@ -1,10 +1,10 @@
-/** Holds the links back so that sending stays below the CPU limit of this node. */
+/** Limits the links' bandwidth so that sending stays below this node's CPU limit. */
 import type { BulkLink } from '../../ports/transport.ts';
 import { CpuGovernor } from '../../protocols/migration/cpu-governor.ts';
 import type { BandwidthTable } from './bandwidth.ts';
 import type { NodeContext } from './messages.ts';
 
-/** How much of the processor this process may use, and used so far. */
+/** The CPU limit of this process, and the CPU time that it has used so far. */
 export interface CpuBudget {
   readonly maxCpuPercent: number;
   readonly usedUs: () => number;
@@ -44,7 +44,7 @@ export class LinkGovernor {
       const total = bulk.counters().wireBytesSent;
       const before = this.#sentBytes.get(peer) ?? 0;
       this.#sentBytes.set(peer, total);
-      // A new session of the link counts from 0 again.
+      // The counter restarts at 0 when the link reconnects.
       return { peer, bytes: total >= before ? total - before : total };
     });
     const sentBytes = sent.reduce((sum, each) => sum + each.bytes, 0);
@@ -65,7 +65,8 @@ export class LinkGovernor {
     for (const { peer, bytes } of sent) {
       const share = Math.round(cap / (bytes > 0 ? busy : busy + 1));
       const current = this.#caps.get(peer) ?? 0;
-      // A new rate empties the link's bucket: small corrections would cost more than they mend.
+      // Changing the rate empties the link's token bucket, so small corrections are not worth
+      // making.
       if (Math.abs(share - current) <= current * TOLERANCE) continue;
       this.#caps.set(peer, share);
       this.#bandwidth.setCpuCap(peer, share);

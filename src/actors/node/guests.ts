@@ -1,4 +1,6 @@
-/** The guests of this host: managed, watched for their end, looked at several times a second. */
+/**
+ * The VMs that this host manages. Each is watched for its exit and polled several times a second.
+ */
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
@@ -19,23 +21,29 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 
 export interface ManagedGuest {
   readonly guest: Guest;
-  /** The epoch under which the log gives the guest to this host. */
+  /** The epoch in which this host owns the VM, according to the log. */
   epoch: number;
   /** The epoch in the guest's stored record. */
   recordedEpoch: number;
-  /** The migration that this host is the source of. */
+  /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
   isGone: boolean;
-  /** An operator asked for the guest's end, which is no fault then. */
+  /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
-  /** Ownership was confirmed during a migration, so a guest that stays may still need waking. */
+  /**
+   * Ownership was confirmed during a migration, so the VM may still have to be resumed if the
+   * migration fails.
+   */
   isUnwoken: boolean;
 }
 
 const POLL_INTERVAL_US = 200_000;
-/** More looks at a silent QEMU would fill its queue, and leave no room for the command that resumes the VM. */
+/**
+ * The limit on unanswered polls. More would fill a hung QEMU's command queue and block the command
+ * that resumes the VM.
+ */
 const OPEN_LOOKS_MAX = 4;
-/** A release waits this long for the log, and succeeds without it. */
+/** How long `release` waits for the log. It succeeds even if the log has not answered by then. */
 const RELEASE_TIMEOUT_MS = 2_000;
 
 export type Insist = (command: OwnershipCommand, context: NodeContext) => void;
@@ -78,14 +86,17 @@ export class GuestTable {
     }
   }
 
-  /** Runs `next` as an effect, once the log knows the VM's current images or has had its time. */
+  /**
+   * Runs `next` as an effect, once the VM's current images are reported to the log or the report
+   * has timed out.
+   */
   afterReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed?.migrationId === null) this.#reports.flush(managed, next, context);
     else context.effect(next);
   }
 
-  /** Precondition: the log gives the guest to this host under `epoch`. */
+  /** Precondition: according to the log, this host owns the VM in `epoch`. */
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
     const { name } = guest.reference;
     if (this.#guests.has(name)) {
@@ -93,12 +104,16 @@ export class GuestTable {
       return context.effect(() => done(failed(error)));
     }
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
-    // The record is written before the note is dropped, so that a crash leaves one of the two.
+    // Write the VM's record before dropping its off note, so that a crash leaves at least one of
+    // them.
     context.effect(() => this.#store(guest, epoch, noted));
     this.#track(guest, epoch, 'running', context);
   }
 
-  /** Without a stored record a restarted agent would not find the guest. The adoption fails, and takes the guest back. */
+  /**
+   * Fails the adoption if the VM's record could not be stored, because a restarted agent would not
+   * find the VM.
+   */
   #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) {
@@ -107,7 +122,7 @@ export class GuestTable {
     }
     this.forget(name);
     context.effect(() => {
-      // A write that failed may have reached the disk all the same.
+      // A write that reported failure may still have reached the disk.
       this.#options.storage.remove(`guest/${name}`, () => done(failed(outcome.error)));
     });
   }
@@ -129,9 +144,10 @@ export class GuestTable {
   }
 
   /**
-   * Frees the name of a guest that is gone or released. A note replaces the guest's record until the log has the news,
-   * which may take longer than this agent lives. The log is told last: a restarted agent kills a recorded guest that the
-   * log has forgotten, and a released guest must live on.
+   * Frees the name of a VM that has exited or was released. An off note replaces the VM's record
+   * until the log has applied the `unregister`, which may happen only after this agent restarts.
+   * The record is removed before the log is told, because a restarted agent kills any recorded VM
+   * that the log does not know, and a released VM must survive.
    */
   ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
     const { offNotes, storage } = this.#options;
@@ -149,16 +165,19 @@ export class GuestTable {
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
     if (onReleased === undefined) return this.#insist(unregister, context);
     if (!outcome.ok) {
-      // The name stays taken, so that a later agent manages the guest again instead of killing it.
+      // Keep the VM registered, so that a restarted agent manages it again instead of killing it.
       reportFault(this.#options, outcome.error);
       return context.effect(onReleased);
     }
     this.#insist(unregister, context);
-    // The caller may use the name on another host next.
+    // Wait for the log, because the caller may use the name on another host next.
     context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, onReleased));
   }
 
-  /** For a guest that has a durable record. `state` is shown until the guest has answered. */
+  /**
+   * Starts managing a VM that already has a durable record. `state` is shown until the first poll
+   * is answered.
+   */
   manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
     this.#protect(guest, context);
     this.#track(guest, epoch, state, context);
@@ -181,7 +200,10 @@ export class GuestTable {
     this.#look(guest, context);
   }
 
-  /** The source keeps its frozen copy until it hears that the VM runs here, so the log is told at once. */
+  /**
+   * Reports the arrived VM to the log immediately, because the source keeps its frozen copy until
+   * it learns that the VM runs here.
+   */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
     this.#reports.poll({ guest, epoch }, context);
@@ -205,8 +227,8 @@ export class GuestTable {
   }
 
   /**
-   * Called once the log confirms this host as owner. A guest outside any migration is woken, because a move that died
-   * with its agent may have stopped the guest.
+   * Called once the log confirms this host as owner. Resumes the VM unless it is migrating, because
+   * a migration that was interrupted by an agent crash may have left it paused.
    */
   confirmed(name: string, epoch: number, context: NodeContext): void {
     const managed = this.#guests.get(name);
@@ -216,14 +238,17 @@ export class GuestTable {
     if (managed.isUnwoken) return;
     this.#recordEpoch(managed, context);
     const { guest } = managed;
-    // A guest that does not answer may be paused too.
+    // If the state cannot be read, assume that the VM may be paused.
     const read = context.completion<GuestState>((state) => {
       return { type: 'confirmedState', guest, runs: state.ok && state.value === 'running' };
     });
     context.effect(() => guest.state(read));
   }
 
-  /** A slow QEMU may answer after a migration has begun. Resuming the guest then would cancel that migration, or thaw its copy. */
+  /**
+   * Checks again for a migration, because a slow QEMU may answer after one has begun. Resuming the
+   * VM then would cancel that migration, or unfreeze its source copy.
+   */
   #resumeConfirmed(guest: Guest, context: NodeContext): void {
     const managed = this.#guests.get(guest.reference.name);
     if (managed?.guest !== guest) return;
@@ -236,7 +261,7 @@ export class GuestTable {
     );
   }
 
-  /** Kills the local copy of a guest that the log has taken from this host. */
+  /** Kills the local copy of a VM that this host no longer owns according to the log. */
   disown(name: string, context: NodeContext, done: () => void = () => {}): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
@@ -254,13 +279,14 @@ export class GuestTable {
   poll(context: NodeContext): void {
     for (const managed of this.#guests.values()) {
       this.#look(managed.guest, context);
-      // A source's copy may be frozen, and is not the VM any more once the migration commits.
+      // Do not report a migrating VM: its source copy may be frozen, and is obsolete once the
+      // migration commits.
       if (managed.migrationId === null) this.#reports.poll(managed, context);
     }
     context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
   }
 
-  /** Guests outlive their agent. */
+  /** Closes the handles and leaves the VMs running, because VMs outlive their agent. */
   detach(): void {
     for (const { guest } of this.#guests.values()) guest.detach();
   }
@@ -280,7 +306,10 @@ export class GuestTable {
     this.ended(name, managed.epoch, context);
   }
 
-  /** A claim or a registration changed the epoch. Under the old epoch a later agent could not unregister the guest. */
+  /**
+   * Stores the new epoch after a claim or a registration changed it. With the old epoch, a
+   * restarted agent could not unregister the VM.
+   */
   #recordEpoch(managed: ManagedGuest, context: NodeContext): void {
     const { guest, epoch, recordedEpoch } = managed;
     managed.recordedEpoch = epoch;

@@ -1,6 +1,7 @@
 /**
- * The bounds on options from embedders, operators and configurations. Values beyond them would fail assertions.
- * Accepted values are normalised: numeric text becomes a number, and a keyword gets its canonical case.
+ * Validates the options from embedders, operators and configuration files. Out-of-range values
+ * would otherwise fail assertions later. Accepted values are normalised: numeric text becomes a
+ * number, and a keyword gets its canonical case.
  */
 import {
   ELECTION_MS,
@@ -175,7 +176,7 @@ function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
 }
 
 export function acceptGuestName(name: string): string {
-  return accept(guestName, 'the name of a guest', name);
+  return accept(guestName, 'the name of a VM', name);
 }
 
 /** Bytes per second; 0 is unlimited. */
@@ -183,7 +184,7 @@ export function acceptBandwidth(bytesPerSec: number): number {
   return accept(rate, 'maxBandwidth', bytesPerSec);
 }
 
-/** The normalised options of a move. Throws `ERR_DWCP_USAGE` for an invalid option. */
+/** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
 export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   const accepted = acceptAll('', options, MIGRATION, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
@@ -191,7 +192,10 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   return accepted;
 }
 
-/** An undefined option counts as absent. An option without a form stays unchanged. */
+/**
+ * Validates each option that has an entry in `forms`, and passes the others through. An undefined
+ * option counts as absent.
+ */
 function acceptAll<T extends object>(
   at: string,
   said: unknown,
@@ -208,7 +212,7 @@ function acceptAll<T extends object>(
   return accepted as T;
 }
 
-/** An option that nobody reads would be no error otherwise, and have no effect. */
+/** Refuses an option name with the wrong case, which would otherwise be silently ignored. */
 function refuseMisspelt(said: object, known: readonly string[]): void {
   for (const name of Object.keys(said)) {
     const meant = known.find((each) => each.toLowerCase() === name.toLowerCase());

@@ -35,7 +35,7 @@ export class LinkTable {
     this.#view.events$.next({ type: 'peerDown', peer, detail: error.message });
   }
 
-  /** Records why a connected peer can carry no memory. Null clears the problem. */
+  /** Records why a connected peer's link cannot carry memory. Null clears the problem. */
   trouble(peer: string, error: DwcpError | null): void {
     if (error === null) this.#view.problems.delete(peer);
     else this.#view.problems.set(peer, error);

@@ -30,12 +30,15 @@ export interface MigrateCommand {
   readonly migrationId: string;
   readonly transferId: number;
   readonly options: MigrateOptions;
-  /** The move may queue while either host is at its limit of moves. Otherwise the move fails with `ERR_DWCP_LIMIT`. */
+  /**
+   * If true, the migration is queued while either host is at its migration limit. Otherwise it
+   * fails with `ERR_DWCP_LIMIT`.
+   */
   readonly mayWait?: boolean;
   readonly done: Completion<MigrationReceipt>;
 }
 
-/** The current description of the guest that a move is about to send. */
+/** The current description of a VM whose migration is about to begin. */
 export interface DescribedMove {
   readonly type: 'described';
   readonly migrationId: string;
@@ -45,7 +48,7 @@ export interface DescribedMove {
 /** An operator's requests. A full mailbox gives the caller `ERR_DWCP_CLOSED`. */
 export type NodeCommand =
   | MigrateCommand
-  /** Precondition: the log gives the guest to this host under `epoch`. */
+  /** Precondition: according to the log, this host owns the VM in `epoch`. */
   | {
       readonly type: 'adopt';
       readonly guest: Guest;
@@ -94,7 +97,7 @@ export type ModeNews =
 
 export type GuestState = 'running' | 'paused' | 'fenced';
 
-/** The answer to an adoption, once it is durable that the guest is ours. */
+/** The result of storing an adopted VM's record. */
 export interface GuestNoted {
   readonly type: 'noted';
   readonly guest: Guest;
@@ -110,7 +113,7 @@ export interface GuestReleased {
   readonly done: Completion<void>;
 }
 
-/** Messages for the guest table. The next poll makes up for a lost observation. */
+/** The result of removing the record of a VM that has exited or was released. */
 export interface RecordRemoved {
   readonly type: 'recordRemoved';
   readonly name: string;
@@ -120,7 +123,10 @@ export interface RecordRemoved {
   readonly onReleased: (() => void) | undefined;
 }
 
-/** A command that ends this host's hold on a VM, once the log has had its chance to learn the VM's images. */
+/**
+ * A stop or release command that may now proceed, because the VM's images were reported to the log
+ * or the report timed out.
+ */
 export interface ReportedCommand {
   readonly type: 'reported';
   readonly command: Extract<NodeCommand, { readonly type: 'stopGuest' | 'release' }>;
@@ -142,7 +148,10 @@ export type GuestNews =
     }
   | { readonly type: 'poll' };
 
-/** This host applied a log entry about a VM. The entry may be old, so the node asks the log before it acts. */
+/**
+ * This host applied a log entry about a VM. The entry may be outdated, so the node confirms it with
+ * the log before acting.
+ */
 export interface OwnershipNews {
   readonly type: 'ownershipNews';
   readonly vm: string;
@@ -159,14 +168,14 @@ export interface Insisted {
 export interface Confirmed {
   readonly type: 'confirmed';
   readonly guest: Guest;
-  /** The answer is to a registration, not to a question. */
+  /** True if this answers a `register` command, and false if it answers an ownership query. */
   readonly isRegistration: boolean;
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 
 export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
 
-/** Messages about guests that did not answer when the node started. */
+/** Messages about VMs whose processes did not respond when the node started. */
 export type SearchNews = Searched | { readonly type: 'searchAgain'; readonly silent: SilentGuest };
 
 export type LogReport =
@@ -177,7 +186,7 @@ export type LogReport =
   /** A command that must still reach the log after its session has ended. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
-  /** This host was removed from the cluster, and is about to end. */
+  /** This host was removed from the cluster, and its node is about to stop. */
   | { readonly type: 'removed'; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 

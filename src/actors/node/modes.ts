@@ -1,4 +1,7 @@
-/** The link modes that operators set, durable per peer, and the modes that the links report. */
+/**
+ * Stores the link mode that an operator set for each peer, and tracks the modes that the links
+ * report.
+ */
 import type { LinkMode } from '../../api.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
@@ -72,8 +75,11 @@ export class ModeTable {
     const policy = policyIn(value);
     if (policy !== null && !this.#policies.has(peer)) return this.#say(peer, policy);
     if (policy !== null) return;
-    const message = `the record ${key} is no mode of a link`;
-    reportFault(this.#options, new DwcpError('ERR_DWCP_STORAGE', message));
+    const message = `the stored link mode for "${peer}" (record ${key}) is invalid and was ignored`;
+    reportFault(
+      this.#options,
+      new DwcpError('ERR_DWCP_STORAGE', message, { hint: 'Set the mode again with: dwcp mode' }),
+    );
   }
 }
 

@@ -1,4 +1,4 @@
-/** The node's actor: deals every message to the table or the helper that it concerns. */
+/** The node's actor. It dispatches each message to the table or helper that handles it. */
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -26,7 +26,7 @@ import { NodeSearch, type Searched } from './search.ts';
 export type { MigrateCommand, NodeMessage } from './messages.ts';
 export type { NodeActorOptions } from './options.ts';
 
-/** Messages to the node: link reports, commands, and a few per session. */
+/** Enough for link reports, operator commands, and a few messages per session. */
 const NODE_MAILBOX_LIMIT = 16_384;
 
 export function nodeActor(options: NodeActorOptions): SpawnOptions<NodeState, NodeMessage> {
@@ -226,14 +226,15 @@ export class NodeState {
   #adopt({ guest, epoch, done }: NodeMessage & { type: 'adopt' }, context: NodeContext): void {
     const { name } = guest.reference;
     if (!this.#sessions.isReceiving(name)) return this.#guests.adopt(guest, epoch, done, context);
-    const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is on its way to this host`);
+    const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is being migrated to this host`);
     context.effect(() => done(failed(error)));
   }
 
   #migrate(command: MigrateCommand, context: NodeContext): void {
     const refusal = this.#ownership.refusalToMove();
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
-    // The destination may die before it can report a snapshot that was taken just now.
+    // Report the VM's images now: if a snapshot was just taken, the destination might die before it
+    // can report it.
     this.#guests.afterReport(command.guestName, () => {}, context);
     if (!this.#ownership.postpones(command)) this.#queue.take(command, context);
   }
@@ -257,23 +258,27 @@ export class NodeState {
     this.#ownership.stayed(session.guestName, context);
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
-    // The guest may have been stopped since its agent died. The log decides whether the guest may run.
+    // The VM may have been paused ever since the agent crashed. The log decides whether it may
+    // resume.
     const mayBePaused = session.isResumed || managed.isUnwoken;
     if (mayBePaused) this.#ownership.confirm(managed.guest, context);
   }
 
-  /** A guest that is owned here but failed needs an operator, so the failure is reported as a fault. */
+  /** Reports a fault if an incoming VM's process failed, because an operator may have to act. */
   #destinationFinished({ outcome }: NodeMessage & { type: 'destinationFinished' }): void {
     if (!outcome.ok || outcome.value.type !== 'refused') return;
     const { error } = outcome.value;
     if (error.code === 'ERR_DWCP_GUEST_FAILED') reportFault(this.#options, error);
   }
 
-  /** Takes over an earlier agent's guests and moves. No stopped guest is woken before the log names its owner. */
+  /**
+   * Takes over the VMs and migrations from before the agent restarted. No paused VM is resumed
+   * before the log confirms its owner.
+   */
   #recover(recovery: Recovery, context: NodeContext): void {
     const { id: host, offNotes } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
-    // A crash may have left a note beside the record of a process that lives.
+    // A crash may have left an off note next to the record of a live process.
     for (const { reference } of recovery.silent) offNotes.drop(reference.name);
     for (const { guest } of recovery.guests) offNotes.drop(guest.reference.name);
     for (const name of recovery.off.keys()) {
@@ -293,7 +298,7 @@ export class NodeState {
     }
   }
 
-  /** Completes the recovery of a guest that was silent at the start. */
+  /** Completes the recovery of a VM that did not respond at startup. */
   #found(searched: Searched, context: NodeContext): void {
     const { silent } = searched;
     const guest = this.#search.found(searched, context);
@@ -309,7 +314,10 @@ export class NodeState {
     this.#guests.ended(name, epoch, context);
   }
 
-  /** An earlier agent fenced the guest and never learned the outcome. */
+  /**
+   * Recovers a migration whose source VM was frozen for switchover, and whose outcome was unknown
+   * when the agent stopped.
+   */
   #settleFence({ record, guest }: Recovery['fences'][number], context: NodeContext): void {
     const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
     const terms = { ...UNKNOWN_TERMS, migrationId, guestName, epoch, guestKind: reference.kind };
@@ -325,7 +333,9 @@ export class NodeState {
     this.#sessions.spawnSource(spec, context);
   }
 
-  /** An earlier agent received part of the guest, and the source may continue. */
+  /**
+   * Recovers an incoming migration that was partly received, so that the source can continue it.
+   */
   #reattachIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
     const { from, terms } = record;
     const { migrationId } = terms;
@@ -333,15 +343,18 @@ export class NodeState {
     this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
   }
 
-  /** An earlier agent died during the rounds of this move. */
+  /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
   #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
     const { to, terms, reference } = record;
-    // The move's own limit was not stored, so the host's default applies.
+    // The migration's own bandwidth limit was not stored, so the host's default applies.
     this.#bandwidth.setMigration(terms.migrationId, to, this.#options.migrationBandwidth ?? 0);
     this.#sessions.spawnSource({ terms, to, guest, reference, isResumed: true }, context);
   }
 
-  /** An earlier process held all of a guest, and its source was fenced. */
+  /**
+   * Recovers an incoming migration that had fully arrived, and whose source was frozen, when the
+   * agent stopped.
+   */
   #settleArrival({ record, guest }: Recovery['arrivals'][number], context: NodeContext): void {
     const { migrationId, from } = record;
     const begin = { type: 'arrived', record, isAlive: guest !== null } as const;
@@ -349,7 +362,7 @@ export class NodeState {
   }
 }
 
-/** A restored session settles ownership only: it sends no memory. */
+/** Placeholder terms for a restored session, which only resolves ownership and sends no memory. */
 const UNKNOWN_TERMS = {
   transferId: 0,
   memoryBytes: 4096,

@@ -21,7 +21,7 @@ export interface OperationParts {
   readonly queue: MoveQueue;
   readonly bandwidth: BandwidthTable;
   readonly links: LinkTable;
-  /** Bytes per second of a migration that names no limit; 0 is unlimited. */
+  /** The default bandwidth limit of a migration, in bytes per second; 0 is unlimited. */
   readonly migrationBandwidth: number;
 }
 
@@ -32,7 +32,7 @@ export class Operations {
     this.#parts = parts;
   }
 
-  /** Asks the guest for its current description. The move continues in `migrate`. */
+  /** Asks the VM for its current description. The migration continues in `migrate`. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
     const managed = this.#parts.guests.get(guestName);
@@ -91,7 +91,7 @@ export class Operations {
     const { guest } = managed;
     managed.isStopping = true;
     if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(done));
-    // A guest that is killed reports no exit. Its records go as those of a released guest do.
+    // `kill` does not call the exit listener, so remove the VM's records as for a released VM.
     const killed = context.completion<void>((outcome) => {
       return { type: 'released', guest, outcome, done };
     });
@@ -103,15 +103,17 @@ export class Operations {
     if (queue.cancel(migrationId, context)) return context.effect(() => done(succeeded(undefined)));
     const session = sessions.ofMove(migrationId);
     if (session === undefined) {
-      const what = `no migration ${migrationId} runs here`;
-      const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what);
+      const what = `no migration ${migrationId} is running on ${this.#parts.options.id}`;
+      const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, {
+        hint: 'See what runs with: dwcp migrations',
+      });
       return context.effect(() => done(failed(error)));
     }
     if (session.ref.tell({ type: 'cancel', done }) === 'accepted') return;
     context.effect(() => done(failed(tooLate(migrationId))));
   }
 
-  /** Only the source sends, so only the source limits. */
+  /** Sets a migration's bandwidth limit. This works only at its source, which does the sending. */
   limit(
     migrationId: string,
     bytesPerSec: number,
@@ -149,14 +151,14 @@ function describe(
   context.effect(() => describeFor(guest, command.options, host, answered, mayGoDirect));
 }
 
-/** Null when the guest may be released. */
+/** Why the VM cannot be released, or null if it can. */
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
     const what = `"${name}" is in migration ${migrationId}`;
-    const hint = 'Wait until it has ended, or cancel it.';
+    const hint = 'Wait until the migration has ended, or cancel it.';
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
   if (guest.release !== undefined) return null;
-  const what = `"${name}" is a guest that only its agent can look after`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'End its process instead.' });
+  const what = `"${name}" cannot be released: only a dwcp agent can manage this kind of VM`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Stop the VM instead.' });
 }

@@ -145,7 +145,7 @@ describe('adopting a guest', () => {
     const outcome = await new Promise<Outcome<string>>((resolve) =>
       host.adoption.adopt({ name: 'vm1', open }, resolve),
     );
-    assert.match(outcome.ok ? '' : outcome.error.message, /could not be ended/);
+    assert.match(outcome.ok ? '' : outcome.error.message, /could not be killed/);
     await turns();
     assert.equal(host.log.get('vm1')?.owner, 'a');
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_GUEST_STATE');

@@ -16,9 +16,9 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
     case 'otherOwner':
       return refused(`"${vm}" is owned by "${owner}", not by the host that the claim names`, ifOff);
     case 'overtaken':
-      return refused(`"${vm}" went to "${owner}" while the claim waited`, ifOff);
+      return refused(`"${vm}" became owned by "${owner}" while the claim was waiting`, ifOff);
     case 'ambiguous':
-      return refused(`"${vm}" was claimed from "${refusal.absent}" already, by "${owner}"`, ifOff);
+      return refused(`"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`, ifOff);
     case 'ownerAnswers':
       return refused(
         `"${vm}" is owned by "${owner}", whose agent answers`,
@@ -28,15 +28,15 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
 }
 
 export function unknownVm(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the log of the group knows no "${vm}"`, {
-    hint: 'Nobody owns it, so nothing is to be claimed: start it.',
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the cluster has no record of a VM "${vm}"`, {
+    hint: 'No host owns it, so no claim is needed. Check the name, or start the VM.',
   });
 }
 
 export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
   const what = `a process of "${vm}" from before "${owner}" got the VM is still on this host`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'The agent ends it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
+    hint: 'The agent kills it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
   });
 }
 

@@ -1,6 +1,7 @@
 /**
- * The VMs that the log gives to this host and that are known not to run here: claimed and not started yet, or ended and
- * not unregistered yet. Only such a VM may start. A note that is lost costs a refusal, never a second copy.
+ * Durable notes on the VMs that this host owns and knows are not running here: claimed but not yet
+ * started, or exited but not yet unregistered. An owned VM may start only if it has such a note, so
+ * a lost note causes a refusal, never a second copy.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
@@ -37,17 +38,17 @@ export class OffNotes {
     return this.#notes.get(vm) ?? null;
   }
 
-  /** The VM's process under `epoch` is gone, or is no longer managed. */
+  /** Records that the VM's process of `epoch` has exited, or is no longer managed. */
   ended(vm: string, epoch: number): void {
     this.#put(vm, { epoch, isEnded: true });
   }
 
-  /** A process of the VM lives here, or may. */
+  /** Removes the note, because a process of the VM is or may be alive on this host. */
   drop(vm: string): void {
     if (this.#notes.delete(vm)) this.#parts.storage.remove(PREFIX + vm, () => {});
   }
 
-  /** The log no longer has the VM under `epoch`. */
+  /** Removes the note once the VM of `epoch` is unregistered from the log. */
   unregistered(vm: string, epoch: number): void {
     if (this.get(vm)?.epoch === epoch) this.drop(vm);
   }
@@ -58,7 +59,7 @@ export class OffNotes {
     const entry = now?.owner === host ? now : null;
     if (entry === null) this.#owned.delete(vm);
     else this.#owned.set(vm, entry.epoch);
-    // Replayed entries tell of earlier agents, which may have started the VM.
+    // Ignore entries replayed at startup: an earlier agent process may have started the VM since.
     if (before === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
     if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
     this.#put(vm, { epoch: entry.epoch, isEnded: false });
@@ -79,7 +80,7 @@ export function keepOffNote(
   storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(note)), done);
 }
 
-/** By VM. A record that is no note is ignored. */
+/** Returns the notes by VM name. Malformed records are ignored. */
 export function decodeOffNotes(records: readonly StoredRecord[]): Map<string, OffNote> {
   const notes = new Map<string, OffNote>();
   for (const { key, value } of records) {

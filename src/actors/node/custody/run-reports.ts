@@ -1,6 +1,7 @@
 /**
- * Tells the log that this host has a VM's process, and which images the VM writes to. QEMU announces no snapshot, so the
- * images are read again every second, and before whatever ends the process here.
+ * Reports to the log that this host runs a VM, and which images the VM writes to. QEMU sends no
+ * event when a snapshot changes the images, so they are read again every second, and also before
+ * the VM is stopped or released.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
@@ -25,14 +26,17 @@ export type ReportNews =
 
 type Context = Pick<ActorContext<ReportNews>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
 
-/** A VM has one check at a time, because an older report that overtook a newer one would look like a change back. */
+/**
+ * Only one check per VM runs at a time. Otherwise an older report could overtake a newer one and
+ * undo it.
+ */
 interface Reporting {
-  /** The callers that the open check serves. Null while no check is open. */
+  /** The callbacks that wait for the running check. Null while no check runs. */
   served: (() => void)[] | null;
-  /** The callers that came after the open check had begun. */
+  /** The callbacks that arrived after the running check began, and so wait for the next one. */
   waiting: (() => void)[];
   nextCheckUs: number;
-  /** The last report that the log answered. */
+  /** The last report that the log acknowledged. */
   answered: string | null;
 }
 
@@ -54,7 +58,10 @@ export class RunReports {
     if (context.nowUs() >= this.#reporting(run).nextCheckUs) this.#check(run, context);
   }
 
-  /** Brings the log up to date, as far as that is possible in a moment, and then runs `next` as an effect. */
+  /**
+   * Reports the VM's current images to the log, waiting at most `FLUSH_WITHIN_US`, and then runs
+   * `next` as an effect.
+   */
   flush(run: Run, next: () => void, context: Context): void {
     if (run.guest.images === undefined || !this.#takesReports(run)) return context.effect(next);
     const { served, waiting } = this.#reporting(run);
@@ -82,7 +89,7 @@ export class RunReports {
     if (reporting.waiting.length > 0) this.#check(run, context);
   }
 
-  /** The log takes no reports before the upgrade entry. */
+  /** The log accepts these reports only after its upgrade entry. */
   #takesReports({ guest }: Run): boolean {
     return this.#ownership.history(guest.reference.name) !== null;
   }

@@ -1,4 +1,7 @@
-/** The shell of `protocols/vms/claim.ts`. It is part of the node's actor, because a claim may resume a frozen copy. */
+/**
+ * Performs the effects of `protocols/vms/claim.ts`. It runs inside the node's actor, because a
+ * claim may resume a frozen copy.
+ */
 import type { ClaimReceipt } from '../../../api.ts';
 import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
 import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
@@ -36,9 +39,9 @@ interface OpenClaim {
   pinged: SessionLink | null;
 }
 
-/** An operator waits for the answer. */
+/** Short, because an operator is waiting for the answer. */
 const PROPOSAL_TIMEOUT_MS = 5_000;
-/** Longer than a silent link lasts in any mode. */
+/** Longer than it takes to detect a dead link in any link mode. */
 const OWNER_SILENCE_US = 17_000_000;
 const REVIEW_US = 100_000;
 const WAITING_MAX = 256;
@@ -155,7 +158,7 @@ function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<Claim
     case 'silentCopyHere':
       return failed(mayRun(vm, host, result.pid));
     case 'notTaken': {
-      const what = `the cluster's log did not take the claim of "${vm}" (${result.code})`;
+      const what = `the cluster rejected the claim of "${vm}" (${result.code})`;
       const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
       return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
