@@ -1,6 +1,9 @@
 /** Hashes of host names. They are part of the protocol: all hosts have to compute the same. */
 
-/** FNV-1a, then a mixer, so that similar names part. Each `salt` gives another order of names. Unsigned, 32 bits. */
+/**
+ * An unsigned 32-bit hash: FNV-1a, then a finalizer to spread similar names. Each `salt` orders the
+ * names differently.
+ */
 export function nameHash(host: string, salt: number): number {
   let hash = 0x811c9dc5 ^ Math.imul(salt, 0x9e3779b1);
   for (let at = 0; at < host.length; at += 1) {
@@ -11,7 +14,7 @@ export function nameHash(host: string, salt: number): number {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-/** A name with a safe integer, as a term of a digest that is a sum. */
+/** Hashes a name together with a safe integer. Digests are sums of these hashes. */
 export function countHash(host: string, count: number): number {
   return nameHash(host, nameHash(host, Math.floor(count / 2 ** 32)) ^ count);
 }

@@ -1,6 +1,7 @@
 /**
- * One round of asking: a neighbour itself, three times since any message may be lost, then others who know it. Its
- * steps are shares of the interval, which grows for a host that is not well itself.
+ * The schedule of one SWIM probe: three direct pings, since any may be lost, then three indirect
+ * ones through helpers. `share` is the step's time as a fraction of the probe interval, which grows
+ * with this host's own Lifeguard health score.
  */
 import type { RandomStream } from '../../ports/random.ts';
 
@@ -23,11 +24,13 @@ export interface Probe {
   /** The next step in {@link PROBE_STEPS}. */
   step: number;
   isAnswered: boolean;
-  /** A helper has heard this host. */
+  /** A helper acknowledged our request, so our own network works. */
   isHeard: boolean;
 }
 
-/** Takes turns, in an order that chance changes with every round, so that nobody is always asked at the same time. */
+/**
+ * Picks probe targets round-robin, in a new random order each round, so probes do not synchronize.
+ */
 export class Turns {
   readonly #random: RandomStream;
   #hosts: readonly string[] = [];
@@ -45,7 +48,7 @@ export class Turns {
     for (const host of this.#urgent) if (!isHere(host)) this.#urgent.delete(host);
   }
 
-  /** Before all others. Ignored for a host that this one does not probe. */
+  /** Probes `host` next, ahead of its turn. Ignored if it is not one of our probe targets. */
   hurry(host: string): void {
     if (this.#hosts.includes(host)) this.#urgent.add(host);
   }

@@ -1,8 +1,9 @@
 /**
- * Who is next to whom. Every host has a place on four rings, in four orders that only names decide, so that all hosts
- * draw the same picture without a word. On the first ring it probes the three before and the three after it, which
- * also know each other and can ask for it. On the others it knows one on either side: news cross the group in a few
- * steps. So a host has twelve neighbours, however many there are, and one that comes or goes changes those of few.
+ * The gossip topology. Hosts are placed on four hash rings by name, so all hosts compute the same
+ * topology without communicating. On the first ring a host probes its three predecessors and three
+ * successors, which also serve as helpers for indirect probes. On each other ring it has one
+ * neighbour on either side, so gossip crosses the cluster in a few hops. A host thus has about
+ * twelve neighbours at any cluster size, and a join or a leave affects few hosts.
  */
 import { nameHash } from './name-hash.ts';
 
@@ -25,12 +26,15 @@ export class Rings {
     this.#shortcuts = SHORTCUT_RINGS.map((number) => ringOf(this.hosts, number));
   }
 
-  /** Dead ones do not count, but are in the answer: they may come back. */
+  /**
+   * The hosts that `host` probes. Dead hosts don't count towards the three per side, but are
+   * included because they may come back.
+   */
   probedBy(host: string, isDead: (host: string) => boolean): readonly string[] {
     return [...new Set(around(this.#first, host, PROBED_REACH, isDead))];
   }
 
-  /** With those that it probes. */
+  /** All neighbours of `host`, including those that it probes. */
   neighboursOf(host: string, isDead: (host: string) => boolean): readonly string[] {
     const far = this.#shortcuts.flatMap((ring) => around(ring, host, 1, isDead));
     return [...new Set([...this.probedBy(host, isDead), ...far])];
@@ -59,7 +63,7 @@ function around(
       const other = order[(start + way * step + order.length * step) % order.length] as string;
       const dead = isDead(other);
       if (!dead) living += 1;
-      // The first few hosts of a long dead row are enough to notice the row's return.
+      // Of a long run of dead hosts, probing the first few is enough to notice when they return.
       if (!dead || step <= reach) found.push(other);
     }
   }

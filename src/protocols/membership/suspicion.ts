@@ -1,17 +1,22 @@
-/** How long a suspected host may take to object: longer in a large group, shorter the more hosts asked in vain. */
+/**
+ * The suspicion timeout, in which a suspected host can refute. It is longer in a large cluster, and
+ * shrinks as more hosts confirm the suspicion.
+ */
 export interface Suspicion {
   sinceUs: number;
-  /** Each asked by itself. */
+  /** The hosts whose own probes failed. */
   readonly accusers: Set<string>;
 }
 
-/** Beside the first accuser; more change nothing. */
+/** The timeout reaches its minimum with this many confirmations, not counting the first accuser. */
 export const CONFIRMATIONS = 2;
 
 const FACTOR = 4;
 const MAX_FACTOR = 6;
 
-/** `hosts` counts the whole group; after Lifeguard (Dadgar, Phillips, Currey: arXiv 1707.00788). */
+/**
+ * Lifeguard's formula (Dadgar, Phillips, Currey: arXiv 1707.00788). `hosts` is the cluster size.
+ */
 export function suspicionTimeoutUs(hosts: number, accusers: number, intervalUs: number): number {
   const least = FACTOR * Math.max(1, Math.log10(hosts)) * intervalUs;
   const wanted = Math.min(CONFIRMATIONS, Math.max(0, hosts - 2));

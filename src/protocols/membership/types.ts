@@ -5,8 +5,8 @@ import type { Rings } from './rings.ts';
 export type Health = HostHealth;
 
 /**
- * A host alone raises its own incarnation, to contradict what others say of it. Of two statements the one with the
- * higher incarnation counts; of the same incarnation the worse one.
+ * A SWIM update about one host. Only the host itself raises its incarnation, to refute a suspicion.
+ * The update with the higher incarnation wins. At equal incarnations, the worse health wins.
  */
 export interface Statement {
   readonly member: string;
@@ -29,18 +29,22 @@ export type MembershipMessage = {
 } & (
   | (Asked & { readonly type: 'ping' })
   | (Asked & { readonly type: 'ack' })
-  /** Wants `member` to be probed by the receiver, in its place. */
+  /** SWIM's ping-req: asks the receiver to probe `member` on the sender's behalf. */
   | { readonly type: 'ask'; readonly sequence: number; readonly member: string }
-  /** An `ask` was heard, whatever comes of it: the way between the two is good. */
+  /**
+   * Acknowledges an `ask`, whatever the probe's result, which shows that the helper is reachable.
+   */
   | { readonly type: 'asked'; readonly sequence: number }
   | { readonly type: 'news' }
-  /** All that the sender knows, in one or more parts. */
+  /** The sender's full member table, in one or more parts. */
   | { readonly type: 'table'; readonly wantsAnswer: boolean }
 );
 
 interface Asked {
   readonly sequence: number;
-  /** The host that asked for the probe and gets the answer; null for the sender. */
+  /**
+   * For an indirect probe, the host that requested it and gets the ack. Null for a direct probe.
+   */
   readonly origin: string | null;
 }
 
@@ -50,7 +54,7 @@ export type MembershipInput = {
   | { readonly type: 'hosts'; readonly rings: Rings }
   | { readonly type: 'heard'; readonly from: string; readonly message: MembershipMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
-  /** This host has another certificate. */
+  /** This host's certificate was renewed, so it must sign a new incarnation. */
   | { readonly type: 'renewed' }
   | { readonly type: 'timer'; readonly timer: MembershipTimer }
 );

@@ -1,4 +1,6 @@
-/** Requests in the order in which they run, and the bytes that a digest names. */
+/**
+ * Encodes a batch: signed requests in execution order. Votes refer to the digest of these bytes.
+ */
 import { dwcp } from '#wire';
 import { allOf, decodeStatement, signedFromWire } from './statement.ts';
 import type { Domain, MemberId, Request, Signed } from './types.ts';
@@ -9,14 +11,14 @@ export interface BatchedRequest {
   readonly signed: Signed;
 }
 
-/** Fills a gap in a new view. */
+/** The null request, which fills a gap in the sequence numbers after a view change. */
 export const NULL_BATCH: Uint8Array = new Uint8Array();
 
 export function encodeBatch(requests: readonly Signed[]): Uint8Array {
   return dwcp.PbftBatch.encode({ requests: [...requests] }).finish();
 }
 
-/** A batch is read when it is proposed, and again when it runs. */
+/** A decode cache, because a batch is decoded when it is proposed and again when it executes. */
 const readBatches = new WeakMap<
   Uint8Array,
   { domain: Domain; requests: readonly BatchedRequest[] | null }

@@ -1,4 +1,4 @@
-/** Certificates: what a quorum says, checkable by whoever has the members' keys. */
+/** Quorum certificates, which anyone with the replicas' public keys can verify. */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
 import { quorumOf } from '../consensus/quorum.ts';
@@ -6,7 +6,7 @@ import { primaryOf } from './primary.ts';
 import { decodeStatement, voteStatement } from './statement.ts';
 import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
 
-/** The epoch's members and limits, which a message is checked against besides its signatures. */
+/** The replica count and limits of an epoch, against which messages are validated. */
 export interface Rules {
   readonly domain: Domain;
   readonly members: number;
@@ -14,7 +14,9 @@ export interface Rules {
   readonly window: number;
 }
 
-/** Members are counted, not entries: one that stands there twice proves nothing. */
+/**
+ * Whether a quorum of distinct replicas signed. A duplicate signer makes the certificate invalid.
+ */
 export function hasQuorum({ signatures }: Certificate, members: number): boolean {
   if (signatures.length < quorumOf(members) || signatures.length > members) return false;
   const signers = signatures.map(({ member }) => member);
@@ -25,7 +27,10 @@ export function checkOf(member: MemberId, { statement, signature }: Signed): Sig
   return { member, statement, signature };
 }
 
-/** A prepared certificate is the primary's PRE-PREPARE and the PREPAREs of backups; others are of one kind. */
+/**
+ * The signatures to verify. A prepared certificate has the primary's PRE-PREPARE and the backups'
+ * PREPAREs. In other certificates, all votes have the same type.
+ */
 export function certificateChecks(
   { domain, members }: Rules,
   { vote, signatures }: Certificate,
@@ -38,7 +43,7 @@ export function certificateChecks(
   });
 }
 
-/** A prepared certificate without its primary is none, however many backups are in it. */
+/** A prepared certificate must include the primary's PRE-PREPARE, however many backups signed. */
 export function isPrepared(certificate: Certificate, members: number): boolean {
   const primary = primaryOf(certificate.vote.view, members);
   const isProposed = certificate.signatures.some(({ member }) => member === primary);
@@ -51,7 +56,7 @@ export function isStable(certificate: Certificate, rules: Rules): boolean {
   return isCheckpoint && hasQuorum(certificate, rules.members);
 }
 
-/** Apart from signatures. An honest member never says one that is not sound. */
+/** Checks everything but signatures. A correct replica's VIEW-CHANGE always passes. */
 function isSoundViewChange({ view, stable, prepared }: ViewChange, rules: Rules): boolean {
   if (stable !== null && !isStable(stable, rules)) return false;
   const low = stable?.vote.sequence ?? 0;
@@ -71,7 +76,10 @@ export interface SignedViewChange {
   readonly viewChange: ViewChange;
 }
 
-/** The VIEW-CHANGEs of a NEW-VIEW, or null when they are not those of a quorum for this view. */
+/**
+ * Decodes the VIEW-CHANGEs of a NEW-VIEW. Null unless they are valid, for this view, and from a
+ * quorum.
+ */
 export function viewChangesIn(
   view: number,
   signed: readonly Signed[],
@@ -90,7 +98,7 @@ export function viewChangesIn(
   return members.size === all.length && members.size >= quorumOf(rules.members) ? all : null;
 }
 
-/** Apart from signatures: whether an honest member can have said it. */
+/** Whether a correct replica could have sent this statement. Does not verify signatures. */
 export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
   switch (body.type) {
     case 'request':
@@ -107,12 +115,12 @@ export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
     case 'commit':
       return true;
     default:
-      // Only the primary proposes, and its proposal is its PREPARE.
+      // Only the primary sends a PRE-PREPARE, which takes the place of its PREPARE.
       return (member === primaryOf(body.vote.view, rules.members)) === (body.type === 'prePrepare');
   }
 }
 
-/** The signatures inside a statement, without its own. */
+/** The signatures nested inside a statement, excluding the statement's own. */
 export function innerChecks(body: Body, rules: Rules): readonly SignatureCheck[] {
   const checks: SignatureCheck[] = [];
   if (body.type === 'viewChange') {

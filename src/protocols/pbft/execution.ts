@@ -1,4 +1,4 @@
-/** Committed batches run in sequence order. Members vote on the state every few batches. */
+/** Executes committed batches in sequence order, and takes a checkpoint every few batches. */
 import { decodeBatch } from './batch.ts';
 import { takeCheckpoint } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';
@@ -13,7 +13,7 @@ export function executeCommitted(state: PbftState): void {
       state.machine.execute(member, request);
     }
     state.executed = sequence;
-    // The view is a good one.
+    // This view makes progress, so reset the view change backoff.
     if (state.active) state.failedViews = 0;
     state.emit({ type: 'executed', certificate });
     state.sendToListeners({ type: 'committed', certificate, batch });
@@ -22,7 +22,7 @@ export function executeCommitted(state: PbftState): void {
   }
 }
 
-/** After anything ran, or a state came from others. */
+/** Drops executed requests and answers our own. Called after execution or a state transfer. */
 export function settleRequests(state: PbftState): void {
   for (const [member, { request }] of state.pending) {
     if (!state.machine.isServed(member, request)) continue;

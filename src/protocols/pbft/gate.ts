@@ -1,13 +1,13 @@
 /**
- * Nothing is believed before its signatures were checked. What was checked once is not checked again:
- * the same votes come alone, in certificates, and in every VIEW-CHANGE of a NEW-VIEW.
+ * Verifies signatures before a message is processed, and caches the results. The same vote arrives
+ * on its own, in certificates, and in every VIEW-CHANGE of a NEW-VIEW.
  */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
 import { isEqual } from '../../util/equal-bytes.ts';
 import type { Effect, MemberId } from './types.ts';
 
-/** The bounds of one generation of known signatures. The gate holds two. */
+/** The size limits of one generation of the signature cache, which keeps two generations. */
 const KNOWN_MAX = 4096;
 const KNOWN_BYTES_MAX = 4 << 20;
 
@@ -22,7 +22,7 @@ export class Gate {
   readonly #perMember: number;
   readonly #emit: (effect: Effect) => void;
   readonly #waiting = new Map<number, Question>();
-  /** Open questions, by the member that caused them. */
+  /** The number of pending verifications per sender. */
   readonly #counts: number[] = [];
   #known = new Map<number, SignatureCheck>();
   #knownBefore = new Map<number, SignatureCheck>();
@@ -34,7 +34,10 @@ export class Gate {
     this.#emit = emit;
   }
 
-  /** `then` is called at once when all is known. A member that floods loses what is too much. */
+  /**
+   * Calls `then` after verification, or at once if all is cached. Drops the request if `from` has
+   * too many pending.
+   */
   ask(from: MemberId, checks: readonly SignatureCheck[], then: Question['then']): void {
     const unknown = checks.filter((check) => !this.isKnown(check));
     if (unknown.length === 0) return then(unknown);
@@ -60,7 +63,7 @@ export class Gate {
     then(forged);
   }
 
-  /** The signature was checked, or this member made it. */
+  /** Caches a signature that was verified, or that this replica made itself. */
   remember(check: SignatureCheck): void {
     this.#known.set(keyOf(check.signature), check);
     this.#knownBytes += check.statement.length;
@@ -82,7 +85,7 @@ export class Gate {
   }
 }
 
-/** Two signatures with one key cost a second check, and no more. */
+/** The cache key. A collision only costs a repeated verification. */
 function keyOf(signature: Uint8Array): number {
   return ((signature[0] ?? 0) << 16) | ((signature[1] ?? 0) << 8) | (signature[2] ?? 0);
 }

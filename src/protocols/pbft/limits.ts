@@ -3,7 +3,10 @@ import type { PbftLimits, PbftTiming } from './types.ts';
 
 export const PBFT_TIMING: PbftTiming = { requestUs: 1_000_000, statusUs: 200_000 };
 
-/** A NEW-VIEW has a quorum of certificates for each number in the window: a larger one takes seconds to check. */
+/**
+ * The window is small because a NEW-VIEW carries a quorum of certificates per sequence number in
+ * it. A larger one takes seconds to verify.
+ */
 export const PBFT_LIMITS: PbftLimits = {
   checkpointEvery: 16,
   window: 32,

@@ -1,6 +1,6 @@
 /**
- * The replicated state: the application, and of every host its last request with the answers, so that a
- * request that comes again runs once, on a member that was restored from a checkpoint too.
+ * The replicated state: the application, plus each host's last request number and results. A
+ * retransmitted request thus runs only once, even on a replica restored from a checkpoint.
  */
 import { dwcp } from '#wire';
 import { assert } from '../../util/assert.ts';
@@ -30,7 +30,8 @@ export class PbftMachine {
 
   execute(member: MemberId, request: Request): void {
     if (this.isServed(member, request)) return;
-    // An empty one only waits for its turn: whoever has its answer reads what was done before it was asked.
+    // An empty operation is a read barrier: once it has executed, so has everything ordered before
+    // it.
     const answers = request.operations.map((each) =>
       each.length === 0 ? each : this.#application.execute(each, member),
     );
@@ -45,7 +46,7 @@ export class PbftMachine {
     return dwcp.PbftState.encode({ served, application }).finish();
   }
 
-  /** Takes the place of everything; `state` is what `encode` wrote. */
+  /** Replaces the whole state. `state` must come from `encode`. */
   restore(state: Uint8Array): void {
     const { served, application } = dwcp.PbftState.decode(state);
     this.#served = new Map(

@@ -1,4 +1,4 @@
-/** The three phases: a proposal, a quorum that accepts it, a quorum that knows that. */
+/** PBFT's normal case: the pre-prepare, prepare and commit phases. */
 import { encodeBatch } from './batch.ts';
 import { shareStrangeVotes } from './evidence/strange-votes.ts';
 import { say } from './saying.ts';
@@ -7,7 +7,7 @@ import type { EarlyProposal, PbftState } from './state.ts';
 import type { Digest, MemberId, Signed, Vote } from './types.ts';
 import { fitsOrder } from './views/new-view-order.ts';
 
-/** A batch closes at once when nothing is in flight, so that load alone makes batches large. */
+/** The primary proposes as soon as no batch is in flight, so batches grow only under load. */
 export function propose(state: PbftState): void {
   const isBusy = state.nextSequence - 1 > state.executed;
   if (!state.isPrimary || isBusy || !state.isInWindow(state.nextSequence)) return;
@@ -20,7 +20,10 @@ export function propose(state: PbftState): void {
   proposeVote(state, vote, batch);
 }
 
-/** `batch` is null for what went over from another view: most have it, the others ask. */
+/**
+ * `batch` is null for a batch carried over from an earlier view. Replicas that lack it will fetch
+ * it.
+ */
 export function proposeVote(state: PbftState, vote: Vote, batch: Uint8Array | null): void {
   accept(state, vote, null);
   say(state, { type: 'prePrepare', vote }, { batch });
@@ -39,21 +42,25 @@ function takePending(state: PbftState): readonly Signed[] {
   return taken;
 }
 
-/** A PRE-PREPARE of the primary of its view. One that comes before its view or its batch waits for them. */
+/**
+ * Handles a PRE-PREPARE from the primary of its view. Buffers one that arrives before its view or
+ * batch.
+ */
 export function takeProposal(state: PbftState, proposal: EarlyProposal): void {
   const { view, sequence, digest } = proposal.vote;
   if (view < state.view || !state.isInWindow(sequence)) return;
   const isHere = view === state.view && state.active && state.batches.has(digest);
   if (!isHere) {
     const known = state.early.get(sequence);
-    // The nearest view counts: a liar is the primary of views that never come.
+    // Keep the nearest view's proposal, since a faulty replica can propose for far-future views.
     const isNearer = known === undefined || known.vote.view < state.view || view <= known.vote.view;
     if (isNearer) state.early.set(sequence, proposal);
     return;
   }
   state.early.delete(sequence);
   const { accepted } = state.slotAt(sequence);
-  // The first one counts; whether another one is a lie the witness knows.
+  // Accept only the first proposal per view. `evidence/witness.ts` detects a conflicting second
+  // one.
   if (accepted?.vote.view === view) return;
   if (state.order !== null && !fitsOrder(state.order, proposal.vote)) return;
   accept(state, proposal.vote, proposal.signature);
@@ -80,7 +87,7 @@ function recordBatch(state: PbftState, digest: Digest): void {
   state.persist({ type: 'batch', bytes });
 }
 
-/** The own PRE-PREPARE is signed now. */
+/** Called when this replica's own PRE-PREPARE has been signed. */
 export function ownProposalSigned(state: PbftState, vote: Vote, signature: Uint8Array): void {
   const slot = state.slotAt(vote.sequence);
   if (slot.accepted?.vote.view === vote.view) slot.accepted = { vote, signature };
@@ -99,7 +106,10 @@ export function takePrepare(
   prepare(state, slot);
 }
 
-/** Distinct signers, the primary by its proposal alone: else a primary that says two things counts twice. */
+/**
+ * Sends COMMIT once the slot is prepared. The primary counts only through its PRE-PREPARE, so that
+ * it cannot be counted twice.
+ */
 export function prepare(state: PbftState, slot: Slot): void {
   const { accepted, prepared } = slot;
   if (accepted === null || accepted.signature === null || !state.active) return;

@@ -1,6 +1,6 @@
 /**
- * This host's requests to the group. All waiting commands go out as one request, signed once. The
- * next request follows when this member has executed the previous request.
+ * This host's own requests. All queued commands go out as one request with one signature. The next
+ * request is sent once this replica has executed the previous one.
  */
 import { assert } from '../../util/assert.ts';
 import type { Served } from './machine.ts';
@@ -9,11 +9,11 @@ import type { Command, Request, Said } from './types.ts';
 interface Outstanding {
   readonly number: number;
   readonly commands: readonly Command[];
-  /** For sending it again. */
+  /** The signed request, kept for retransmission. */
   said: Said | null;
 }
 
-/** More than one life will ever ask. */
+/** The request numbers reserved for each start of the agent. More than one run will ever use. */
 const PER_LIFE = 2 ** 28;
 
 export class OwnRequests {
@@ -36,7 +36,7 @@ export class OwnRequests {
     this.#queue.push(...commands);
   }
 
-  /** The next request, while none is outstanding. */
+  /** The next request, or null if one is outstanding or no command is queued. */
   take(): Request | null {
     if (this.outstanding !== null || this.#queue.length === 0) return null;
     let [count, bytes] = [0, 0];
@@ -52,14 +52,15 @@ export class OwnRequests {
     return { type: 'request', number, operations: commands.map(({ command }) => command) };
   }
 
-  /** The answers, by what they answer, once the outstanding request ran. */
+  /** Pairs of request id and result, once the outstanding request has executed. */
   answers(served: Served | null): readonly (readonly [number, Uint8Array])[] {
     const { outstanding } = this;
     if (outstanding === null || served === null || served.number < outstanding.number) return [];
     this.outstanding = null;
     const { commands, number } = outstanding;
     if (served.number > number) {
-      // A copy of this host's data directory asks in its name: whose request ran nobody can tell.
+      // A copy of this host's data directory is also sending requests, so ours may not have run.
+      // Resend it.
       this.#number = served.number;
       this.#queue.unshift(...commands);
       return [];

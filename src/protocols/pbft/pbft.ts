@@ -1,13 +1,14 @@
 /**
- * Practical Byzantine fault tolerance without input and output: a group agrees on an order although some
- * of its members lie, as long as more than two thirds of them do not. One member is one machine: an input
- * goes in, effects come out, in the order they must be begun.
+ * Practical Byzantine Fault Tolerance as a pure state machine. The replicas agree on an order of
+ * requests as long as more than two thirds of them are correct. Each input returns effects, which
+ * must be started in order.
  *
- *   receive     reads, has signatures checked (gate)    saying      signed, durable, then said
- *   ordering    proposal, PREPARE, COMMIT               execution   runs what is committed, answers
- *   views/      leaving a primary, and what goes over to the next
- *   evidence/   what members signed, and whom that convicts
- *   recovery/   checkpoints, restarts, and what a member missed
+ * - receive: decodes incoming messages and has their signatures verified
+ * - ordering: PRE-PREPARE, PREPARE, COMMIT
+ * - execution: executes committed batches and returns results
+ * - views/: view changes
+ * - evidence/: detects and proves equivocation
+ * - recovery/: checkpoints, restarts and catching up
  */
 
 import { executeCommitted } from './execution.ts';
@@ -79,7 +80,7 @@ function perform(
   }
 }
 
-/** Whatever came in: all that can be done now is done now. */
+/** Runs after every input, and does all work that has become possible. */
 function goOn(state: PbftState): void {
   for (let word = state.ownWords.shift(); word !== undefined; word = state.ownWords.shift()) {
     take(state, state.self, word.body, word.said);

@@ -1,4 +1,7 @@
-/** Incoming messages: decoded, checked against their signatures, shown to the witness, then taken. */
+/**
+ * Handles incoming messages: decodes them, verifies signatures, checks for equivocation, and
+ * dispatches.
+ */
 
 import { isEqual } from '../../util/equal-bytes.ts';
 import { decodeBatch } from './batch.ts';
@@ -27,7 +30,7 @@ type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 export function receive(state: PbftState, from: MemberId, message: Message): void {
   if (message.type === 'reminder') return takeReminder(state, from, message.word);
   if (message.type === 'recollect') return remind(state, from);
-  // A newer state would hide what the disk forgot.
+  // Ignore the rest during the restart check, because catching up would mask a rolled-back disk.
   if (state.isRecollecting) return;
   switch (message.type) {
     case 'said':
@@ -55,18 +58,18 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
   const { signed, batch } = said;
   const statement = decodeStatement(rules.domain, signed.statement);
   if (statement === null || statement.member > state.hosts) return;
-  // Own words come back in what others forward.
+  // Ignore our own statements, which come back when other replicas forward them.
   if (statement.member === state.self) return;
   const { member, body } = statement;
   if (member > rules.members && body.type !== 'request') return;
-  // A request that no batch holds would cost every primary its view.
+  // A request too large for any batch would make every primary time out.
   if (body.type === 'request' && signed.statement.length > state.limits.batchBytes) return;
   if (isNeedless(state, member, body, signed)) return;
   const sound = isSound(member, body, rules);
   const inner = sound ? innerChecks(body, rules) : [];
   const outer = checkOf(member, signed);
   state.gate.ask(from, [outer, ...inner], (forged) => {
-    // A forgery proves nothing against the member that it names.
+    // A forged signature proves nothing against the replica that it names.
     if (forged.includes(outer)) return;
     if (!sound || forged.length > 0) return accuse(state, [signed], forged);
     state.lastWords.heard(member, body, signed);
@@ -80,7 +83,10 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
   });
 }
 
-/** Members repeat themselves until they see progress, and a repetition is not worth its signatures. */
+/**
+ * Filters duplicates and out-of-range votes before the costly signature check. Replicas retransmit
+ * until they see progress.
+ */
 function isNeedless(
   state: PbftState,
   member: MemberId,
@@ -100,7 +106,7 @@ function isNeedless(
   }
 }
 
-/** Kept only when every request in it was signed by its host. */
+/** Stores a batch only if every request in it has a valid signature. */
 function takeBatch(
   state: PbftState,
   from: MemberId,
@@ -110,14 +116,15 @@ function takeBatch(
 ): void {
   if (state.batches.has(digest)) return then();
   const requests = decodeBatch(state.rules.domain, bytes);
-  // The limit counts statements; the other half is for their signatures.
+  // `batchBytes` counts only statements, so allow 50% more for their signatures.
   if (requests === null || bytes.length > 1.5 * state.limits.batchBytes) return;
   const checks = requests.map(({ member, signed }) => checkOf(member, signed));
   state.gate.ask(from, checks, (forged) => {
     if (forged.length > 0) return;
     state.batches.set(digest, bytes);
     then();
-    // A liar may propose without end while no checkpoint comes.
+    // Bounds memory, because a faulty primary can keep proposing without ever reaching a
+    // checkpoint.
     if (state.batches.size > 2 * state.limits.window) dropBatches(state);
   });
 }
@@ -133,7 +140,7 @@ function takeCommitted(
   const checks = certificateChecks(state.rules, certificate, 'commit');
   state.gate.ask(from, checks, (forged) => {
     if (forged.length > 0 || !state.isInWindow(sequence)) return;
-    // A quorum has looked at its requests.
+    // No need to verify the batch's requests: the quorum that committed it has done so.
     state.batches.set(digest, batch);
     state.slotAt(sequence).committed ??= certificate;
   });

@@ -1,7 +1,7 @@
 /**
- * A member's own word: it is signed, what it rests on becomes durable, and then it is said to all, to
- * itself as well. An own vote counts no earlier than it could count for others, so that a crash takes
- * back nothing that was decided with it.
+ * Sends this replica's own statements. Each is signed, waits until the records that it depends on
+ * are durable, and is then broadcast, also to this replica. Our own vote thus counts no earlier
+ * here than elsewhere, so a crash cannot undo a decision that relied on it.
  */
 
 import type { Saying } from './sayings.ts';
@@ -9,7 +9,7 @@ import type { PbftState } from './state.ts';
 import { encodeStatement } from './statement.ts';
 import type { Body, Said } from './types.ts';
 
-/** Call it after `persist`: it waits for all that was written so far. */
+/** Call after `persist`. The statement waits until all records written so far are durable. */
 export function say(state: PbftState, body: Body, beside: Partial<Saying['beside']> = {}): void {
   const statement = encodeStatement(state.rules.domain, { member: state.self, body });
   state.sayings.add({
@@ -17,7 +17,7 @@ export function say(state: PbftState, body: Body, beside: Partial<Saying['beside
     statement,
     signature: null,
     beside: { batch: beside.batch ?? null, proposalSignature: beside.proposalSignature ?? null },
-    // A request promises nothing.
+    // A request is not a vote, so it need not wait for the disk.
     token: body.type === 'request' ? 0 : state.tokenOfStep,
   });
 }
@@ -28,7 +28,8 @@ export function signed(state: PbftState, id: number, signature: Uint8Array): voi
   saying.signature = signature;
   state.gate.remember({ member: state.self, statement: saying.statement, signature });
   if (saying.body.type === 'newView') {
-    // Another one for the same view, after a crash, would be a second truth.
+    // Persist it first. Signing a different NEW-VIEW for this view after a crash would be
+    // equivocation.
     state.founding = { statement: saying.statement, signature };
     state.persist({ type: 'entered', newView: state.founding });
     saying.token = state.tokenOfStep;
@@ -53,7 +54,7 @@ function publish(state: PbftState): void {
   }
 }
 
-/** The view went on while it was signed and written. */
+/** Whether the view changed while the statement waited for its signature or the disk. */
 function isOvertaken({ view, active }: PbftState, body: Body): boolean {
   switch (body.type) {
     case 'request':

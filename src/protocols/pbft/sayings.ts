@@ -6,7 +6,7 @@ export interface Saying {
   readonly statement: Uint8Array;
   readonly beside: Pick<Said, 'batch' | 'proposalSignature'>;
   signature: Uint8Array | null;
-  /** The write that it rests on. */
+  /** The token of the write that must be durable before this is sent. */
   token: number;
 }
 

@@ -6,9 +6,14 @@ export interface GivenVote {
   readonly signature: Uint8Array;
 }
 
-/** empty -> accepted (PREPARE) -> prepared (COMMIT) -> committed, anew in every view but the last. */
+/**
+ * empty -> accepted (PREPARE) -> prepared (COMMIT) -> committed. All but the last repeat in each
+ * view.
+ */
 export class Slot {
-  /** The one proposal of the newest view in which there was one. Without a signature: the own one, not signed yet. */
+  /**
+   * The proposal accepted in the highest view. The signature is null while our own is being signed.
+   */
   accepted: { readonly vote: Vote; readonly signature: Uint8Array | null } | null = null;
   /** The certificate of the highest view. */
   prepared: Certificate | null = null;

@@ -1,4 +1,6 @@
-/** The state that all parts of a member share, and how they put effects down. */
+/**
+ * The state that all parts of a PBFT replica share, and the helpers that collect a step's effects.
+ */
 import { assert } from '../../util/assert.ts';
 import { quorumOf, weakQuorumOf } from '../consensus/quorum.ts';
 import { NULL_BATCH } from './batch.ts';
@@ -33,7 +35,7 @@ import type {
 } from './types.ts';
 import type { NewViewOrder } from './views/new-view-order.ts';
 
-/** A request that did not run yet, of whichever host. */
+/** A request from any host that has not executed yet. */
 export interface PendingRequest {
   readonly request: Request;
   readonly signed: Signed;
@@ -42,7 +44,7 @@ export interface PendingRequest {
   proposedIn: number;
 }
 
-/** The state at a sequence number; the vote's digest is that of its chunks' digests. */
+/** The state at a sequence number. The vote's digest is the hash of the chunk digests. */
 export interface Checkpoint {
   readonly vote: Vote;
   readonly state: Uint8Array;
@@ -62,13 +64,13 @@ export interface EarlyProposal {
   readonly signature: Uint8Array;
 }
 
-/** Votes for places so far below the last stable checkpoint still convict. */
+/** Votes up to this far below the last stable checkpoint are still checked for equivocation. */
 const WITNESS_HORIZON = 256;
 
 export class PbftState {
   readonly self: MemberId;
   readonly rules: Rules;
-  /** Members and listeners. */
+  /** The number of voting replicas plus non-voting listeners. */
   readonly hosts: number;
   readonly quorum: number;
   readonly weakQuorum: number;
@@ -80,13 +82,15 @@ export class PbftState {
   readonly witness: Witness;
   readonly gate: Gate;
   readonly sayings: Sayings;
-  /** Said to all; this member hears them at the end of the step. */
+  /** Our own broadcast statements, which this replica processes at the end of the step. */
   readonly ownWords: { readonly body: Body; readonly said: Said }[] = [];
   nowUs = 0;
   halted: string | null = null;
 
   // after a restart
-  /** This member does not know yet whether its disk went back, and signs nothing. */
+  /**
+   * The replica is still checking whether its disk was rolled back, and signs nothing until then.
+   */
   isRecollecting: boolean;
   readonly remindedBy: Set<MemberId> = new Set();
   readonly lastWords: LastWords = new LastWords();
@@ -94,18 +98,18 @@ export class PbftState {
   // the view
   view = 1;
   active = true;
-  /** The NEW-VIEW that founded the active view; null in the first view. */
+  /** The NEW-VIEW that started the active view. Null in the first view. */
   newView: Signed | null = null;
   /** The batches that carried over into the active view. */
   order: NewViewOrder | null = null;
   /** Each member's latest VIEW-CHANGE. */
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
   newViewSaidFor = 0;
-  /** The own NEW-VIEW while it is written down and not said yet: a checkpoint must not drop it from the disk. */
+  /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
   founding: Signed | null = null;
-  /** The view for whose NEW-VIEW a time is set. */
+  /** The view whose NEW-VIEW timer has been started. */
   timedView = 0;
-  /** Views in a row in which nothing ran. */
+  /** The number of consecutive views in which nothing executed. */
   failedViews = 0;
   /** See `PbftStatus`. */
   stuck: string | null = null;
@@ -120,21 +124,21 @@ export class PbftState {
   /** Batches that are on the disk. */
   readonly recorded: Set<Digest> = new Set();
 
-  /** `accused offence`: each is told once. */
+  /** Keys of the form `accused offence`, so that each conviction is reported once. */
   readonly convicted: Set<string> = new Set();
 
   // requests
-  /** One of each host: it waits for its answers before it asks again. */
+  /** At most one request per host, because a host waits for its results before sending the next. */
   readonly pending: Map<MemberId, PendingRequest> = new Map();
   waitingFor: { readonly member: MemberId; readonly number: number } | null = null;
   readonly own: OwnRequests;
 
   // checkpoints
   stable: Stable;
-  /** Own ones that are not stable yet. */
+  /** Our own checkpoints that are not stable yet. */
   readonly checkpoints: Map<number, Checkpoint> = new Map();
   readonly checkpointVotes: Map<number, Map<MemberId, GivenVote>> = new Map();
-  /** A state that is on its way here. */
+  /** The state transfer in progress. */
   transfer: Transfer | null = null;
 
   /** The progress that each other member last reported. */
@@ -155,7 +159,7 @@ export class PbftState {
     this.limits = checkedLimits(options.limits);
     const { checkpointEvery, window } = this.limits;
     this.rules = { domain, members, checkpointEvery, window };
-    // A key has signed nothing before its first life.
+    // On the first start this key has signed nothing yet, so there is no rollback to detect.
     this.isRecollecting = options.life > 1 && !this.isListener;
     this.quorum = quorumOf(members);
     this.weakQuorum = weakQuorumOf(members);
@@ -195,7 +199,10 @@ export class PbftState {
     return this.slots.at(sequence);
   }
 
-  /** Votes for other places are of no use, and a liar could fill memory with them. */
+  /**
+   * Whether a vote is close enough to the window to keep. Otherwise a faulty replica could fill
+   * memory.
+   */
   isNear(sequence: number): boolean {
     const { low, limits } = this;
     return sequence >= low - WITNESS_HORIZON && sequence <= low + 4 * limits.window;
@@ -226,7 +233,7 @@ export class PbftState {
     this.#records.push(record);
   }
 
-  /** Everything that is on the disk goes; these take its place. */
+  /** Replaces all records on disk with these. */
   replaceRecords(records: readonly PbftRecord[]): void {
     this.#records = [...records];
     this.#replaces = true;

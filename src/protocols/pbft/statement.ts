@@ -21,7 +21,9 @@ import type {
 const DOMAIN = 'dwcp-pbft-1';
 const DIGEST = /^[0-9a-f]{64}$/;
 const SIGNATURE_BYTES = 64;
-/** Far above what any group reaches; sums of two stay exact. */
+/**
+ * Far above any real view or sequence number, and small enough that the sum of two is still exact.
+ */
 const NUMBER_MAX = 2 ** 48;
 const VOTES = ['prePrepare', 'prepare', 'commit', 'checkpoint'] as const;
 
@@ -36,7 +38,7 @@ function encode({ group, epoch }: Domain, member: MemberId, body: Body): Uint8Ar
   return dwcp.PbftStatement.encode(Object.assign(wire, bodyToWire(body))).finish();
 }
 
-/** Votes come again and again, in certificates above all. */
+/** An encoding cache, because the same votes recur, especially in certificates. */
 const knownVotes = new WeakMap<Domain, Map<Digest, KnownVote[]>>();
 const KNOWN_DIGESTS_MAX = 512;
 const KNOWN_PER_DIGEST_MAX = 128;
@@ -73,10 +75,12 @@ export function voteStatement(
   return statement;
 }
 
-/** A NEW-VIEW and what is in it is looked at several times on its way in. */
+/**
+ * A decode cache, because a NEW-VIEW and its contents are decoded several times during validation.
+ */
 const readStatements = new WeakMap<Uint8Array, { domain: Domain; statement: Statement | null }>();
 
-/** Null for whatever no honest member says in this domain. */
+/** Returns null for a statement that is malformed, not canonical, or from another domain. */
 export function decodeStatement(domain: Domain, bytes: Uint8Array): Statement | null {
   const known = readStatements.get(bytes);
   if (known?.domain === domain) return known.statement;
@@ -192,7 +196,7 @@ export function isNumber(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) > 0 && (value as number) <= NUMBER_MAX;
 }
 
-/** Null when one of them is. */
+/** Returns the values, or null if any of them is null. */
 export function allOf<T>(values: readonly (T | null)[]): readonly T[] | null {
   const all = values.filter((value) => value !== null);
   return all.length === values.length ? all : null;

@@ -1,4 +1,4 @@
-/** From a contradiction that was heard to a conviction that everybody can check. */
+/** Turns contradictory signed statements into a conviction that every replica can verify. */
 
 import { isEqual } from '../../../util/equal-bytes.ts';
 import { checkOf } from '../certificate.ts';
@@ -9,7 +9,10 @@ import type { Body, MemberId, Said, Signed, Vote } from '../types.ts';
 import { leaveView } from '../views/view-change.ts';
 import { type Court, judge } from './evidence.ts';
 
-/** Every signature in the proof, and inside it, was checked. `forged` are those that failed. */
+/**
+ * All signatures in and nested inside `proof` must have been verified. `forged` lists the invalid
+ * ones.
+ */
 export function accuse(
   state: PbftState,
   proof: readonly Signed[],
@@ -30,7 +33,7 @@ export function accuse(
   if (state.convicted.has(name)) return;
   state.convicted.add(name);
   state.emit({ type: 'convicted', conviction });
-  // The others hear of it, whoever told them what.
+  // Broadcast the proof, because the faulty replica may have shown the others only one half of it.
   for (const signed of proof) {
     state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
   }
@@ -39,7 +42,10 @@ export function accuse(
   }
 }
 
-/** Compares a proposal, heard directly or through a backup, with the primary's others for that slot. */
+/**
+ * Detects an equivocating primary. Compares a PRE-PREPARE, received directly or attached to a
+ * backup's PREPARE, with the primary's other proposals for that slot.
+ */
 export function suspectProposal(
   state: PbftState,
   from: MemberId,
@@ -62,7 +68,7 @@ export function suspectProposal(
     const ofClaim = checkOf(member, claim);
     state.gate.ask(from, [checkOf(member, other), ofClaim], (forged) => {
       if (forged.length === 0) accuse(state, [other, claim]);
-      // A false claim must not hide a true one.
+      // Replace a forged stored proposal, so that it cannot mask a real equivocation.
       else if (!forged.includes(ofClaim)) state.witness.replaceProposal(vote, claim);
     });
   }

@@ -1,11 +1,13 @@
 /**
- * Who is guilty of what: a pure function of signed statements, so that anybody with the members' keys
- * comes to the same verdict. Silence, slowness and a wrong-looking state are no proof of anything.
+ * Decides whether signed statements prove a replica faulty. This is a pure function, so anyone with
+ * the public keys reaches the same verdict. Silence, slowness or a wrong state prove nothing. The
+ * signer is convicted for:
  *
- *   votes for two digests at one place of one view                      who gave them
- *   COMMIT (v, n), then a VIEW-CHANGE with neither it nor a later n     who forgot it
- *   VIEW-CHANGE or NEW-VIEW that no honest member says                  who said it
- *   PRE-PREPARE other than what the own NEW-VIEW gives                  that primary
+ * - votes for two digests with the same view and sequence number
+ * - a COMMIT for (v, n), then a VIEW-CHANGE with neither its certificate nor a checkpoint covering
+ *   n
+ * - a VIEW-CHANGE or NEW-VIEW that no correct replica would send
+ * - a PRE-PREPARE that contradicts its own NEW-VIEW
  */
 
 import type { SignatureCheck } from '../../../ports/group/signatures.ts';
@@ -26,7 +28,7 @@ const DOUBLE: Readonly<Record<VoteType, Offence>> = {
   checkpoint: 'two checkpoints',
 };
 
-/** Null where these statements convict nobody. */
+/** Returns null if the statements do not prove any replica faulty. */
 export function judge(court: Court, proof: readonly Signed[]): Conviction | null {
   const statements = proof.map(({ statement }) => decodeStatement(court.domain, statement));
   const [first, second = null] = statements;
@@ -51,7 +53,8 @@ function offenceOf(court: Court, member: number, body: Body): Offence | null {
 function offenceBetween(court: Court, a: Body, b: Body): Offence | null {
   if ('vote' in a && 'vote' in b) {
     if (!isContradiction(a.vote, b.vote)) return null;
-    // An honest member commits only the batch that it accepted. A checkpoint is of no view, so it meets no other vote.
+    // A correct replica commits only the batch that it accepted, so votes of different types must
+    // agree too. Checkpoints use view 0, so they never conflict with other types.
     return a.type === b.type ? DOUBLE[a.type] : 'two votes';
   }
   return offenceAgainst(court, a, b) ?? offenceAgainst(court, b, a);
@@ -73,7 +76,10 @@ export function isContradiction(a: Vote, b: Vote): boolean {
   return a.view === b.view && a.sequence === b.sequence && a.digest !== b.digest;
 }
 
-/** A COMMIT's sender had the certificate, which every later view must get until a checkpoint covers the slot. */
+/**
+ * Whether a VIEW-CHANGE omits a batch that its sender committed. The sender had the prepared
+ * certificate, and must include it in every later view change until a checkpoint covers the slot.
+ */
 export function isForgotten(
   commit: Vote,
   { view, stable, prepared }: Extract<Body, { type: 'viewChange' }>,

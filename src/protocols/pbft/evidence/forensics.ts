@@ -1,10 +1,12 @@
 /**
- * A fork: two honest members ran different batches at one place. A fork takes more liars than the group was made for,
- * and what honest members hold names that many. The quorum that committed the older batch shares them with a quorum that
+ * Finds the faulty replicas after a fork, in which two correct replicas executed different batches
+ * at one sequence number. A fork takes more than f faulty replicas, and the correct replicas'
+ * records identify that many. They are in both the quorum that committed the older batch and a
+ * quorum that:
  *
- *   committed another batch in the same view,
- *   or prepared another batch in the same view, whose certificate a later view took over,
- *   or founded a later view without the committed batch.
+ * - committed another batch in the same view, or
+ * - prepared another batch in the same view, whose certificate a later view adopted, or
+ * - started a later view without the committed batch.
  */
 import type { SignatureCheck } from '../../../ports/group/signatures.ts';
 import { certificateChecks, checkOf, viewChangesIn } from '../certificate.ts';
@@ -12,7 +14,10 @@ import { decodeStatement } from '../statement.ts';
 import type { Certificate, Conviction, Signed, Vote } from '../types.ts';
 import { type Court, isContradiction, judge } from './evidence.ts';
 
-/** `first` and `second` are certificates of COMMITs. `newViews` are all that honest members have entered. */
+/**
+ * `first` and `second` are commit certificates. `newViews` has every NEW-VIEW that a correct
+ * replica accepted.
+ */
 export function culprits(
   court: Court,
   first: Certificate,
@@ -31,7 +36,7 @@ export function culprits(
   );
 }
 
-/** The VIEW-CHANGEs of a later view, and the votes in them for a rival of `committed`. */
+/** The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committed`. */
 function wordsAgainst(court: Court, committed: Vote, newView: Signed): readonly SignatureCheck[] {
   const body = decodeStatement(court.domain, newView.statement)?.body;
   if (body?.type !== 'newView' || body.view <= committed.view) return [];

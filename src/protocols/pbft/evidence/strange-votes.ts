@@ -1,6 +1,6 @@
 /**
- * A vote for something else than this member has accepted may be one half of a lie, whose other half
- * somebody else has heard. So everybody hears of it.
+ * Broadcasts a vote that conflicts with the proposal that this replica accepted. It may be one half
+ * of an equivocation whose other half another replica has.
  */
 
 import type { Slot } from '../slots.ts';

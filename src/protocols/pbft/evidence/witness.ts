@@ -1,6 +1,6 @@
 /**
- * Each member's signed statements, kept until too old to contradict anything. A member is convicted
- * as soon as the second of two contradicting statements arrives, by any route.
+ * Remembers each replica's recent signed statements, to detect equivocation. A replica is convicted
+ * as soon as the second of two conflicting statements arrives, whoever forwarded it.
  */
 
 import { primaryOf } from '../primary.ts';
@@ -8,9 +8,12 @@ import { voteStatement } from '../statement.ts';
 import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from '../types.ts';
 import { isContradiction, isForgotten } from './evidence.ts';
 
-/** The limit for each member and slot, so that a liar cannot fill memory with invented views. */
+/**
+ * The limit per replica and slot, so that a faulty replica cannot exhaust memory with made-up
+ * views.
+ */
 const VOTES_MAX = 96;
-/** In place of a member: proposals that anybody says the primary signed, unchecked. */
+/** A pseudo replica id for unverified proposals that are attributed to the primary. */
 const CLAIMED = 0;
 
 interface Kept {
@@ -22,7 +25,7 @@ interface Kept {
 export class Witness {
   readonly #domain: Domain;
   readonly #members: number;
-  /** Sequence numbers that are remembered below the newest stable checkpoint. */
+  /** How many sequence numbers below the latest stable checkpoint are remembered. */
   readonly #horizon: number;
   /** Votes by sequence number, then by member; the oldest first. */
   readonly #votes = new Map<number, Kept[][]>();
@@ -50,8 +53,8 @@ export class Witness {
   }
 
   /**
-   * A proposal that contradicts what somebody claims that the primary signed; both are still to be checked.
-   * The first claim for each place is kept.
+   * Returns an earlier proposal attributed to the primary that conflicts with this one, or null.
+   * Neither signature is verified yet. The first proposal for each view and slot is kept.
    */
   otherProposal(vote: Vote, { signature }: Signed): Signed | null {
     const other = this.#contradicted(CLAIMED, { type: 'prePrepare', vote, signature });
@@ -70,7 +73,10 @@ export class Witness {
     }
   }
 
-  /** Keeps the first vote of its kind in a view. Returns a kept vote that `given` contradicts, of the same kind if any. */
+  /**
+   * Stores the first vote of each type per view. Returns a stored vote that conflicts with `given`,
+   * preferring one of the same type.
+   */
   #contradicted(member: MemberId, given: Kept): Kept | null {
     const votes = this.#votesOf(member, given.vote.sequence);
     const first = votes.find(

@@ -1,6 +1,6 @@
 /**
- * Members tell each other how far they are, and whoever is further sends what is missing. So every other
- * message may be lost without harm.
+ * Replicas periodically exchange their progress, and one that is ahead retransmits what the other
+ * lacks. Any other message may therefore be lost without harm.
  */
 
 import type { Slot } from '../slots.ts';
@@ -31,7 +31,10 @@ export function sendViewStatusTo(state: PbftState, to: MemberId): void {
   send(state, to, { type: 'status', view, active, stable, executed });
 }
 
-/** A host that tells its request to the backups alone would cost an honest primary its view, and its name. */
+/**
+ * Forwards pending requests to the primary. Otherwise a host that sends its request only to the
+ * backups could get a correct primary suspected and replaced.
+ */
 function passOnRequests(state: PbftState): void {
   if (!state.active || state.isPrimary) return;
   for (const [member, { signed, sinceUs }] of state.pending) {
@@ -40,7 +43,10 @@ function passOnRequests(state: PbftState): void {
   }
 }
 
-/** Batches that something committed or proposed names, and that did not come with it. */
+/**
+ * The digests of batches that a commit certificate or a proposal refers to, but that we do not
+ * have.
+ */
 export function missingBatches(state: PbftState): readonly Digest[] {
   const next = state.slots.find(state.executed + 1)?.committed?.vote.digest;
   if (next === undefined && state.early.size === 0) return [];
@@ -50,7 +56,10 @@ export function missingBatches(state: PbftState): readonly Digest[] {
     .filter((digest) => !state.batches.has(digest));
 }
 
-/** A member that left a view alone is served like a listener until the others leave it, too. */
+/**
+ * The view in which the cluster is making progress, or null. A replica that started a view change
+ * alone follows the others like a non-voter, until they change views too.
+ */
 export function workingView(state: PbftState): number | null {
   if (state.isRecollecting) return null;
   if (state.active && !state.isListener) return state.view;
@@ -82,7 +91,8 @@ export function takeViewStatus(state: PbftState, from: MemberId, viewStatus: Vie
   if (state.isListener) return;
   if (from <= state.members) tellOfView(state, from, viewStatus);
   const { certificate, chunks } = state.stable;
-  // The votes for a stable checkpoint are gone: only its certificate moves the window of a host that missed them.
+  // The votes for a stable checkpoint are discarded, so a replica that missed them needs the
+  // certificate to advance its window.
   if (certificate !== null && viewStatus.stable < state.low) {
     send(state, from, { type: 'stable', certificate, chunks });
   }
@@ -117,7 +127,7 @@ function sendSlot(state: PbftState, to: MemberId, slot: Slot): void {
   }
   if (accepted === null || accepted.signature === null || accepted.vote.view !== state.view) return;
   const { vote, signature } = accepted;
-  // Anybody may carry the primary's word.
+  // Any replica may forward the primary's signed PRE-PREPARE.
   sendVote(state, to, 'prePrepare', vote, signature, batch);
   const prepare = slot.prepares.get(state.self);
   if (prepare?.vote.view === vote.view) sendVote(state, to, 'prepare', vote, prepare.signature);

@@ -1,4 +1,7 @@
-/** Every few batches members vote on their state; what a quorum agrees on takes the place of all before. */
+/**
+ * Checkpoints. Every few batches the replicas vote on their state's digest. Once a quorum agrees,
+ * the checkpoint is stable and replaces all earlier records.
+ */
 import { say } from '../saying.ts';
 import { signaturesFor } from '../slots.ts';
 import type { Checkpoint, PbftState } from '../state.ts';
@@ -44,7 +47,10 @@ export function takeCheckpointVote(
   if (signatures.length >= state.quorum) adoptStable(state, { vote, signatures });
 }
 
-/** False when this member has to fetch that state first: it never had it, or another one. */
+/**
+ * Makes a checkpoint stable. Returns false if this replica lacks that state and must fetch it
+ * first.
+ */
 export function adoptStable(state: PbftState, certificate: Certificate): boolean {
   const { sequence, digest } = certificate.vote;
   if (sequence <= state.low) return true;
@@ -61,7 +67,8 @@ export function makeStable(
 ): void {
   const { sequence } = certificate.vote;
   state.stable = { certificate, state: bytes, chunks };
-  // A transfer that ended later would take this member back, behind votes that it has dropped.
+  // Cancel an older state transfer, which would roll this replica back behind votes that it has
+  // dropped.
   if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
     state.transfer = null;
   state.slots.dropThrough(sequence);
@@ -74,7 +81,7 @@ export function makeStable(
   state.replaceRecords(recordsOf(state));
 }
 
-/** Keeps the batches that a place of the window names. */
+/** Drops every batch that no slot in the window refers to. */
 export function dropBatches(state: PbftState): void {
   const used = new Set([state.nullDigest]);
   for (const [, { accepted, prepared, committed }] of state.slots.list()) {
@@ -84,7 +91,7 @@ export function dropBatches(state: PbftState): void {
   for (const digest of state.batches.keys()) if (!used.has(digest)) state.batches.delete(digest);
 }
 
-/** All that this member must not forget. */
+/** All records that this replica needs after a restart. */
 function recordsOf(state: PbftState): readonly PbftRecord[] {
   const { certificate, state: bytes } = state.stable;
   const records: PbftRecord[] = [{ type: 'stable', certificate, state: bytes }];

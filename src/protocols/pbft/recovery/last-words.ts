@@ -1,9 +1,11 @@
-/** The furthest promise of each member, with which the member is reminded when it starts again. */
+/** Each replica's latest signed statement, which is sent back to it when it restarts. */
 import type { Body, MemberId, Signed } from '../types.ts';
 
 interface Word {
   readonly view: number;
-  /** Orders the words of a view: its VIEW-CHANGE, then the votes by their places, a COMMIT last. */
+  /**
+   * Orders statements within a view: VIEW-CHANGE first, then by sequence number, with COMMIT last.
+   */
   readonly rank: number;
   readonly signed: Signed;
 }

@@ -1,7 +1,8 @@
 /**
- * Recollection: a member that starts again asks the others for the last word that they have from it, and takes no part
- * until a quorum has answered. An own word that the disk does not know proves that the disk went back. No liar can stop
- * a member this way, since the proof bears the member's own signature.
+ * Detects a rolled-back disk after a restart. The replica asks the others for the latest statement
+ * that it signed, and does not participate until a quorum has replied. A statement that its disk
+ * has no record of proves a rollback. A faulty peer cannot halt a replica this way, because the
+ * proof carries the replica's own signature.
  */
 
 import { checkOf } from '../certificate.ts';
@@ -34,7 +35,10 @@ function count(state: PbftState, from: MemberId): void {
   sendViewStatus(state);
 }
 
-/** The word, for people, unless the record that was durable before the word is still here. */
+/**
+ * Describes the statement if our disk lacks the record that was written before sending it. Else
+ * null.
+ */
 function forgottenIn(state: PbftState, body: Body): string | null {
   if (body.type === 'viewChange')
     return body.view > state.view ? `a change to view ${body.view}` : null;

@@ -1,4 +1,7 @@
-/** A new life takes up every promise of the one before, and says again what nobody may have heard. */
+/**
+ * Restores a replica's state from disk after a restart, and resends votes that may not have
+ * arrived.
+ */
 
 import { certificateChecks } from '../certificate.ts';
 import { say } from '../saying.ts';

@@ -1,4 +1,7 @@
-/** A state that this member lacks, chunk by chunk, from whoever has it: the certificate says what is right. */
+/**
+ * State transfer: fetches a checkpoint chunk by chunk from any replica, verified by its
+ * certificate.
+ */
 
 import { joined } from '../../consensus/sessions/table.ts';
 import { settleRequests } from '../execution.ts';
@@ -10,13 +13,13 @@ export interface Transfer {
   readonly certificate: Certificate;
   readonly chunks: readonly Digest[];
   readonly received: Map<Digest, Uint8Array>;
-  /** The own state is not what a quorum has: nothing more is built on it. */
+  /** Our own state differs from the quorum's, so execution stops until the transfer completes. */
   readonly isOfDamagedState: boolean;
   /** The member being asked. Another member is asked after a while without an answer. */
   source: MemberId;
 }
 
-/** The certificate was checked, and it names these chunks. */
+/** The caller must have verified the certificate, and that its digest matches `chunks`. */
 export function beginTransfer(
   state: PbftState,
   source: MemberId,
@@ -33,7 +36,7 @@ export function beginTransfer(
   goOn(state, state.transfer);
 }
 
-/** Asks again, elsewhere. */
+/** Retries the transfer with the next replica. */
 export function retryTransfer(state: PbftState): void {
   const { transfer } = state;
   if (transfer === null) return;
