@@ -17,7 +17,7 @@ export const RECEIPT: MigrationReceipt = {
   from: 'a',
   to: 'b',
   rounds: 3,
-  steps: ['encode harder'],
+  steps: ['compress more'],
   postcopy: true,
   totalMs: 1234.5,
   stoppedMs: 41.5,

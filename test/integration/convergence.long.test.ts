@@ -32,7 +32,7 @@ test('encoding harder moves a guest whose pages change little but all the time',
     const limits = { maxDowntimeMs: 200, maxDowntimeCeilingMs: 900, maxBandwidth: 16 * MIB };
     const receipt = await a.migrate('vm', { to: 'b', ...limits }, () => {});
     assert.equal(receipt.verified, true);
-    assert.equal(receipt.steps[0], 'encode harder');
+    assert.equal(receipt.steps[0], 'compress more');
   }));
 
 test('a guest that dirties faster than its link carries stays, and the error says what was tried', () =>
@@ -44,12 +44,12 @@ test('a guest that dirties faster than its link carries stays, and the error say
       a.migrate('vm', { to: 'b', profile: 'v1', ...limits }, (progress) => seen.push(progress)),
       (error: Error & { readonly code?: string }) => {
         assert.equal(error.code, 'ERR_DWCP_NOT_CONVERGING', error.message);
-        assert.match(error.message, /tried: encode harder: not possible, profile v1 has/);
-        assert.match(error.message, /slow the guest down by 25 %: not possible, a memory guest/);
+        assert.match(error.message, /tried: compress more: not possible, profile v1 has/);
+        assert.match(error.message, /throttle the vCPUs by 25 %: not possible, a memory guest/);
         return true;
       },
     );
-    assert.ok(seen.some(({ reason }) => reason.includes('allowed are 1 ms')));
+    assert.ok(seen.some(({ reason }) => reason.includes('the limit of 1 ms')));
     const [guest] = await a.guests();
     assert.equal(guest?.state, 'running');
     assert.equal(guest?.workload?.invariantHeld, true);

@@ -37,7 +37,10 @@ describe('the convergence decision', () => {
     const decision = decideConvergence(input([500 * MB]));
     assert.equal(decision.action, 'round');
     assert.equal(decision.predictedDowntimeMs, 500);
-    assert.match(decision.reason, /500 MB left would need 500 ms, allowed are 300 ms/);
+    assert.match(
+      decision.reason,
+      /477 MiB left would need 500 ms of downtime, above the limit of 300 ms/,
+    );
   });
 
   it('counts with the limit of the link, not with what the round reached before it was set', () => {
@@ -70,7 +73,7 @@ describe('the convergence decision', () => {
     const busy = { dirtyBytesPerSec: 900 * MB };
     const high = decideConvergence(input([500 * MB, 60 * MB, 250 * MB], busy));
     assert.equal(high.action, 'round');
-    assert.match(high.reason, /60 MB were left before: waiting for that again/);
+    assert.match(high.reason, /left only 57 MiB: waiting for another dip/);
     const low = decideConvergence(input([500 * MB, 60 * MB, 250 * MB, 62 * MB], busy));
     assert.equal(low.action, 'stopAndCopy');
     const worse = [60 * MB, ...Array.from({ length: LOW_POINT_ROUNDS }, () => 250 * MB)];
@@ -88,7 +91,7 @@ describe('the convergence decision', () => {
     }
     const decision = decideConvergence(input(series, { dirtyBytesPerSec: 1200 * MB }));
     assert.equal(decision.action, 'stalled');
-    assert.match(decision.reason, /3 rounds did not get below 800 MB/);
+    assert.match(decision.reason, /3 rounds did not get below 763 MiB/);
     assert.equal(decision.etaMs, null, 'no estimate for what cannot end');
   });
 

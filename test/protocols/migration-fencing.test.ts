@@ -20,7 +20,7 @@ describe('a guest whose process has said all', () => {
         const world = new MigrationWorld({ verify: 'off', pageCount: 1000 });
         for (const _ of play(world, order)) {
           const { phase, reason = '' } = world.destination ?? {};
-          if (phase !== 'loading' || !reason.includes('fenced')) continue;
+          if (phase !== 'loading' || !reason.includes('frozen')) continue;
           early += 1;
           assert.equal(world.log.settled?.owner, 'a', 'nothing is committed before it is loaded');
         }

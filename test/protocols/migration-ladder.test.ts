@@ -197,16 +197,16 @@ describe('the convergence ladder', () => {
       ...[25, 50, 60].map((percent) => ({ type: 'throttle', percent })),
     ]);
     assert.deepEqual(used.steps, [
-      'encode harder',
+      'compress more',
       'more streams',
-      'slow the guest down by 25 %',
-      'slow the guest down by 50 %',
-      'slow the guest down by 60 %',
+      'throttle the vCPUs by 25 %',
+      'throttle the vCPUs by 50 %',
+      'throttle the vCPUs by 60 %',
       '400 ms of downtime instead of 300 ms',
     ]);
     assert.ok(decision.action === 'abort');
     assert.equal(decision.error.code, 'ERR_DWCP_NOT_CONVERGING');
-    assert.match(decision.error.message, /tried: encode harder; more streams/);
+    assert.match(decision.error.message, /tried: compress more; more streams/);
   });
 
   it('takes post-copy in the place of giving up, last of all, where that is allowed', () => {
@@ -239,7 +239,7 @@ describe('the convergence ladder', () => {
       ['compress', 'streams'],
     );
     assert.equal(ladder.maxDowntimeMs, 300);
-    assert.match(ladder.steps.join('\n'), /encode harder: not possible, not here/);
+    assert.match(ladder.steps.join('\n'), /compress more: not possible, not here/);
   });
 
   it('asks no second time to slow down a guest that cannot be', () => {
@@ -275,7 +275,7 @@ describe('a source on the ladder', () => {
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'stayed');
     assert.equal(moved.source.failure?.code, 'ERR_DWCP_NOT_CONVERGING');
-    assert.match(moved.source.failure?.message ?? '', /tried: encode harder: not possible/);
+    assert.match(moved.source.failure?.message ?? '', /tried: compress more: not possible/);
     assert.deepEqual(moved.guest.copies, { source: 'running', destination: 'absent' });
   });
 
@@ -291,13 +291,13 @@ describe('a source on the ladder', () => {
     });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'moved');
-    assert.equal(moved.source.ladderSteps.at(-1), 'slow the guest down by 25 %');
+    assert.equal(moved.source.ladderSteps.at(-1), 'throttle the vCPUs by 25 %');
   });
 
   it('is cancelled, and cut, while it waits for a step', () => {
     for (const fault of ['cancel', 'cut'] as const) {
       const moved = world({});
-      while (!moved.source.reason.startsWith('encode harder: ')) assert.ok(moved.advance(0));
+      while (!moved.source.reason.startsWith('compress more: ')) assert.ok(moved.advance(0));
       if (fault === 'cancel') moved.inject('cancel');
       else moved.linkDown();
       for (let turn = 0; turn < 5; turn += 1) moved.advance(0);

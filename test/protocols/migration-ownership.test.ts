@@ -176,7 +176,7 @@ describe('ownership of a moving guest', () => {
     }
     assert.equal(world.source.phase, 'outcomeUnknown');
     assert.equal(world.source.failure?.code, 'ERR_DWCP_OUTCOME_UNKNOWN');
-    assert.match(world.source.failure?.hint ?? '', /needs a majority/);
+    assert.match(world.source.failure?.hint ?? '', /needs a quorum/);
     world.inject('cancel');
     assert.equal(world.source.phase, 'outcomeUnknown', 'nor does a cancel');
     heal(world);

@@ -55,7 +55,7 @@ test('a destination that restarts gives no move up that its log still holds', ()
     ...EVERY_GUEST,
     onStarted: (host, node) => nodes.set(host.name, node),
     onLog: (host, { what, migrationId }, message) => {
-      if (what !== 'discarding' || !message.includes('has the abort of this migration')) return;
+      if (what !== 'discarding' || !message.includes(' was aborted; ')) return;
       const vms = nodes.get(host.name)?.ownership.list() ?? [];
       givenUp.push(vms.some(({ migration }) => migration?.migrationId === migrationId));
     },

@@ -1,6 +1,7 @@
 /**
- * After every pre-copy round: stop the guest now, go another round, or say that rounds alone will not do.
- * A pure function of what was measured; every answer carries the sentence that explains it.
+ * Decides after each pre-copy round whether to switch over, run another round, or report that
+ * pre-copy does not converge. A pure function of the measurements; each decision carries its
+ * reason.
  */
 import type { Interval } from '../../ports/placement.ts';
 import { timeLeftMs } from '../forecast/duration.ts';
@@ -17,18 +18,18 @@ export interface ConvergenceInput {
   readonly maxBytesPerSec: number;
   /** The shortest duration of a nearly empty round; 0 until there was such a round. */
   readonly emptyRoundMs: number;
-  /** The current limit, which the ladder may have raised. */
+  /** The current downtime limit, which the convergence ladder may have raised. */
   readonly maxDowntimeMs: number;
   /** The trend including this round. */
   readonly trend: Trend;
-  /** The hypervisor stopped the guest by itself: there is nothing left to decide. */
+  /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;
 }
 
 export interface ConvergenceDecision {
   readonly action: 'round' | 'stopAndCopy' | 'stalled';
   readonly reason: string;
-  /** Null when the guest dirties as fast as the link carries. */
+  /** Null when the VM dirties memory at least as fast as the link sends it. */
   readonly etaMs: Interval | null;
   readonly predictedDowntimeMs: number;
   /** The downtime that the smallest remainder of the recent rounds would have caused. */
@@ -37,19 +38,22 @@ export interface ConvergenceDecision {
 
 /** Rounds in a row without progress, after which the ladder takes its next step. */
 export const STALLED_ROUNDS_MAX = 3;
-/** A guest that shrinks a little each round could otherwise hold the link for ever. */
+/** Without this cap, a VM whose dirty set shrinks only slightly each round would never finish. */
 export const ROUNDS_MAX = 40;
-/** Below the limit another round still pays while it would leave less than this share. */
+/**
+ * Once the downtime limit is met, run another round only if it would leave less than this share of
+ * the dirty bytes.
+ */
 const WORTHWHILE_SHARE = 0.6;
-/** Under this, the fixed cost of stopping outweighs what one more round could save. */
+/** Below this downtime, the fixed cost of pausing outweighs what one more round could save. */
 const NEGLIGIBLE_DOWNTIME_MS = 8;
 /**
- * On a long path downtime is also negligible below both of these shares: the first of an empty
- * round's duration, the second of the allowed downtime.
+ * On a high-latency link, a downtime is also negligible if it is below both of these shares: the
+ * first of an empty round's duration, the second of the downtime limit.
  */
 const NEGLIGIBLE_ROUND_SHARE = 0.5;
 const NEGLIGIBLE_SHARE = 0.1;
-/** Rounds after which the limit alone decides. */
+/** After this many rounds, stop trying to reduce a downtime that already meets the limit. */
 const POLISHING_ROUNDS_MAX = 6;
 
 export function decideConvergence(input: ConvergenceInput): ConvergenceDecision {
@@ -64,9 +68,9 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     predictedDowntimeMs,
     leastDowntimeMs: downtimeMs(trend.leastBytes, rate),
   });
-  const rates = `dirty ${megabytes(dirtyBytesPerSec)}/s, wire ${megabytes(rate)}/s`;
+  const rates = `dirty rate ${megabytes(dirtyBytesPerSec)}/s, transfer rate ${megabytes(rate)}/s`;
   const left = megabytes(remainingBytes);
-  if (input.stopped) return answer('stopAndCopy', 'the hypervisor stopped the guest by itself');
+  if (input.stopped) return answer('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
     const isNegligible = predictedDowntimeMs <= negligibleMs(input);
     const pays =
@@ -76,24 +80,24 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     if (!isNegligible && pays) {
       return answer(
         'round',
-        `${predictedDowntimeMs} ms of downtime would do, one more round leaves less (${rates})`,
+        `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${rates})`,
       );
     }
     if (!isNegligible && trend.isWorthWaiting && input.round < ROUNDS_MAX) {
       return answer(
         'round',
-        `${left} left would do, and ${megabytes(trend.leastBytes)} were left before: waiting for that again`,
+        `${left} left is within the limit, but a recent round left only ${megabytes(trend.leastBytes)}: waiting for another dip`,
       );
     }
     return answer(
       'stopAndCopy',
-      `${left} left need ${predictedDowntimeMs} ms, allowed are ${maxDowntimeMs} ms (${rates})`,
+      `${left} left need ${predictedDowntimeMs} ms of downtime, within the limit of ${maxDowntimeMs} ms (${rates})`,
     );
   }
-  const need = `would need ${predictedDowntimeMs} ms, allowed are ${maxDowntimeMs} ms (${rates})`;
+  const need = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${rates})`;
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
     const least = `${trend.stalledRounds} rounds did not get below ${megabytes(trend.bestBytes)}`;
-    return answer('stalled', `${least}; ${left} left after ${input.round} ${need}`);
+    return answer('stalled', `${least}; ${left} left after round ${input.round} ${need}`);
   }
   if (input.round >= ROUNDS_MAX) {
     return answer('stalled', `after ${input.round} rounds the ${left} left ${need}`);
@@ -118,5 +122,5 @@ function downtimeMs(bytes: number, rate: number): number {
 }
 
 function megabytes(bytes: number): string {
-  return `${(bytes / 1e6).toFixed(bytes < 1e7 ? 1 : 0)} MB`;
+  return `${(bytes / 2 ** 20).toFixed(bytes < 10 * 2 ** 20 ? 1 : 0)} MiB`;
 }

@@ -12,7 +12,7 @@ export interface GovernorSample {
   readonly sentBytes: number;
 }
 
-/** A smaller sample says nothing about the cost of a byte. */
+/** A sample with fewer bytes is too small to measure the CPU cost per byte. */
 const TELLING_BYTES = 2 ** 20;
 /** The lowest limit in bytes per second, so that a migration still ends. */
 const RATE_MIN = 2 ** 20;
@@ -24,7 +24,7 @@ export class CpuGovernor {
   #cpuUsPerByte: number | null = null;
 
   constructor(maxCpuPercent: number) {
-    assert(maxCpuPercent > 0, 'a limit of 0 is no governor');
+    assert(maxCpuPercent > 0, 'the CPU limit must be positive');
     this.#cpuUsPerSec = maxCpuPercent * 10_000;
   }
 

@@ -1,10 +1,11 @@
 /**
- * The destination's half of one migration. It alone proposes the commit, once it holds `fenced` and
- * could run the guest, and it runs the guest only once this host has applied that commit.
+ * The destination's state machine for one migration. Only the destination proposes the commit,
+ * after it has received `fenced` (the source VM is frozen) and is ready to run the VM. It runs the
+ * VM only after this host has applied that commit.
  *
- *   destination/arrival -> destination/commit -> destination/settlement
- *     beside them: destination/comparison;   destination/discard from everywhere before the commit;
- *     before `fenced` is here: destination/interruption, destination/regain and destination/anew
+ * The steps are in destination/: arrival, then commit, then settlement. The other files there
+ * verify memory, discard the VM before the commit, and recover from a broken link or an agent
+ * restart before `fenced`.
  */
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
@@ -75,11 +76,11 @@ export class DestinationMachine {
   get failure(): DwcpError | null {
     return this.#state.failure;
   }
-  /** Post-copy: this host owns the guest, and the rest of the memory is on its way. */
+  /** Post-copy: this host owns the VM, but part of its memory has yet to arrive. */
   get awaitsMemory(): boolean {
     return this.#state.awaitsMemory;
   }
-  /** The destination may still give the migration up without asking the log. */
+  /** True while the destination may still abort without consulting the replicated log. */
   get isUndecided(): boolean {
     return this.#state.isUndecided;
   }
@@ -103,7 +104,7 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'linkUp':
       return linkUp(state, input.peerRestarted);
     case 'linkDown':
-      // The source gives up the comparison, too.
+      // The source also abandons the verification when the link breaks.
       if (state.phase === 'committed') return comparisonOver(state);
       return linkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
@@ -135,7 +136,7 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'applied':
       return applied(state, input.vm);
     case 'cancel': {
-      const what = 'the migration was cancelled at the destination';
+      const what = `the migration of "${state.guestName}" was cancelled at the destination`;
       return fail(state, new DwcpError('ERR_DWCP_CANCELLED', what));
     }
   }
@@ -152,7 +153,8 @@ function start(state: DestinationState): void {
 function linkUp(state: DestinationState, peerRestarted: boolean): void {
   linkIsBack(state, peerRestarted);
   answerQuery(state);
-  // A source that restarted after its fence cannot compare. Before the fence it begins anew.
+  // A source that restarted after freezing the VM cannot verify memory any more. If it restarted
+  // earlier, it restarts the transfer.
   if (peerRestarted && !state.isUndecided) comparisonOver(state);
 }
 
@@ -179,7 +181,7 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'roundDone':
       return;
     default: {
-      const what = `${state.options.from} sent ${message.type} to a destination`;
+      const what = `${state.options.from} sent the unexpected message ${message.type} to a migration's destination`;
       return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
     }
   }

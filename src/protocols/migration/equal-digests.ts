@@ -1,4 +1,7 @@
-/** A block of equal digests goes as one digest: the holes of a thin disk would cost 2 MiB for each GiB. */
+/**
+ * Encodes a block of identical digests as one digest and a count. Otherwise the holes of a thin
+ * disk would cost 2 MiB of digests per GiB.
+ */
 import { PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import { DIGEST_BLOCK_PAGES } from './types.ts';
 
@@ -12,7 +15,7 @@ export function foldDigests(digests: Uint8Array): { digests: Uint8Array; equalPa
   };
 }
 
-/** Empty for what no peer of ours sends. */
+/** Reverses `foldDigests`. Returns an empty array for malformed input. */
 export function unfoldDigests(digests: Uint8Array, equalPages: number): Uint8Array {
   if (equalPages === 0) return digests;
   if (digests.length !== PAGE_DIGEST_BYTES || equalPages > DIGEST_BLOCK_PAGES)

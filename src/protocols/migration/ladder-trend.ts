@@ -1,8 +1,8 @@
 /**
- * The trend of the bytes left after each round: whether they still shrink, and their low points.
+ * Tracks the dirty bytes left after each round: whether they still shrink, and their recent minima.
  */
 
-/** A round must leave less than this share of the least so far to count as progress. */
+/** A round counts as progress if it leaves less than this share of the best remainder so far. */
 const PROGRESS_SHARE = 0.9;
 /** A remainder within this factor of the recent minimum counts as a low point. */
 const LOW_POINT_SHARE = 1.1;
@@ -16,9 +16,11 @@ export interface Trend {
   readonly bestBytes: number;
   /** Rounds in a row without progress against `bestBytes`. */
   readonly stalledRounds: number;
-  /** More is left than after the round before, or hardly less. */
+  /** The remainder grew, or barely shrank, since the previous round. */
   readonly grew: boolean;
-  /** A recent remainder was lower, and rounds are left to wait for another low point. */
+  /**
+   * A recent round left fewer bytes, and we may still spend rounds waiting for another such dip.
+   */
   readonly isWorthWaiting: boolean;
 }
 

@@ -1,13 +1,12 @@
 /**
- * The steps taken when rounds alone do not converge. Each step follows when the previous step did
- * not help:
+ * The convergence ladder: measures taken, in this order, while pre-copy does not converge.
  *
- * 1. Encode harder.
+ * 1. Compress more.
  * 2. Add streams.
- * 3. Slow the guest down, as far as the operator allows (by default not at all).
- * 4. Allow more downtime, up to the operator's ceiling.
+ * 3. Throttle the vCPUs, as far as the operator allows (by default not at all).
+ * 4. Raise the downtime limit, up to the operator's ceiling.
  * 5. Switch to post-copy, if allowed.
- * 6. Give up. The guest keeps running at the source.
+ * 6. Abort. The VM keeps running on the source.
  */
 
 import type { Interval } from '../../ports/placement.ts';
@@ -25,7 +24,7 @@ export interface LadderOptions {
   readonly maxDowntimeMs: number;
   /** The highest value to which the ladder may raise `maxDowntimeMs`. */
   readonly maxDowntimeCeilingMs: number;
-  /** How much of its processor time the guest may lose, 0 to 99; 0 leaves it alone. */
+  /** The maximum vCPU throttle in percent, 0 to 99. 0 disables throttling. */
   readonly throttlePercentMax: number;
   /** The guest may run at the destination before all of its memory is there; default false. */
   readonly mayPostcopy?: boolean;
@@ -45,14 +44,14 @@ export type LadderDecision = {
   readonly etaMs: Interval | null;
 } & (
   | { readonly action: 'round' | 'stopAndCopy' | 'postcopy' }
-  /** To be answered with {@link ConvergenceLadder.helped}. */
+  /** The caller performs the step and reports the outcome to {@link ConvergenceLadder.helped}. */
   | { readonly action: 'help'; readonly help: LadderHelp }
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
 /** Steps are few and large, because each step takes several rounds to judge. */
 const THROTTLE_STEP_PERCENT = 25;
-/** The margin over the low point's downtime, because low points vary. */
+/** The safety factor on the lowest recently predicted downtime, which varies between rounds. */
 const DOWNTIME_SHARE = 1.1;
 
 /** The least a round must send for its rate to count. */
@@ -94,7 +93,7 @@ export class ConvergenceLadder {
     return this.#maxDowntimeMs;
   }
 
-  /** The steps tried so far, as text for people. */
+  /** The steps tried so far, as human-readable text. */
   get steps(): readonly string[] {
     return this.#steps;
   }
@@ -131,11 +130,11 @@ export class ConvergenceLadder {
    */
   helped(outcome: Outcome<void>): { readonly text: string; readonly next: LadderDecision | null } {
     const asked = this.#asked;
-    assert(asked !== null, 'only what was asked for is answered');
+    assert(asked !== null, 'an outcome arrives only for a requested ladder step');
     this.#asked = null;
     const { help, stalled, again } = asked;
     const what = nameOf(help);
-    // A guest that cannot be slowed down a little cannot be slowed down more.
+    // If one throttle step fails, the stronger ones would fail too, so drop them.
     if (!outcome.ok && help.type === 'throttle') this.#helps.length = 0;
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
     this.#steps.push(text);
@@ -165,7 +164,8 @@ export class ConvergenceLadder {
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const before = this.#maxDowntimeMs;
       const needed = Math.ceil(leastDowntimeMs * DOWNTIME_SHARE);
-      // The first raise covers the low point. The second goes to the ceiling.
+      // The first raise covers the lowest recently predicted downtime; the second goes to the
+      // ceiling.
       const isFirst = before === this.#options.maxDowntimeMs && needed > before;
       this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
       const step = `${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`;
@@ -185,9 +185,9 @@ export class ConvergenceLadder {
   #hopeless(reason: string): DwcpError {
     const { throttlePercentMax } = this.#options;
     const tried = this.#steps.length === 0 ? '' : ` (tried: ${this.#steps.join('; ')})`;
-    const slower = throttlePercentMax === 0 ? ', let it be slowed down (throttle)' : '';
+    const slower = throttlePercentMax === 0 ? ', allow vCPU throttling (--throttle)' : '';
     return new DwcpError('ERR_DWCP_NOT_CONVERGING', `${reason}${tried}`, {
-      hint: `Allow more downtime or a higher ceiling of it${slower}, raise the bandwidth limit, or lower the write rate in the guest.`,
+      hint: `Allow more downtime or a higher downtime ceiling${slower}, raise the bandwidth limit, or lower the write rate in the guest.`,
     });
   }
 }
@@ -204,10 +204,10 @@ function throttles(percentMax: number): readonly LadderHelp[] {
 function nameOf(help: LadderHelp): string {
   switch (help.type) {
     case 'compress':
-      return 'encode harder';
+      return 'compress more';
     case 'streams':
       return 'more streams';
     case 'throttle':
-      return `slow the guest down by ${help.percent} %`;
+      return `throttle the vCPUs by ${help.percent} %`;
   }
 }

@@ -1,17 +1,20 @@
 /**
- * All pages of a guest that are compared, in one row: those of its memory, then those of each disk that moves with
- * it. A disk is a further thing that is sent in rounds, and lands as a transfer of its own.
+ * Numbers all pages of a VM in one range for verification: first its memory, then each disk that
+ * migrates with it. Like memory, each disk is sent in rounds, over a transfer of its own.
  */
 import type { DiskDescription } from '../../ports/hypervisor.ts';
 import { assert } from '../../util/assert.ts';
 import type { MigrationTerms } from './types.ts';
 
-/** Names of migrations have 48 bits, and each has a transfer for its memory and one for what QEMU says beside. */
+/**
+ * Disk transfer ids start here. A migration id has 48 bits, and the first two ranges of that size
+ * are used for memory and for QEMU's own stream.
+ */
 const FIRST_DISK_TRANSFER = 2 * 2 ** 48;
 export const DISKS_MAX = 16;
 
 export interface Stretch {
-  /** Null: memory. */
+  /** Null for the range that covers the VM's memory. */
   readonly disk: DiskDescription | null;
   readonly firstPage: number;
   readonly endPage: number;
@@ -33,7 +36,7 @@ export function stretchesOf({ memoryBytes, pageBytes, disks = [] }: Sizes): read
 /** The index of the stretch that holds `page`. */
 export function stretchAt(stretches: readonly Stretch[], page: number): number {
   const index = stretches.findIndex(({ endPage }) => page < endPage);
-  assert(index >= 0, 'a page of the guest');
+  assert(index >= 0, 'the page is within the memory or a disk of the VM');
   return index;
 }
 
@@ -42,8 +45,8 @@ export function pageCountOf(sizes: Sizes): number {
 }
 
 /**
- * Is anything compared once the guest runs? Nobody waits for a disk to be read through, so disks are, even where
- * memory was compared before.
+ * Whether any verification happens after the VM has resumed. Disks are verified afterwards even in
+ * `strict` mode, because reading a whole disk would take too long during the downtime.
  */
 export function isComparedAfterwards({
   verify,
@@ -53,6 +56,6 @@ export function isComparedAfterwards({
 }
 
 export function diskTransferId(transferId: number, index: number): number {
-  assert(index <= DISKS_MAX, 'as many disks as may move, and the cue for their surveys');
+  assert(index <= DISKS_MAX, 'the index names a disk or the signal that starts the disk scans');
   return transferId + FIRST_DISK_TRANSFER + index * 2 ** 48;
 }

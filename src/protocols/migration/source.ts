@@ -1,11 +1,12 @@
 /**
- * The source's half of one migration. The source may resume the guest freely until it has sent
- * `fenced`. From then on the guest runs here again only if the applied log shows the migration
- * ended and this host as owner: never on a time-out, a lost link or an error.
+ * The source's state machine for one migration. The source may resume the VM at any time until it
+ * has sent `fenced`, the message that the VM is frozen for switchover. From then on the VM runs
+ * here again only if the applied log shows that the migration ended with this host as the owner:
+ * never because of a timeout, a lost link or an error.
  *
- *   source/precopy -> [source/verification, strict] -> source/fence -> source/outcome
- *     -> [source/verification] -> source/settlement;   source/abort from everywhere before the fence
- *     beside them, before `fenced` was sent: source/interruption, when the link breaks
+ * The steps are in source/: precopy, fence, outcome, settlement. Verification runs before the fence
+ * step in `strict` mode, and otherwise after the outcome. Until `fenced` is sent, abort.ts can end
+ * any step and interruption.ts handles a broken link.
  */
 
 import type { Interval } from '../../ports/placement.ts';
@@ -87,18 +88,18 @@ export class SourceMachine {
   get reason(): string {
     return this.#state.reason;
   }
-  /** A sentence about the broken link; null while the link is up. */
+  /** The progress text that describes a broken link; null while the link is up. */
   interruption(nowUs: number): string | null {
     return interruptionOf(this.#state, nowUs);
   }
-  /** How often an agent died, and the migration went on. */
+  /** The number of agent restarts that this migration has survived. */
   get restarts(): number {
     return this.#state.restarts;
   }
   get receivedEqualPages(): number {
     return this.#state.receivedEqualPages;
   }
-  /** How often the link broke and the migration went on. */
+  /** The number of link interruptions that this migration has survived. */
   get cuts(): number {
     return this.#state.cuts;
   }
@@ -135,7 +136,10 @@ export class SourceMachine {
     if (needsChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
     return hasPeerFailed ? 'last' : 'harmless';
   }
-  /** Nobody is told that the guest runs at the destination before a restarted agent would know it too. */
+  /**
+   * True while we persist that the frozen copy is outdated. Callers must not report that the VM
+   * runs on the destination until that record would survive an agent restart.
+   */
   get isRecordingOutdated(): boolean {
     return this.#state.outdatedRecord === 'writing';
   }
@@ -228,7 +232,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
       return fail(state, new DwcpError('ERR_DWCP_CANCELLED', `${to} aborted: ${message.reason}`));
     default: {
       // A source never expects this message. A confused peer harms only its own migration.
-      const what = `${to} sent ${message.type} to a source`;
+      const what = `${to} sent the unexpected message ${message.type} to a migration's source`;
       return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
     }
   }
@@ -299,16 +303,16 @@ function timer(state: SourceState, id: string): void {
   const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
   // While the link is down, the grace timer decides instead.
   if (id === 'prepare' && isAsking && state.cut === null) {
-    return fail(state, timedOut(`${to} did not answer the preflight`));
+    return fail(state, timedOut(`${to} did not answer the preflight check in time`));
   }
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
-    return fail(state, timedOut(`${to} did not load the guest`));
+    return fail(state, timedOut(`${to} did not load "${state.options.terms.guestName}" in time`));
   }
   if (id === 'grace') return graceOver(state);
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return outcomeTimedOut(state);
   if (id === 'ask') return ask(state);
   if (id === 'verify' && isComparing(state)) {
-    verificationFailed(state, timedOut(`${to} did not compare in time`));
+    verificationFailed(state, timedOut(`${to} did not finish the verification in time`));
   }
 }

@@ -1,11 +1,13 @@
 /**
- * The messages, records, effects and inputs that both halves of a migration share.
+ * The messages, records, effects and inputs that the source and the destination share.
  *
- *   source       [prepare applied] PrepareRequest -> round* -> Copied -> fence -> [fence durable] -> Fenced
- *   destination  PrepareReply       Loaded    [arrival durable] -> [commit applied] -> resume -> Resumed
+ * - Source: apply `prepare`, send PrepareRequest, copy in rounds, send Copied, freeze the VM, write
+ *   the fence record, send Fenced.
+ * - Destination: send PrepareReply, send Loaded, write the arrival record, apply `commit`, resume
+ *   the VM, send Resumed.
  *
- * The replicated log says who owns the guest. Each host acts only on entries that it has applied,
- * never on a clock, an error or the peer's word.
+ * The replicated log says who owns the VM. Each host acts only on entries that it has applied,
+ * never on a clock, an error or a statement from the peer.
  */
 import { ABILITIES } from '../../ports/guest-kinds.ts';
 import type {
@@ -21,13 +23,16 @@ export type VerifyMode = 'after' | 'strict' | 'off';
 
 /** Pages per DigestBlock: 64 KiB of digests, well under a control frame. */
 export const DIGEST_BLOCK_PAGES = 8192;
-/** Digest blocks that may be unanswered, so that a slow comparer never fills the control channel. */
+/**
+ * The limit on unanswered digest blocks, so that a slow destination never fills the control
+ * channel.
+ */
 export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 
 /** The grace period is bounded, because a half-moved guest occupies memory on both hosts. */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
-/** Pages per block of hashes: 64 KiB of them. */
+/** Pages per block of hashes, which makes a block 64 KiB. */
 export const RECEIVED_BLOCK_PAGES = 4096;
 export const RECEIVED_REQUESTS_MAX = 4;
 
@@ -46,9 +51,13 @@ export interface MigrationTerms {
   /** How long a broken link may stay down while the guest runs; 0 gives up at once. */
   readonly resumeGraceMs: number;
   readonly verify: VerifyMode;
-  /** Both QEMUs get ready for post-copy, which the source may take as the last step. */
+  /**
+   * Both QEMUs are prepared for post-copy, so that the source can switch to it as a last resort.
+   */
   readonly allowPostcopy: boolean;
-  /** The key of page digests, drawn for this migration. Absent when the source is of an older release. */
+  /**
+   * The random key for this migration's page digests. Absent if the source runs an older release.
+   */
   readonly digestKey?: string;
   /** The disks that move with the guest; absent: none. */
   readonly disks?: readonly DiskDescription[];
@@ -59,7 +68,10 @@ export type MigrationMessage =
   | {
       readonly type: 'prepareReply';
       readonly outcome: Outcome<IncomingEndpoint>;
-      /** The destination digests pages under the key of the terms. An older release ignores the key. */
+      /**
+       * The destination uses `terms.digestKey` for its page digests. An older release ignores the
+       * key.
+       */
       readonly usesDigestKey?: true;
     }
   | {
@@ -82,7 +94,9 @@ export type MigrationMessage =
     }
   | { readonly type: 'heldPages'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'loaded' }
-  /** The source has stopped the guest for good. With `postcopy`, pages follow after the commit. */
+  /**
+   * The source has frozen the VM for switchover. With `postcopy`, pages follow after the commit.
+   */
   | {
       readonly type: 'fenced';
       readonly epoch: number;
@@ -101,7 +115,10 @@ export type MigrationMessage =
       readonly firstPage: number;
       readonly digests: Uint8Array;
       readonly last: boolean;
-      /** A peer that takes disks knows the short form for holes. */
+      /**
+       * The block belongs to a disk, so identical digests (holes) may be sent as one. Every peer
+       * that accepts disks can decode that form.
+       */
       readonly isOfDisk?: true;
     }
   /** The counts are cumulative. The message that covers every page is the final result. */
@@ -113,14 +130,17 @@ export type MigrationMessage =
     }
   | { readonly type: 'migrationFailed'; readonly error: DwcpError };
 
-/** `fence/<migrationId>` at the source. While it exists the guest stays as it is. */
+/**
+ * `fence/<migrationId>` on the source. While this record exists, the VM stays frozen, even across
+ * an agent restart.
+ */
 export interface FenceRecord {
   readonly migrationId: string;
   readonly guestName: string;
   readonly to: string;
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** The guest is stopped by its run state alone, because its process must serve pages. */
+  /** The VM is only paused and its process is not frozen, because the process must serve pages. */
   readonly postcopy: boolean;
   /** The guest has run at the destination, so this copy must never run again. */
   readonly isOutdated?: boolean;
@@ -134,7 +154,7 @@ export interface ArrivalRecord {
   /** The epoch under which this host will own the guest. */
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** Pages are missing, so the guest cannot run without the stream through its agent. */
+  /** Pages are still missing, so the VM depends on the post-copy stream through its agent. */
   readonly postcopy: boolean;
   /** The guest stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
@@ -187,7 +207,7 @@ export type StorageEffect =
 export type CommonEffect =
   | StorageEffect
   | { readonly type: 'send'; readonly after: string | null; readonly message: MigrationMessage }
-  /** Answered with `proposed`; with a null patience it waits for a majority, however long. */
+  /** Answered with `proposed`. With a null timeout it waits for a quorum indefinitely. */
   | {
       readonly type: 'propose';
       readonly token: string;
@@ -224,12 +244,12 @@ export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
   return resumeGraceMs > 0;
 }
 
-/** Whether the pages that arrived outlive the agents, too; else all pages are sent anew. */
+/** Whether the received pages also survive an agent restart. If not, all pages are sent again. */
 export function isReattachable(terms: MigrationTerms): boolean {
   return ABILITIES[terms.guestKind].canReattach && outlivesAgents(terms);
 }
 
-/** What the log says about a peer that knows no keyed digests. */
+/** The log message for a peer that does not support keyed digests. */
 export function olderPeer(host: string): string {
   return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
 }

@@ -1,4 +1,7 @@
-/** Numbers and texts as bytes, one way only: what is equal is equal byte for byte on every replica. */
+/**
+ * A canonical binary encoding of numbers and strings: equal values give identical bytes on every
+ * replica.
+ */
 import { assert } from '../../util/assert.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
 import { joined } from '../consensus/sessions/table.ts';
@@ -31,11 +34,14 @@ export class ByteWriter {
     return this;
   }
 
-  /** For people to read, such as what a disk said: as much of it as a name may have. */
+  /**
+   * Writes human-readable text, such as an error message, truncated to the maximum length of a
+   * name.
+   */
   text(text: string): this {
     const bytes = utf8.encode(text);
     let end = Math.min(bytes.length, NAME_BYTES_MAX);
-    // A character that does not fit whole is left out: its later bytes begin with the bits 10.
+    // Do not split a UTF-8 character: its continuation bytes begin with the bits 10.
     while (end < bytes.length && ((bytes[end] ?? 0) & 0xc0) === 0x80) end -= 1;
     this.#parts.push(Uint8Array.of(end), bytes.slice(0, end));
     return this;
@@ -65,7 +71,10 @@ export class ByteWriter {
   }
 }
 
-/** Bytes of anybody. After something was wrong all that is read is empty and `isWhole` is false. */
+/**
+ * Reads untrusted bytes. After the first malformed field, every read returns an empty value and
+ * `isWhole` is false.
+ */
 export class ByteReader {
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -75,7 +84,7 @@ export class ByteReader {
     this.#bytes = bytes;
   }
 
-  /** Everything was there and nothing is left. */
+  /** True if every read succeeded and no bytes are left. */
   get isWhole(): boolean {
     return !this.#isDamaged && this.#at === this.#bytes.length;
   }

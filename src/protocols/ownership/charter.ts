@@ -1,7 +1,8 @@
 /**
- * The charter: the era of the group, and the consents to end it. Under Raft one consent carries a motion, under PBFT the
- * consents of a quorum. The carrying consent is the last entry of its era: nothing changes the state after it, so all
- * hosts hand over the same bytes.
+ * Tracks the cluster's current era (one log under one consensus engine) and the votes, called
+ * consents, for a motion to end it. Under Raft one consent passes a motion; under PBFT it takes a
+ * quorum. The deciding consent is the last entry of its era: nothing changes the state after it, so
+ * all hosts start the next era from identical bytes.
  */
 import { isEqual } from '../../util/equal-bytes.ts';
 import { MEMBERS_MIN, quorumOf } from '../consensus/quorum.ts';
@@ -54,12 +55,12 @@ export class Charter {
     return this.#era.engine === 'raft' ? 1 : quorumOf(this.#hosts.voters().length);
   }
 
-  /** Nothing happened since the founding, so the charter need not be written down. */
+  /** True if nothing has changed since bootstrap, so that snapshots can omit the charter. */
   get isFounding(): boolean {
     return this.#era.number === 1 && this.#consents.length === 0;
   }
 
-  /** Null when the command is noted. A command for another era changes nothing. */
+  /** Returns null unless the command is refused. A command for another era changes nothing. */
   apply(command: EraCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     if (command.era !== this.#era.number) return null;
     const consents = this.#consents.filter(({ host }) => host !== command.host);
@@ -89,7 +90,8 @@ export class Charter {
     if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
     if (hosts.some(({ seat }) => seat === 'learner')) return 'otherSeat';
     if (removes?.isFenced === false && isInUse(removes.host)) return 'hostInUse';
-    // A motion changes the engine or the hosts of PBFT. Raft changes its hosts within an era.
+    // A motion changes either the engine or PBFT's membership. Raft changes its membership within
+    // an era.
     const isReseating = adds !== null || removes !== null;
     if (isReseating !== (engine === this.#era.engine)) return 'unfitMotion';
     if (engine === 'raft') return isReseating || cards.length > 0 ? 'unfitMotion' : null;
@@ -124,7 +126,7 @@ export class Charter {
     writer.list(this.#consents, (consent) => writeConsent(writer, consent));
   }
 
-  /** The table of hosts is read first: it says how many consents carry a motion. */
+  /** The host table must be read first, because it determines how many consents pass a motion. */
   read(reader: ByteReader): void {
     this.#era = readEra(reader);
     this.#count(reader.list(() => readConsent(reader)));

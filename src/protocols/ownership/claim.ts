@@ -1,7 +1,7 @@
 /**
- * Whether a host may propose an operator's claim. The operator vouches for one dead host, but the command may come late,
- * when the VM has been restarted on another. The claim is conditional on the epoch that is judged here, so a judgement on
- * an old entry has no effect.
+ * Decides whether a host may propose an operator's claim. The operator asserts that one host is
+ * dead, but the command may arrive late, after the VM has been restarted on another host. The claim
+ * is conditional on the epoch checked here, so a decision based on a stale entry has no effect.
  */
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
@@ -10,7 +10,10 @@ import type { VmOwnership } from './types.ts';
 export type FrozenCopy =
   /** The VM has run at the destination since. The copy is older than the VM's disks, and must never run again. */
   | 'outdated'
-  /** The destination reported that the VM does not run there, and no write of it can be newer than the copy. */
+  /**
+   * The destination reported that the VM does not run there, and no disk write can be newer than
+   * this copy.
+   */
   | 'last'
   /** The VM may have run there, but a claim resumes the copy: the VM has no writable disk that the log knows of. */
   | 'harmless'
@@ -28,7 +31,10 @@ export interface ClaimFacts {
   /** The host that the operator knows to be off; null when the claim names none. */
   readonly from: string | null;
   readonly answers: (host: string) => boolean;
-  /** The claimant's copy from the migration that gave the VM to its owner; null without one. */
+  /**
+   * The claimant's frozen copy from the migration that gave the VM to its owner; null if there is
+   * none.
+   */
   readonly copy: FrozenCopy | null;
 }
 
@@ -36,7 +42,10 @@ export type ClaimRefusal =
   | { readonly type: 'ownVm' | 'otherOwner' | 'ownerAnswers' }
   /** The VM got a new owner while the claim waited for the old one to answer. */
   | { readonly type: 'overtaken' }
-  /** Two hosts are absent, and the operator may mean `absent`, from which the VM was claimed already. */
+  /**
+   * Two hosts are unreachable, and the operator may mean `absent`, from which the VM was already
+   * claimed.
+   */
   | { readonly type: 'ambiguous'; readonly absent: string };
 
 export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {

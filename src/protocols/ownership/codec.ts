@@ -1,6 +1,6 @@
 /**
- * Commands, answers and VMs as bytes: a kind in one byte, then the fields in the order of the type,
- * a number in eight bytes, a name behind its length in one.
+ * The binary encoding of commands, answers and VMs: one byte for the kind, then the fields in the
+ * order of the type. A number takes eight bytes, and a name has a one-byte length prefix.
  */
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
@@ -16,7 +16,7 @@ import type {
   VmOwnership,
 } from './types.ts';
 
-/** The place of a word is its byte: append only. */
+/** A command's index is its encoded byte, so only append to this list. */
 const COMMANDS = [
   'register',
   'unregister',
@@ -62,12 +62,12 @@ const REFUSALS: readonly OwnershipRefusal[] = [
   'otherRevision',
 ];
 
-/** The place of a seat is its byte. */
+/** A seat's index is its encoded byte. */
 const SEATS: readonly Seat[] = ['none', 'learner', 'voter'];
 
 const ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK = 255;
-/** Follows a `prepare`, which older releases end before it. */
+/** An optional trailing byte of `prepare`. Older releases neither write nor read it. */
 const COPIES_DISKS = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {

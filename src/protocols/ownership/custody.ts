@@ -5,7 +5,7 @@
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
 
-/** A host's knowledge that it runs no process of a VM under `epoch`. */
+/** A host's local record that it runs no process for a VM under `epoch`. */
 export interface OffNote {
   readonly epoch: number;
   /** The VM ran under this epoch, or failed to start. False: the epoch is still unused. */
@@ -20,7 +20,7 @@ export type StartVerdict =
   /** A process that the host has no record of may still run. */
   | 'mayRun';
 
-/** For a VM that the log gives to this host, and of which the host manages no process. */
+/** Decides whether to start a VM that this host owns in the log but manages no process for. */
 export function startVerdict(
   entry: VmOwnership,
   note: OffNote | null,
@@ -29,7 +29,7 @@ export function startVerdict(
   if (entry.migration !== null) return 'migrating';
   if (note?.epoch !== entry.epoch) return 'mayRun';
   if (note.isEnded) return 'renew';
-  // The note comes from a backup that was taken before the start.
+  // The log says that the VM ran, so the local record must come from a backup taken before that.
   if (history?.ranEpoch === entry.epoch && entry.by.type !== 'migrated') return 'mayRun';
   return entry.by.type === 'migrated' ? 'renew' : 'start';
 }
@@ -49,11 +49,12 @@ export type CopyVerdict =
   | 'kill';
 
 /**
- * For a process that lives on this host. `entry` must be the log's answer to a proposal, because replayed state may be old.
+ * Decides what to do with a VM process found on this host. `entry` must be the log's answer to a
+ * proposal, because replayed state may be stale.
  *
- * `lastEpoch` is the VM's last epoch or, where the log has no history of the VM, the highest epoch of any VM that stopped. A
- * copy without an entry and with a lower epoch was claimed and stopped elsewhere. Otherwise the log never took the VM
- * from this host.
+ * `lastEpoch` is the VM's last epoch or, if the log has no history of the VM, the highest epoch of
+ * any stopped VM. A copy with no entry and an epoch below that was claimed and stopped elsewhere.
+ * Otherwise the log never took the VM from this host.
  */
 export function copyVerdict(
   copy: LocalCopy,

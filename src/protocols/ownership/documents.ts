@@ -1,9 +1,9 @@
 /**
- * Documents: named texts in the group's log, such as definitions of VMs and roll-outs. The log does not read a text, so a new
- * kind of document needs no new kind of entry.
+ * Documents are named texts in the replicated log, such as VM definitions and roll-outs. The log
+ * does not interpret the text, so a new kind of document needs no new kind of entry.
  *
- * A change names the revision that it replaces. Under PBFT a change stays a draft until more voters than may lie have put the
- * same text.
+ * A change names the revision that it replaces. Under PBFT a change stays a draft until f + 1
+ * voters have submitted the same text.
  */
 import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
@@ -13,16 +13,16 @@ import type { HostTable } from './hosts.ts';
 import type { DocumentCommand, DocumentDraft, OwnershipRefusal } from './types.ts';
 
 export interface LoggedDocument {
-  /** From 1 on. No two changes of any documents get the same revision. */
+  /** Starts at 1 and is unique across all changes of all documents. */
   readonly revision: number;
   readonly text: string;
   /** Remarks that hosts added to this revision, the oldest first. */
   readonly notes: readonly string[];
 }
 
-/** Sizes count characters. Every snapshot holds all documents. */
+/** The limit on all documents, in characters, because every snapshot contains them all. */
 const SIZE_MAX = 8 << 20;
-/** The limit for each voter. The voter's oldest drafts make room. */
+/** The limit on one voter's drafts. Beyond it, that voter's oldest drafts are dropped. */
 const DRAFTS_SIZE_MAX = 256 << 10;
 /** Counted for each document and draft, so that empty texts are bounded too. */
 const OVERHEAD = 300;
@@ -32,7 +32,7 @@ export class Documents {
   readonly #hosts: HostTable;
   readonly #charter: Charter;
   #byKey = new Map<string, LoggedDocument>();
-  /** In the order of the log; a voter has one draft a key. */
+  /** In log order. Each voter has at most one draft per key. */
   #drafts: readonly DocumentDraft[] = [];
   #lastRevision = 0;
   #size = 0;
@@ -54,14 +54,14 @@ export class Documents {
     return this.#drafts.filter((draft) => draft.key === key);
   }
 
-  /** How many more voters must put `text` under PBFT. */
+  /** How many more voters must submit the same `text` under PBFT. */
   votersMissing({ key, text }: DocumentDraft): number {
     const voters = this.#hosts.voters();
     const equal = this.draftsOf(key).filter((draft) => draft.text === text);
     return weakQuorumOf(voters.length) - equal.filter(({ host }) => voters.includes(host)).length;
   }
 
-  /** Null when the command took effect, now or before. */
+  /** Returns null if the command took effect, now or earlier. */
   apply(command: DocumentCommand): OwnershipRefusal | null {
     if (command.type === 'barrier') return null;
     return command.type === 'put' ? this.#put(command) : this.#annotate(command);
@@ -99,7 +99,7 @@ export class Documents {
     revision,
     note,
   }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
-    // A note is the word of a single host.
+    // A note comes from a single host, which PBFT does not trust.
     if (this.#isWary) return 'notVouched';
     const known = this.#byKey.get(key);
     if (known?.revision !== revision) return 'otherRevision';
@@ -108,7 +108,7 @@ export class Documents {
     return notes.length <= NOTES_MAX && this.#replace(key, { ...known, notes }) ? null : 'full';
   }
 
-  /** False, and nothing changes, where `next` has no room. */
+  /** Returns false and changes nothing if `next` would exceed the size limit. */
   #replace(key: string, next: LoggedDocument | undefined): boolean {
     const size = this.#size - sizeOf(this.#byKey.get(key)) + sizeOf(next);
     if (size > SIZE_MAX) return false;
@@ -131,7 +131,7 @@ export class Documents {
     writer.list(this.#drafts, (draft) => writeDraft(writer, draft));
   }
 
-  /** A state that ends here has no documents. */
+  /** A snapshot that ends before this section has no documents. */
   read(reader: ByteReader): void {
     this.#byKey = new Map();
     this.#drafts = [];

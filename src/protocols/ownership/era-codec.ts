@@ -1,9 +1,9 @@
-/** Eras, motions and testimonies as bytes, in the manner of `codec.ts`. */
+/** The binary encoding of eras, motions and testimonies, with the conventions of `codec.ts`. */
 import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
 
-/** The place of an engine is its byte. */
+/** An engine's index is its encoded byte. */
 const ENGINES: readonly EngineName[] = ['raft', 'pbft'];
 
 export function writeEra(writer: ByteWriter, era: Era): void {
@@ -46,7 +46,7 @@ function readMotion(reader: ByteReader): Motion {
   };
 }
 
-/** Without its type, which the caller writes. */
+/** Writes a testimony's fields. The caller writes its type. */
 export function writeTestimony(
   writer: ByteWriter,
   { vm, epoch, host, inFavourOf }: Testimony,

@@ -1,17 +1,22 @@
 /**
- * The hosts of the group, as part of its replicated state: who they are, by which number the consensus core knows
- * each, and which of them vote. The core's own configuration follows this table, never the other way round.
+ * The cluster's membership, as part of the replicated state: each host's name, its number in the
+ * consensus engine, and whether it votes. The engine's own configuration follows this table, never
+ * the other way round.
  *
- *   join -> none -> learner -> voter        dismiss: gone, from every seat
+ * A host joins with the seat `none`, and may then become a `learner` and a `voter`. `dismiss`
+ * removes a host whatever its seat.
  */
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readSeat, writeSeat } from './codec.ts';
 import type { GroupHost, HostCommand, Motion, OwnershipRefusal } from './types.ts';
 
-/** The core may still count on a host that was just dismissed, and has to reach it until it does not. */
+/**
+ * Recently removed hosts are remembered, because the consensus engine must reach them until its own
+ * configuration has dropped them.
+ */
 const DISMISSED_KEPT_MAX = 64;
 
-/** A founder's number: its place among the names, by code units, from 1 on. */
+/** Numbers the initial voters from 1, in the order of their names (by UTF-16 code units). */
 export function founderNumbers(founders: readonly string[]): ReadonlyMap<string, number> {
   const sorted = [...founders].sort((a, b) => (a < b ? -1 : 1));
   return new Map(sorted.map((host, at) => [host, at + 1]));
@@ -27,7 +32,7 @@ export class HostTable {
   #hosts = new Map<string, GroupHost>();
   #dismissed: readonly (readonly [host: string, number: number])[] = [];
   #nextNumber = 1;
-  /** Nothing changed since the group was founded: the table need not be written down. */
+  /** True if nothing has changed since bootstrap, so that snapshots can omit the table. */
   #isFounding = true;
   #version = 0;
 
@@ -50,7 +55,7 @@ export class HostTable {
     return this.#isFounding;
   }
 
-  /** A machine that was told of no founders takes whoever speaks for a host of the group. */
+  /** If no initial voters were configured, every host counts as a member. */
   has(host: string): boolean {
     return this.#founders.length === 0 || this.#hosts.has(host);
   }
@@ -85,7 +90,10 @@ export class HostTable {
     return this.#hosts.get(host)?.number ?? dismissed?.[1] ?? null;
   }
 
-  /** Null when it was done, or had been. `isInUse` tells of hosts that own a VM or await one. */
+  /**
+   * Returns null if the command took effect, now or earlier. `isInUse` says whether a host owns a
+   * VM or is a migration's destination.
+   */
   apply(command: HostCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     switch (command.type) {
       case 'join':
@@ -99,7 +107,10 @@ export class HostTable {
     }
   }
 
-  /** Between two eras a host needs no time as a learner: all voters begin with the same state. */
+  /**
+   * Applies a motion's membership change between two eras. A new voter skips the learner stage,
+   * because all voters begin the era with the same state.
+   */
   reseat({ adds, removes }: Motion): void {
     if (adds !== null) {
       this.#join(adds);
@@ -139,7 +150,10 @@ export class HostTable {
     return null;
   }
 
-  /** The one whose place it takes leaves in the same entry: the group never counts both, and never neither. */
+  /**
+   * Promotes a learner. The voter that it replaces is removed in the same entry, so that exactly
+   * one of the two votes at any time.
+   */
   #giveVote(host: GroupHost, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     if (host.seat !== 'learner') return 'otherSeat';
     const { replaces } = host;
@@ -181,13 +195,13 @@ export class HostTable {
     this.#version += 1;
   }
 
-  /** For a host that hears of its group only now. */
+  /** Sets the initial voters on a host that learns them only after it started. */
   foundedBy(founders: readonly string[]): void {
     this.#founders = founders;
     this.found();
   }
 
-  /** Resets the table to the founders, who all vote. */
+  /** Resets the table to the initial voters. */
   found(): void {
     const numbers = founderNumbers(this.#founders);
     this.#hosts = new Map([...numbers].map(([host, number]) => [host, newHost(host, number)]));

@@ -21,7 +21,7 @@ import {
 } from './types.ts';
 import { Upgrade } from './upgrade.ts';
 
-/** Part of the replicated state's meaning: the same on every replica. */
+/** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {
   readonly vms: number;
   readonly hosts: number;
@@ -30,8 +30,9 @@ export interface OwnershipLimits {
 const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 
 /**
- * Begins a state that tells its hosts: no epoch is as high. As long as a group's hosts are its founders its state is
- * written as the first version wrote it, so that hosts of both versions are one group while they are upgraded.
+ * Marks a snapshot that starts with the host table; no epoch is ever this high. While the
+ * membership is unchanged since bootstrap, snapshots keep the first release's format, so that old
+ * and new hosts can form one cluster during an upgrade.
  */
 const WITH_HOSTS = 2 ** 52;
 
@@ -43,11 +44,14 @@ export interface HostLife {
 
 export interface OwnershipMachineOptions {
   readonly limits?: OwnershipLimits;
-  /** The engine with which the group was founded; default `raft`. */
+  /** The engine with which the cluster was bootstrapped; default `raft`. */
   readonly engine?: EngineName;
-  /** The hosts that founded the group, the same on every replica; none: whoever speaks is a host of it. */
+  /** The initial voters, the same on every replica. If absent, every host counts as a member. */
   readonly founders?: readonly string[];
-  /** In log order, after the change is made; a snapshot's changes come in the order of their names. */
+  /**
+   * Called after each change, in log order. A snapshot's changes are reported in the order of VM
+   * names.
+   */
   readonly onChange?: (vm: string, now: VmOwnership | null) => void;
   /** After {@link OwnershipMachine.hosts} changed. */
   readonly onHosts?: () => void;
@@ -67,7 +71,10 @@ export class OwnershipMachine implements Application {
   readonly histories: VmHistories;
   #vms: Map<string, VmRecord> = new Map();
   #lives: Map<string, HostLife> = new Map();
-  /** The highest epoch of a VM that is gone: a namesake begins above it, so no epoch ever returns. */
+  /**
+   * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
+   * repeats an epoch.
+   */
   #epochGone = 0;
 
   constructor(options: OwnershipMachineOptions = {}) {
@@ -113,7 +120,10 @@ export class OwnershipMachine implements Application {
     return this.#lives.get(host) ?? null;
   }
 
-  /** The hosts that may still run the first version. That version could only found a group, and only under Raft. */
+  /**
+   * The hosts that may still run the first release. It supported only initial voters, and only
+   * Raft.
+   */
   notUpgraded(): readonly string[] {
     const { number, engine } = this.charter.era;
     if (number > 1 || engine === 'pbft') return [];
@@ -121,13 +131,15 @@ export class OwnershipMachine implements Application {
     return founders.filter((host) => !this.lifeOf(host)?.nonce.startsWith(UPGRADED_MARK));
   }
 
-  /** The hosts that are known to run the first version, and whose state `command` would leave behind. */
+  /**
+   * The hosts known to run the first release, which could not apply `command` and would diverge.
+   */
   outdatedBy(command: HostCommand | null): readonly string[] {
     const leaving = command?.type === 'dismiss' ? command.host : null;
     return this.notUpgraded().filter((host) => this.#lives.has(host) && host !== leaving);
   }
 
-  /** Bytes that are no command of ours change nothing, and are answered like a VM nobody knows. */
+  /** Bytes that do not decode to a command change nothing, and are refused with `unknownVm`. */
   execute(bytes: Uint8Array): Uint8Array {
     const command = decodeCommand(bytes);
     if (command === null) return encodeAnswer({ ok: false, code: 'unknownVm', vm: null });
@@ -157,7 +169,8 @@ export class OwnershipMachine implements Application {
       case 'put':
       case 'annotate':
       case 'barrier':
-        // The first version answers so to a command that it does not know, and snapshots hold answers.
+        // The first release gives this answer to an unknown command. Ours must match, because
+        // snapshots contain answers.
         if (this.notUpgraded().length > 0) return refused('unknownVm');
         return answerOf(this.documents.apply(command));
       default:
@@ -165,21 +178,23 @@ export class OwnershipMachine implements Application {
     }
   }
 
-  /** Begins an era from `lastState`: what `encode` wrote when the era before had ended. */
+  /** Begins an era from `lastState`, the output of `encode` at the end of the previous era. */
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
-    // A host that lost its data directory is added anew, and counts its lives from the first again.
+    // A host that is added again has lost its data directory, so its boot count starts over.
     this.#lives.delete(this.charter.carried?.adds ?? '');
     this.charter.beginNextEra();
     this.#forgetDismissed();
   }
 
-  /** A host that comes back begins with an empty data directory, and its lives with the first. */
+  /**
+   * Forgets the boot counts of removed hosts: one that rejoins starts with an empty data directory.
+   */
   #forgetDismissed(): void {
     for (const host of this.#lives.keys()) if (!this.hosts.has(host)) this.#lives.delete(host);
   }
 
-  /** The VMs for which the group needs this host. */
+  /** The VMs that this host owns or is receiving. */
   inUse(host: string): readonly VmOwnership[] {
     return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
@@ -189,7 +204,10 @@ export class OwnershipMachine implements Application {
     return this.histories.lastCopiesOn(host, (vm) => this.#vms.has(vm));
   }
 
-  /** Such a host is removed only on an operator's word that it is fenced. */
+  /**
+   * Whether a VM depends on the host. Such a host is removed only if an operator asserts that it is
+   * fenced.
+   */
   isNeeded(host: string): boolean {
     return this.inUse(host).length > 0 || this.lastCopiesOn(host).length > 0;
   }
@@ -200,7 +218,7 @@ export class OwnershipMachine implements Application {
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
-    // The first version has no table of hosts, and answers so.
+    // The first release has no host table, and refuses these commands with this code.
     if (this.outdatedBy(command).length > 0) return refused('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isNeeded(host));
@@ -245,8 +263,9 @@ export class OwnershipMachine implements Application {
   }
 
   /**
-   * A copy of a data directory remembers the same last life, so that the second of the two to begin
-   * the next one is found out; one restored from an old copy remembers too little.
+   * Records an agent's start, and detects cloned data directories. A clone has the same boot count
+   * as its original, so whichever starts second is refused. A directory restored from an old backup
+   * has too low a count.
    */
   #begin({ host, life, nonce }: BeginCommand): OwnershipAnswer {
     const known = this.#lives.get(host);
@@ -261,7 +280,7 @@ export class OwnershipMachine implements Application {
     }
     this.#lives.set(host, { life, nonce });
     this.histories.hostStarted(host);
-    // A host that starts is not fenced any more, whoever vouched for that.
+    // A host that starts is no longer fenced, so drop the voters' statements that it is.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
   }
@@ -279,7 +298,8 @@ export class OwnershipMachine implements Application {
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
     }
-    // Each older release reads the state as long as it ends before the first section that it does not know.
+    // Trailing sections are omitted while unused, because an older release can read a snapshot only
+    // if it ends before the first section unknown to that release.
     const hasDocuments = this.isUpgraded || !this.documents.isUnused;
     if (hasDocuments || !this.charter.isFounding || !this.testimonies.isEmpty) {
       this.charter.write(writer);
@@ -293,7 +313,7 @@ export class OwnershipMachine implements Application {
     return writer.finish();
   }
 
-  /** Takes the place of everything; `bytes` are exactly what `encode` wrote. */
+  /** Replaces the whole state. `bytes` must be exactly what `encode` wrote. */
   restore(bytes: Uint8Array): void {
     const reader = new ByteReader(bytes);
     const before = this.#vms;
@@ -347,7 +367,7 @@ function isHostCommand(command: OwnershipCommand): command is HostCommand {
   return HOST_COMMANDS.has(command.type);
 }
 
-/** The hosts that a command speaks for, or gives something to. */
+/** The hosts that a command names, all of which must be cluster members. */
 function hostsOf(command: OwnershipCommand): readonly string[] {
   return command.type === 'prepare' ? [command.from, command.to] : [command.host];
 }
@@ -374,7 +394,7 @@ function sorted<T>(map: ReadonlyMap<string, T>): readonly (readonly [string, T])
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** A VM needs its owner, and the host to which it is on its way. */
+/** A VM depends on its owner and on the destination of its prepared migration. */
 export function hostsNeededBy({ owner, migration }: VmOwnership): readonly string[] {
   return migration === null || migration.to === owner ? [owner] : [owner, migration.to];
 }

@@ -1,6 +1,7 @@
 /**
- * Each command's effect on one VM. Every rule is conditional on (vm, epoch, migrationId), so a
- * late, repeated or earlier life's command changes nothing. An aborted migration stays aborted.
+ * The effect of each command on one VM. Every rule is conditional on (vm, epoch, migrationId), so a
+ * command that is late, repeated or from before a restart changes nothing. An aborted migration
+ * stays aborted.
  */
 import type {
   DocumentCommand,
@@ -14,11 +15,13 @@ import type {
 
 export interface VmRecord {
   readonly state: VmOwnership;
-  /** The last migrations that were aborted under this epoch: none is prepared or committed again. */
+  /**
+   * The most recent migrations aborted under this epoch. They can never be prepared or committed.
+   */
   readonly aborted: readonly string[];
 }
 
-/** A retry is seconds late, not sixteen migrations. */
+/** Enough, because a retried command arrives seconds late, not sixteen migrations late. */
 const ABORTED_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<
@@ -35,7 +38,7 @@ export type Ruling =
   | { readonly ok: true; readonly next: VmRecord | null }
   | { readonly ok: false; readonly code: OwnershipRefusal };
 
-/** `newEpoch` is that of a VM which nobody registered yet. */
+/** `newEpoch` is the epoch to assign if the command registers a new VM. */
 export function rule(record: VmRecord | null, command: VmCommand, newEpoch: number): Ruling {
   switch (command.type) {
     case 'register':
@@ -65,7 +68,9 @@ function register(
   return ruled(owned({ vm, owner: host, epoch: newEpoch, by, migration: null }));
 }
 
-/** A prepared migration is aborted first: its destination may hold all that is left of the guest. */
+/**
+ * Refused while a migration is prepared, because its destination may have the only copy of the VM.
+ */
 function unregister(record: VmRecord | null, { host, epoch }: Command<'unregister'>): Ruling {
   if (record === null) return { ok: true, next: null };
   const { state } = record;
@@ -112,7 +117,8 @@ function abort(record: VmRecord, command: Command<'abort'>): Ruling {
   if (aborted.includes(migrationId)) return ruled(record);
   const { migration } = state;
   if (migration === null) {
-    // The owner takes its word back before the log has it: a `prepare` that comes late finds it decided.
+    // The owner's abort arrived before its `prepare`. Remember it, so that the late `prepare` is
+    // refused.
     if (state.owner !== host) return refused('otherMigration');
     return ruled(withAborted(record, migrationId));
   }

@@ -1,6 +1,8 @@
 /**
- * Testimonies: what must be in the log before a VM leaves its owner, where hosts do not trust each other. A commit needs
- * the source's fence. A claim needs more voters than may lie. A host has one testimony a VM, which bounds the table.
+ * Under PBFT, hosts do not trust each other, so a VM changes owner only after supporting statements
+ * (testimonies) are in the log. A commit needs the source's statement that it froze the VM. A claim
+ * needs statements from f + 1 voters. Each host has at most one testimony per VM, which bounds the
+ * table.
  */
 import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
@@ -22,7 +24,7 @@ export class Testimonies {
     return this.#all.length === 0;
   }
 
-  /** Null when the testimony is noted. */
+  /** Returns null if the testimony was recorded. */
   apply(testimony: Testimony, state: VmOwnership | null): OwnershipRefusal | null {
     const { type, vm, epoch, host, inFavourOf } = testimony;
     if (state === null) return 'unknownVm';
@@ -38,7 +40,7 @@ export class Testimonies {
     return null;
   }
 
-  /** Why `command`, which the rules would let change the owner, may not; null when it may. */
+  /** Refuses a commit or claim that lacks the required testimonies; null if it may proceed. */
   refusalOf(command: VmCommand): OwnershipRefusal | null {
     if (command.type === 'commit') {
       return this.isFenced(command.vm, command.migrationId) ? null : 'notFenced';
@@ -51,7 +53,7 @@ export class Testimonies {
     return this.#witnesses('fence', vm, migrationId).length > 0;
   }
 
-  /** The claim itself counts as the word of `claimant`, if that host votes. */
+  /** How many more voters must vouch for the claim. The claimant counts as one if it is a voter. */
   vouchesMissing(vm: string, claimant: string): number {
     const voters = this.#hosts.voters();
     const witnesses = [claimant, ...this.#witnesses('vouch', vm, claimant)];

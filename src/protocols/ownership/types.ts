@@ -1,10 +1,10 @@
 /**
- * Who may run a VM, as a replicated machine: what goes into the log, what it answers, what it knows.
+ * The commands, answers and state of the replicated state machine that decides who may run a VM.
  *
- * Per VM there is one owner under one epoch and at most one migration. `commit` and `abort` are
+ * Each VM has one owner under one epoch and at most one migration. `commit` and `abort` are
  * conditional on (vm, epoch, migrationId); the first of them in the log wins and the other changes
- * nothing. No command carries a clock, and none takes a VM from a host by itself: ownership leaves a
- * host by a migration that this host fenced for, or by an operator's claim.
+ * nothing. No command depends on a clock. A host loses a VM only through a migration for which it
+ * froze that VM, or through an operator's claim.
  */
 import type { VoterCard } from '../../ports/group/signatures.ts';
 import type { RanCommand } from './history/types.ts';
@@ -14,7 +14,7 @@ export interface VmOwnership {
   readonly vm: string;
   readonly owner: string;
   readonly epoch: number;
-  /** How the owner came to own it under this epoch. */
+  /** How the owner acquired the VM in this epoch. */
   readonly by: OwnershipOrigin;
   /** Prepared and neither committed nor aborted. */
   readonly migration: PreparedMigration | null;
@@ -31,16 +31,16 @@ export interface PreparedMigration {
 }
 
 /**
- * A host's part in the group's decisions. A learner still catches up with the log, and has no vote yet.
+ * A host's role in consensus. A learner is still catching up with the log and does not vote yet.
  */
 export type Seat = 'none' | 'learner' | 'voter';
 
-/** `number` names the host to the consensus core; none is given twice. */
+/** `number` identifies the host in the consensus engine, and is never reused. */
 export interface GroupHost {
   readonly host: string;
   readonly number: number;
   readonly seat: Seat;
-  /** `host:port` of its control listener, as it says itself; empty while it has not. */
+  /** The `host:port` of the host's control listener, as the host announced it; empty until then. */
   readonly address: string;
   /** The voter whose place this learner takes. */
   readonly replaces: ReplacedHost | null;
@@ -48,19 +48,19 @@ export interface GroupHost {
 
 export interface ReplacedHost {
   readonly host: string;
-  /** An operator's word that none of its guests runs any more. */
+  /** An operator asserted that the host is fenced, so none of its VMs runs any more. */
   readonly isFenced: boolean;
 }
 
-/** Commands that change the group itself. */
+/** Commands that change the cluster's membership. */
 export type HostCommand =
-  /** A host joins once, before its first life. The host may then run VMs, and has no vote. */
+  /** A host joins once, before its first `begin`. It may then run VMs, but does not vote. */
   | { readonly type: 'join'; readonly host: string }
   /** A host announces its own address. */
   | { readonly type: 'locate'; readonly host: string; readonly address: string }
   /**
-   * An operator asks for a learner, the leader gives it its vote when it holds the log, and either takes a learner's
-   * seat back. A host that votes keeps its seat until it is dismissed.
+   * Changes a host's role. An operator makes a host a learner, and the leader promotes it once it
+   * has caught up. Either can demote a learner. A voter stays a voter until it is dismissed.
    */
   | {
       readonly type: 'seat';
@@ -68,31 +68,43 @@ export type HostCommand =
       readonly seat: Seat;
       readonly replaces: ReplacedHost | null;
     }
-  /** From then on every command that names the host is refused. A host that is in use stays, unless it is fenced. */
+  /**
+   * Removes a host; later commands that name it are refused. A host that a VM depends on is removed
+   * only if it is fenced.
+   */
   | { readonly type: 'dismiss'; readonly host: string; readonly isFenced: boolean };
 
 export type EngineName = 'raft' | 'pbft';
 
-/** A stretch of the group's life with one log and one engine. Under PBFT its hosts and their keys are fixed, too. */
+/**
+ * A period in which the cluster uses one log and one consensus engine. Under PBFT its hosts and
+ * their keys are fixed too.
+ */
 export interface Era {
-  /** From 1 on. */
+  /** Starts at 1. */
   readonly number: number;
   readonly engine: EngineName;
-  /** Unix time by the clock of the host that consented last, for people only; 0 in the first era. */
+  /**
+   * When the era began, in Unix time by the clock of the last consenting host. For display only; 0
+   * in the first era.
+   */
   readonly sinceMs: number;
   readonly why: string;
-  /** The keys of all hosts, by name. Empty under Raft, and in the first era, whose founders exchange theirs. */
+  /**
+   * The keys of all hosts, sorted by name. Empty under Raft, and in the first era, where the
+   * initial voters exchange keys directly.
+   */
   readonly cards: readonly VoterCard[];
 }
 
-/** A proposal for the next era. Consents add up only where their motions are equal. */
+/** A proposal for the next era. Only consents to identical motions are counted together. */
 export interface Motion extends Pick<Era, 'engine' | 'cards'> {
   /** The host that gets a vote. */
   readonly adds: string | null;
   readonly removes: ReplacedHost | null;
 }
 
-/** A host's word for a motion. A host has one consent at a time. */
+/** A host's vote for a motion. Each host has at most one consent at a time. */
 export interface Consent {
   readonly host: string;
   readonly motion: Motion;
@@ -105,9 +117,15 @@ export type EraCommand =
   | ({ readonly type: 'consent'; readonly era: number } & Consent)
   | { readonly type: 'withdraw'; readonly era: number; readonly host: string };
 
-/** A statement by `host` about a VM under `epoch`, where hosts do not trust each other. */
+/**
+ * A statement by `host` about a VM under `epoch`. Required under PBFT, where hosts do not trust
+ * each other.
+ */
 export interface Testimony {
-  /** `fence`: the owner stopped its copy for good. `vouch`: a voter's operator knows the owner to be fenced. */
+  /**
+   * `fence`: the owner froze its copy for switchover. `vouch`: a voter's operator asserts that the
+   * owner is fenced.
+   */
   readonly type: 'fence' | 'vouch';
   readonly vm: string;
   readonly epoch: number;
@@ -125,7 +143,7 @@ export interface DocumentDraft {
   readonly text: string | null;
 }
 
-/** Begins the key of the document that defines a VM. */
+/** The key prefix of the documents that define VMs. */
 export const DEFINITION_PREFIX = 'vm/';
 
 export type DocumentCommand =
@@ -136,8 +154,9 @@ export type DocumentCommand =
   | { readonly type: 'barrier'; readonly host: string };
 
 /**
- * Begins the nonce of an agent that knows documents. The first version keeps a nonce without reading it, so replicas of both
- * versions agree on which hosts were upgraded. Nonces of the first version are hexadecimal.
+ * The nonce prefix of an agent that supports documents. The first release stores nonces without
+ * interpreting them, so old and new replicas agree on which hosts were upgraded. The first
+ * release's own nonces are hexadecimal.
  */
 export const UPGRADED_MARK = 'v2';
 
@@ -159,9 +178,12 @@ export type OwnershipCommand =
   | DocumentCommand
   | UpgradeCommand
   | RanCommand
-  /** The VM is new, or `host` owns it already. Epoch 1, or above that of every VM that is gone. */
+  /**
+   * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
+   * unregistered VM.
+   */
   | { readonly type: 'register'; readonly vm: string; readonly host: string }
-  /** The VM's guest ended on its owner. A prepared migration must be aborted first. */
+  /** The VM's process has ended on its owner. A prepared migration must be aborted first. */
   | {
       readonly type: 'unregister';
       readonly vm: string;
@@ -176,10 +198,16 @@ export type OwnershipCommand =
       readonly migrationId: string;
       readonly from: string;
       readonly to: string;
-      /** Disks go along. Only from the upgrade entry on, because older releases cannot decode it. */
+      /**
+       * The migration copies disks. Allowed only after the upgrade entry, because older releases
+       * cannot decode it.
+       */
       readonly copiesDisks?: true;
     }
-  /** Only the destination commits, holding `fenced` and every page, and then owns epoch + 1. */
+  /**
+   * Only the destination commits, once it has received `fenced` and the VM's state. It then owns
+   * the VM under epoch + 1.
+   */
   | {
       readonly type: 'commit';
       readonly vm: string;
@@ -205,8 +233,8 @@ export type OwnershipCommand =
       readonly operator: string;
     }
   /**
-   * An agent begins a life of its data directory: `life` is one more than the last it remembers, and
-   * `nonce` tells this life from that of a copy of the directory.
+   * Records an agent's start. `life` is the boot count of its data directory, one more than the
+   * last stored there. `nonce` distinguishes this start from a start on a copy of the directory.
    */
   | {
       readonly type: 'begin';
@@ -225,20 +253,25 @@ export type OwnershipRefusal =
   | 'notDestination'
   | 'sameHost'
   | 'clonedDirectory'
-  /** The table of VMs, hosts or documents has its most entries. */
+  /** The table of VMs, hosts or documents has reached its size limit. */
   | 'full'
-  /** No host of the group, or none any more. */
+  /** The host is not, or no longer, a member of the cluster. */
   | 'unknownHost'
   /** The host owns a VM, is the destination of a prepared migration, or has the last copy of a VM or of its disks. */
   | 'hostInUse'
   | 'lastVoter'
-  /** Only a learner gets a vote, and no voter loses it by a change of seat. */
+  /**
+   * The host's role does not allow this: for example, only a learner can be promoted, and a voter
+   * cannot be demoted.
+   */
   | 'otherSeat'
-  /** The command came behind the last entry of its era, and belongs into the next era's log. */
+  /**
+   * The command came after the last entry of its era, and must be proposed again in the next era.
+   */
   | 'eraOver'
   /** The motion leaves too few voters, or its keys are not those of the hosts. */
   | 'unfitMotion'
-  /** The log does not have the source's fence yet. */
+  /** The source's statement that it froze the VM is not in the log yet. */
   | 'notFenced'
   /** Too few voters vouch for the claim, or for the text of a document. */
   | 'notVouched'

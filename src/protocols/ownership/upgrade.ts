@@ -1,9 +1,11 @@
 /**
- * The upgrade to data format 3. One log entry gives the cluster its identity and puts the rules of this format in force.
+ * The upgrade to data format 3. One log entry gives the cluster its identity and enables the rules
+ * of this format.
  *
- * Until that entry, replicas of older releases must hold the same state and give the same answers. So a host announces
- * its release in the nonce of its `begin`, which they store without reading it, and an entry that comes too early is
- * answered as they answer any command that they do not know.
+ * Until that entry, state and answers must match those of older releases. A host therefore
+ * announces its release in the nonce of its `begin`, which older releases store without
+ * interpreting. An upgrade entry that comes too early gets the answer that they give to any unknown
+ * command.
  */
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { UPGRADED_MARK } from './types.ts';
@@ -25,7 +27,7 @@ export function directoryIdOf(nonce: string): string | null {
   return nonce.startsWith(FORMAT_3_MARK) && end > 0 ? nonce.slice(FORMAT_3_MARK.length, end) : null;
 }
 
-/** The identity that a start proposes: the 128 random bits of its nonce. */
+/** The cluster identity that an agent proposes: the 128 random bits of its start nonce. */
 export function identityFrom(nonce: string): string {
   return nonce.slice(FORMAT_3_MARK.length).replace('.', '');
 }
@@ -50,7 +52,10 @@ export class Upgrade {
     return this.#identity;
   }
 
-  /** The hosts that may run an older release. A host that never started is one of them: nobody knows what it runs. */
+  /**
+   * The hosts that may run an older release. This includes hosts that never started, whose release
+   * is unknown.
+   */
   waitsFor(): readonly string[] {
     if (this.#identity !== null) return [];
     return this.#nonces().flatMap(([host, nonce]) =>
@@ -58,7 +63,7 @@ export class Upgrade {
     );
   }
 
-  /** An entry that comes too early changes nothing, and the first identity stays. */
+  /** Ignored if a host has yet to upgrade or the cluster already has an identity. */
   apply(identity: string): void {
     if (isIdentity(identity) && this.waitsFor().length === 0) this.#identity ??= identity;
   }
@@ -70,12 +75,12 @@ export class Upgrade {
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }
 
-  /** Only after the entry. */
+  /** Call only after the upgrade entry was applied. */
   write(writer: ByteWriter): void {
     writer.name(this.#identity ?? '');
   }
 
-  /** A state that ends here is from before the entry. */
+  /** A snapshot that ends before this section predates the upgrade entry. */
   read(reader: ByteReader): void {
     this.#identity = reader.isWhole ? null : reader.name();
   }

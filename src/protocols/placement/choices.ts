@@ -1,4 +1,4 @@
-/** Moves by the indices of a judge: what they cost, and in which order they are legal. */
+/** Candidate migrations, given as a `Judge`'s VM and host indices: their cost and a legal order. */
 import type { Judge } from './judge.ts';
 
 export interface Choice {
@@ -6,7 +6,10 @@ export interface Choice {
   readonly host: number;
 }
 
-/** The cost of the whole group after the move, rounded: sums of doubles drift, and equal hosts must compare equal. */
+/**
+ * The cluster's total cost after the migration. Rounded, because floating-point sums drift and
+ * equivalent hosts must compare equal.
+ */
 export function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
   const here = evaluator.hostOf(vm);
   evaluator.move(vm, host);
@@ -16,8 +19,8 @@ export function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
 }
 
 /**
- * `choices` as near to their order as the rules allow, each legal after those before; null where no such order was found. The
- * judge is left as it was.
+ * Reorders `choices` as little as possible so that each is legal after those before it. Returns
+ * null if no such order was found. Leaves the judge unchanged.
  */
 export function inLegalOrder(judge: Judge, choices: readonly Choice[]): readonly Choice[] | null {
   const { evaluator } = judge;

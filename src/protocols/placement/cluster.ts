@@ -12,30 +12,33 @@ import type { GuestProfile } from '../forecast/move-meter.ts';
 
 export interface HostFacts extends HostLimits {
   readonly name: string;
-  /** For guests: what those here have, and what is promised to nobody. */
+  /** Memory for VMs: what this host's VMs use, plus what is still unreserved. */
   readonly memoryBytes: number;
   readonly vms: readonly VmFacts[];
   /** Labels from the host's configuration, such as `site` and `rack`. */
   readonly labels: Readonly<Record<string, string>>;
-  /** To its peers. */
+  /** The round-trip time to each peer. */
   readonly roundTripsMs: Readonly<Record<string, number>>;
-  /** Supported machine properties, under the guests' names. An absent property is unknown. */
+  /**
+   * The supported values of each machine property, keyed like `VmFacts.machine`. An absent property
+   * is unknown.
+   */
   readonly machine: Readonly<Record<string, readonly string[]>>;
   /** Absent or empty from a host of an earlier release. */
   readonly cpuFeatures?: QemuOffer['cpuFeatures'];
-  /** Plans that run from there. */
+  /** The plans that this host is executing. */
   readonly plans: readonly RunningPlan[];
-  /** Moves that the host takes part in at once; 0 is no limit. */
+  /** The host's limit on concurrent migrations; 0 is unlimited. */
   readonly movesMax: number;
   readonly links: readonly LinkRate[];
-  /** Moves from the host, and moves that wait in its plans. */
+  /** Migrations from this host, and migrations queued in its plans. */
   readonly moves: readonly MoveFacts[];
 }
 
 export interface LinkRate {
   readonly peer: string;
   readonly bytesPerSec: number;
-  /** The rate that deadlines are checked with. */
+  /** A pessimistic rate, used to check deadlines. */
   readonly lowBytesPerSec: number;
   readonly basis: MoveEstimate['basis'];
 }
@@ -53,7 +56,7 @@ export interface VmFacts {
   readonly cpus: number;
   /** The rate that the guest reports; 0 for a guest that reports nothing. */
   readonly dirtyBytesPerSec: number;
-  /** Why the VM cannot be moved now, for people, or null. */
+  /** A human-readable reason why the VM cannot migrate now; null if it can. */
   readonly held: string | null;
   readonly machine: Readonly<Record<string, string>>;
   /** Only features that the VM's own host lists. Absent when unknown. */
@@ -62,7 +65,7 @@ export interface VmFacts {
 
 export interface RunningPlan {
   readonly id: string;
-  /** Hosts that it empties, and hosts that it takes VMs to. */
+  /** The hosts that the plan evacuates (`leaving`) and the hosts that receive its VMs (`into`). */
   readonly leaving: readonly string[];
   readonly into: readonly string[];
 }
@@ -70,9 +73,11 @@ export interface RunningPlan {
 export interface Cluster {
   /** The hosts, sorted by name. */
   readonly hosts: readonly HostFacts[];
-  /** Members of the group that did not answer in time: nothing is planned with them. */
+  /** Hosts that did not answer in time. Plans leave them out. */
   readonly silent: readonly string[];
-  /** Hosts that the planning host keeps in quarantine: VMs may leave them, and none goes there. */
+  /**
+   * Hosts that the planning host has quarantined. VMs may migrate away from them, but not to them.
+   */
   readonly quarantined?: readonly string[];
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
@@ -108,7 +113,7 @@ export function hostOfVm({ hosts }: Cluster, vm: string): HostFacts | undefined 
   return hosts.find(({ vms }) => vms.some(({ name }) => name === vm));
 }
 
-/** The moves that are under way, whoever asked for them. */
+/** All migrations in progress, whether or not they belong to a plan. */
 export function openMoves({ hosts }: Cluster): readonly MoveFacts[] {
   return hosts.flatMap(({ moves }) => moves.filter(({ state }) => state === 'moving'));
 }

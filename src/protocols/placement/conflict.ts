@@ -1,10 +1,16 @@
-/** The rules that together leave a VM no host: the fewest of which each host breaks one (a hitting set). */
+/**
+ * Finds the smallest set of rules that together exclude every host for a VM (a minimum hitting
+ * set).
+ */
 import type { HostRefusal } from '../../ports/placement.ts';
 
 /** The search is exponential in the size of the answer. */
 const TRIES_MAX = 20_000;
 
-/** Names of rules, sorted. A search that runs out of tries answers with the smallest set that it found. */
+/**
+ * Returns the rules' names, sorted. If the search runs out of tries, returns the smallest set
+ * found.
+ */
 export function conflict(refusals: readonly HostRefusal[]): readonly string[] {
   const byHost = new Map<string, readonly string[]>();
   for (const { host, rule, name = rule } of refusals) {

@@ -1,6 +1,7 @@
 /**
- * The one judge of placements: whether a state is legal, what it costs, and what a VM would break on a host. Solvers,
- * plans, `dwcp explain` and the benchmarks ask nobody else.
+ * Evaluates placements: whether a placement is legal, what it costs, and which constraints a VM
+ * would break on a host. Solvers, plans, `dwcp explain` and the benchmarks all use this one
+ * implementation.
  */
 import { assert } from '../../util/assert.ts';
 import { HostLoads } from './host-loads.ts';
@@ -8,7 +9,7 @@ import { MoveTally } from './move-tally.ts';
 import type { Problem, ProblemVm, Tie } from './problem.ts';
 import { TieCounts } from './tie-counts.ts';
 
-/** A constraint that a VM would break, with the index of the resource or tie. */
+/** A constraint that a VM would break, with the index of the resource or tie (affinity rule). */
 export type Breach =
   | { readonly type: 'allowed' }
   | { readonly type: 'room'; readonly resource: number }
@@ -25,7 +26,7 @@ export class Evaluator {
   readonly loads: HostLoads;
   readonly #hosts: Int32Array;
   readonly #moves: MoveTally;
-  /** The ties that each VM has a part in. */
+  /** For each VM, the ties (affinity rules) that involve it. */
   readonly #parts: readonly (readonly Part[])[];
   #brokenTies = 0;
   #misplaced = 0;
@@ -57,7 +58,7 @@ export class Evaluator {
     return this.#hosts[vm] as number;
   }
 
-  /** Broken rules, each as often as it is broken; 0 is legal. */
+  /** The number of rule violations; 0 means that the placement is legal. */
   get broken(): number {
     return this.#brokenTies + this.loads.overfull + this.#misplaced;
   }
@@ -66,7 +67,7 @@ export class Evaluator {
     return this.loads.cost + this.#moves.cost;
   }
 
-  /** Whatever that breaks. */
+  /** Moves the VM even if that breaks rules. */
   move(vm: number, host: number): void {
     const from = this.hostOf(vm);
     if (from === host) return;
@@ -91,7 +92,7 @@ export class Evaluator {
     }
   }
 
-  /** Quick, and a part of the truth: what is refused here is refused by `breaches` too. */
+  /** A fast necessary check: if this returns false, `breaches` refuses the move too. */
   mayFit(vm: number, host: number): boolean {
     return this.#vm(vm).allowed?.[host] !== 0 && this.loads.fits(vm, host);
   }
@@ -108,7 +109,8 @@ export class Evaluator {
     }
     for (const [at, { counts, tie, isOther }] of parts.entries()) {
       const { type } = counts.tie;
-      // A group that is split may only close up; a spread that is too narrow may stay so.
+      // A move must reduce the violations of a `together` rule, and must not add to those of a
+      // `spread` rule.
       const tolerated = (before[at] as number) - (type === 'together' ? 1 : 0);
       const isBroken =
         type === 'together' || type === 'spread'
@@ -120,7 +122,7 @@ export class Evaluator {
     return found;
   }
 
-  /** The ties that `vm` has a part in breaking where it is. */
+  /** The ties (affinity rules) that `vm` violates on its current host. */
   brokenTies(vm: number): readonly Breach[] {
     return this.#partsOf(vm)
       .filter(({ counts, isOther }) => !isOther && counts.blames(this.hostOf(vm)))

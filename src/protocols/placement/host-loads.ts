@@ -10,7 +10,7 @@ export class HostLoads {
   readonly #held: Float64Array;
   readonly #costs: Float64Array;
   #cost = 0;
-  /** The number of (host, resource) pairs that are promised beyond their capacity. */
+  /** The number of (host, resource) pairs that are overcommitted. */
   #overfull = 0;
 
   constructor(problem: Problem) {
@@ -67,7 +67,8 @@ export class HostLoads {
       const at = this.#at(host, resource);
       const amount = by * (needs[resource] as number);
       this.#load[at] = (this.#load[at] as number) + amount;
-      // A transient resource stays held on the VM's first host until all moves are over.
+      // A transient resource stays reserved on the VM's original host until all migrations are
+      // over.
       if (first === host && this.#isTransient(resource)) continue;
       this.#overfull -= this.#isOver(host, resource);
       this.#held[at] = (this.#held[at] as number) + amount;

@@ -1,4 +1,4 @@
-/** The rules that a VM and a host settle between themselves, whatever else runs where. */
+/** Placement rules that depend only on one VM and one host, not on where other VMs run. */
 import type { HostRefusal, VmRules } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from './cluster.ts';
 
@@ -21,7 +21,8 @@ function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];
     if (there === undefined || there.includes(needed)) return [];
-    // Where the features are known they decide, because a better processor hides what the guest does not have.
+    // Prefer comparing CPU features over models: a newer CPU can mask the features that the guest
+    // lacks.
     if (what === 'processor' && offeredTo(vm, host) !== undefined) return [];
     return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
   });

@@ -1,4 +1,7 @@
-/** The evaluator over a group of hosts, by name, with a sentence for each rule that forbids something. */
+/**
+ * Wraps the evaluator for a real cluster: maps names to indices, and explains each refusal in a
+ * sentence.
+ */
 import {
   type HostRefusal,
   NO_RULES,
@@ -15,12 +18,12 @@ import type { ProblemVm } from './problem.ts';
 import { type ReserveTerms, uncoveredBy } from './reserve.ts';
 import { tieName, tieReason, tiesOf } from './ties.ts';
 
-/** Above this share of its memory a host is better left alone. */
+/** Memory use above this share of a host's capacity counts as overload. */
 const SAFE_SHARE = 0.8;
-/** Moving so many MiB costs as much as one MiB above the safety level of a host. */
+/** Migrating this many MiB costs as much as one MiB of overload on a host. */
 const MOVED_PER_OVERLOAD = 10;
 const MIB = 2 ** 20;
-/** The index of the resource; memory is 0. */
+/** The resource index of CPUs; memory has index 0. */
 const CPUS = 1;
 
 interface Place {
@@ -30,9 +33,9 @@ interface Place {
 }
 
 export interface JudgeOptions {
-  /** A share of each host's memory; default 0.8. */
+  /** The share of a host's memory above which it counts as overloaded; default 0.8. */
   readonly safeShare?: number;
-  /** Whose judgement: hosts that other plans empty take nothing. */
+  /** The plan being checked. Hosts that other plans are evacuating accept no VMs. */
   readonly planId?: string;
   readonly goal?: PlanGoal;
 }
@@ -46,7 +49,7 @@ export class Judge {
   /** The reason why a host takes no VM at all, by host. */
   readonly #closed = new Map<string, HostRefusal>();
   readonly #reserve: ReserveTerms;
-  /** The hosts that suit a VM, shared by VMs that ask for the same. */
+  /** Caches the set of suitable hosts, so that VMs with the same requirements share it. */
   readonly #masks = new Map<string, Uint8Array>();
 
   constructor(cluster: Cluster, { safeShare = SAFE_SHARE, planId = '', goal }: JudgeOptions = {}) {
@@ -88,7 +91,7 @@ export class Judge {
     });
   }
 
-  /** Undefined where no host that answered has it. */
+  /** The VM's index; undefined if no host that answered has the VM. */
   vm(name: string): number | undefined {
     return this.#vmAt.get(name);
   }
@@ -110,7 +113,7 @@ export class Judge {
     return this.#closed.has(this.hostName(host));
   }
 
-  /** The rules of operators that `vm` breaks where it is. */
+  /** The operator-defined rules that `vm` violates on its current host. */
   violations(vm: number): readonly HostRefusal[] {
     const host = this.evaluator.hostOf(vm);
     const ties = this.evaluator.brokenTies(vm).flatMap((breach) => this.#explain(breach, vm, host));
@@ -119,8 +122,9 @@ export class Judge {
   }
 
   /**
-   * Why `vm` may not go to `host`; empty: it may. `targets` says where other VMs are on their way to: a group that stays
-   * together is apart only while the last of it moves.
+   * The reasons why `vm` may not migrate to `host`; empty if it may. `targets` gives the planned
+   * destinations of other VMs, so that an affinity group may be split while its members migrate one
+   * by one.
    */
   refusals(
     vm: number,
@@ -135,7 +139,7 @@ export class Judge {
       ...(closed === undefined ? [] : [closed]),
       ...found.flatMap((breach) => this.#explain(breach, vm, host)),
     ];
-    // The reserve is by far the dearest rule, so it is asked last.
+    // The failover capacity check is by far the most expensive, so it runs last.
     if (refusals.length > 0) return refusals;
     const lost = uncoveredBy(this.evaluator, this.#reserve, { vm, host });
     if (lost === undefined) return [];
@@ -217,7 +221,10 @@ function mismatches({ vm, rules }: Place, host: HostFacts): readonly HostRefusal
   return hostRefusals({ ...vm, held: null }, { ...rules, isPinned: false }, host);
 }
 
-/** The plan that empties each host. If two simultaneous plans target each other's hosts, the lower id goes on. */
+/**
+ * Maps each host being evacuated to its plan. If two concurrent plans target each other's hosts,
+ * the one with the lower id wins.
+ */
 function leavingHosts(
   hosts: readonly HostFacts[],
   planId: string,

@@ -1,19 +1,19 @@
 /**
- * Moves that take load from hosts that are fuller than most: steepest first, only where what is gained is worth moving the
- * memory, so that a group that is even already is left alone.
+ * Load balancing: picks migrations away from the fullest hosts, largest gain first. A migration
+ * must gain more than it costs to copy the memory, so a balanced cluster is left alone.
  */
 import type { Choice } from './choices.ts';
 import type { Cluster } from './cluster.ts';
 import type { Judge } from './judge.ts';
 
-/** Above the group's mean share of memory by so much a host counts as too full. */
+/** A host is too full if its memory use exceeds the cluster's mean share by this much. */
 const TOLERANCE = 0.05;
-/** One round of a person's attention; asked again, it goes on. */
+/** Keeps a plan short enough to review. Rebalancing again continues from there. */
 const MOVES_MAX = 100;
 /** The number of hosts tried for each VM, the emptiest first. */
 const TARGETS_MAX = 16;
 
-/** The share that a host may have before its load costs. */
+/** The share of its memory that a host may use before it counts as too full. */
 export function evenShare({ hosts }: Cluster): number {
   const total = hosts.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const taken = hosts.reduce(
@@ -23,7 +23,7 @@ export function evenShare({ hosts }: Cluster): number {
   return total === 0 ? 1 : Math.min(1, taken / total + TOLERANCE);
 }
 
-/** Leaves the judge's evaluator with the moves made. */
+/** Returns the balancing migrations, and leaves them applied in the judge's evaluator. */
 export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
   const { evaluator } = judge;
   const there: Set<number>[] = cluster.hosts.map(() => new Set());
@@ -49,7 +49,7 @@ export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
   return moves;
 }
 
-/** Null when none costs less than staying. A VM that moved already stays. */
+/** Returns null if no migration lowers the cost. Each VM migrates at most once. */
 function bestMove(judge: Judge, vms: readonly number[], targets: readonly number[]): Choice | null {
   const { evaluator } = judge;
   const { cost } = evaluator;

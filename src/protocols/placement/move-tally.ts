@@ -1,10 +1,12 @@
-/** The cost of the moves themselves, from each VM's first and present host. */
+/**
+ * Tracks the cost of the migrations themselves, from each VM's original host to its current one.
+ */
 import type { Problem } from './problem.ts';
 
 export class MoveTally {
   readonly #problem: Problem;
   readonly #movedOf: Int32Array;
-  /** How many services have so many moved VMs. */
+  /** Element n is the number of services that have n migrated VMs. */
   readonly #servicesWith: Int32Array;
   #mostOfService = 0;
   #cost = 0;

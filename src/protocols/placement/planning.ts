@@ -1,4 +1,4 @@
-/** From a goal to moves, in an order in which each move is legal after those before. */
+/** Turns a goal into migrations, ordered so that each is legal after those before it. */
 import type { Plan, PlanGoal, PlannedMove, StayingVm } from '../../ports/placement.ts';
 import { type Choice, costOf, inLegalOrder } from './choices.ts';
 import type { Cluster, Way } from './cluster.ts';
@@ -16,12 +16,12 @@ export interface PlannedSteps extends Pick<Plan, 'isOptimal'> {
 
 export type Step = Omit<PlannedMove, 'state' | 'problem'>;
 
-/** Links of a host that has measured none are compared at this rate. No estimate rests on it. */
+/** The rate used to rank links when a host has measured none. Time estimates never use it. */
 const NOMINAL_BYTES_PER_SEC = 125e6;
-/** A move that rounds alone do not finish ranks behind every other move. */
+/** The duration given to a migration whose pre-copy would not converge, so that it ranks last. */
 const ENDLESS_MS = 1e9;
 
-/** Null when no host that answered knows the subject. */
+/** Returns null if no host that answered knows the goal's VM or host. */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   const { type, subject } = goal;
   const judge = judgeFor(goal, cluster);
@@ -54,7 +54,9 @@ class Planner {
   readonly #demands: Demands;
   #choices: readonly Choice[] = [];
   #stays: readonly StayingVm[] = [];
-  /** The total length of the moves to each host so far. Moves over different links run at the same time. */
+  /**
+   * The total duration of the migrations planned to each host. Different links work in parallel.
+   */
   readonly #queuesMs = new Map<number, number>();
 
   constructor(judge: Judge, cluster: Cluster, goal: PlanGoal) {
@@ -64,7 +66,7 @@ class Planner {
     this.#demands = new Demands(cluster, goal.assumedBytesPerSec);
   }
 
-  /** Largest first: small VMs still fit where large VMs left room. */
+  /** Places the largest VMs first, because small VMs can fill the gaps that remain. */
   evacuate(from: number): void {
     const judge = this.#judge;
     const there = this.#vms().filter((vm) => judge.evaluator.hostOf(vm) === from);
@@ -80,7 +82,7 @@ class Planner {
     if (movable.length > moved.size) this.#choices = repacked(judge, movable) ?? this.#choices;
   }
 
-  /** VMs that an evacuation leaves behind get their reasons. */
+  /** Adopts the given migrations. For an evacuation, also explains why each remaining VM stays. */
   follow(choices: readonly Choice[]): void {
     this.#take(choices);
     if (this.#goal.type !== 'evacuate') return;
@@ -88,7 +90,7 @@ class Planner {
     for (const vm of this.#vms()) if (this.#judge.evaluator.hostOf(vm) === from) this.#moveAway(vm);
   }
 
-  /** A VM stays where it is legal and cheapest already. */
+  /** Migrates the VM only if it violates a rule or another host is cheaper. */
   place(vm: number): void {
     const judge = this.#judge;
     if (judge.violations(vm).length > 0) return this.#moveAway(vm);
@@ -97,7 +99,7 @@ class Planner {
     if (best !== undefined && costOf(judge, best) < costOf(judge, staying)) this.#take([best]);
   }
 
-  /** Broken rules are mended before load is evened out. */
+  /** Fixes rule violations first, then balances the load. */
   rebalance(): void {
     const isMisplaced = (vm: number): boolean => this.#judge.violations(vm).length > 0;
     for (const vm of this.#vms()) if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
@@ -105,7 +107,10 @@ class Planner {
     this.#stays = this.#stays.filter(({ vm }) => isMisplaced(this.#judge.vm(vm) ?? 0));
   }
 
-  /** Urgent VMs first. Then the longest moves, which ends soonest; before a deadline the shortest, which saves most VMs. */
+  /**
+   * Orders the migrations, urgent VMs first. Then come the longest, which minimises the total time,
+   * or with a deadline the shortest, which gets the most VMs out in time.
+   */
   finish(): PlannedSteps {
     this.#rewind();
     const sign = this.#goal.withinMs === undefined ? -1 : 1;
@@ -142,7 +147,10 @@ class Planner {
     this.#stays = [...this.#stays, { vm: name, refusals, conflict: conflict(refusals) }];
   }
 
-  /** The cheapest legal host, and of equals the host where the VM arrives first. A deadline puts arrival before cost. */
+  /**
+   * Picks the cheapest legal host, breaking ties by earliest arrival. With a deadline, arrival time
+   * comes before cost.
+   */
   #best(vm: number): Choice | undefined {
     const isHurried = this.#goal.withinMs !== undefined;
     return this.#otherHosts(vm)
@@ -155,7 +163,7 @@ class Planner {
       .find(({ host }) => this.#judge.refusals(vm, host).length === 0 && this.#helps(vm, host));
   }
 
-  /** Only an evacuation moves a VM to where its group is still spread too narrowly. */
+  /** Rejects a migration that leaves the VM's `spread` rule violated, except in an evacuation. */
   #helps(vm: number, host: number): boolean {
     if (this.#goal.type === 'evacuate') return true;
     const { evaluator } = this.#judge;
@@ -165,7 +173,7 @@ class Planner {
     return !isNarrow;
   }
 
-  /** VMs that must share a zone go to one host, one after the other. */
+  /** Migrates the VM's whole affinity group to one host, one VM after the other. */
   #withGroup(vm: number): readonly Choice[] | null {
     const { evaluator } = this.#judge;
     const ties = evaluator.problem.ties.filter(({ type }) => type === 'together');
@@ -193,7 +201,10 @@ class Planner {
     for (const { vm } of this.#choices) this.#judge.evaluator.move(vm, this.#origin(vm));
   }
 
-  /** A link without a rate is taken for as fast as the best link of its host, or no move would ever measure it. */
+  /**
+   * An unmeasured link is assumed to be as fast as the host's best link. Otherwise no migration
+   * would ever use and measure it.
+   */
   #lengthMs(choice: Choice): number {
     const demand = this.#demands.of(this.#way(choice));
     const links = this.#cluster.hosts[this.#origin(choice.vm)]?.links ?? [];

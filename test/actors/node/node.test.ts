@@ -153,7 +153,7 @@ describe('two nodes', () => {
     link.drop('fenced');
     const session = migrate(a, { to: 'b' });
     await until(() => states(a)[0] === 'fenced', 'the source is fenced');
-    const waits = 'waiting for the destination to commit in the log';
+    const waits = 'waiting for the destination to commit the change of owner';
     await until(() => a.view.migrations.get('m1')?.reason === waits, 'and waits');
     log.hasQuorum = false;
     link.cut();

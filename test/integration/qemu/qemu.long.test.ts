@@ -98,7 +98,7 @@ test('private memory is compared before the resume where that fits the downtime,
         said.push(now.reason),
       );
       assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
-      assert.equal(said.includes('comparing memory before the guest resumes'), isBefore);
+      assert.equal(said.includes('verifying memory before the VM resumes'), isBefore);
       await countsOn(hosts.watch, 10);
     }
   }));

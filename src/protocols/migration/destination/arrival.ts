@@ -1,4 +1,4 @@
-/** From `prepareRequest` until the guest could run here: make room, receive memory, load. */
+/** The steps from `prepareRequest` until the VM is ready to run: reserve memory, receive, load. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
@@ -12,7 +12,7 @@ import type { PreparedGuest } from './types.ts';
 
 export function prepare(state: DestinationState, terms: MigrationTerms): void {
   if (terms.digestKey === undefined) state.note('unkeyed', olderPeer(state.options.from));
-  state.enter('preparing', 'making room for the guest');
+  state.enter('preparing', 'reserving memory for the VM');
   state.busy = 'prepareIncoming';
   state.emit({ type: 'prepareIncoming', terms });
 }
@@ -20,7 +20,7 @@ export function prepare(state: DestinationState, terms: MigrationTerms): void {
 export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
   state.busy = null;
   const { terms } = state;
-  // A regained guest exists already, so a failure must discard that guest.
+  // When reattaching, the incoming VM already exists, so a failure must discard it.
   const isHere = state.isReattaching && state.keepsPages;
   if (!outcome.ok && isHere) {
     return state.wantDiscard ? discardNow(state) : fail(state, outcome.error);
@@ -49,19 +49,20 @@ export function replaced(state: DestinationState, reference: GuestReference, rea
   if (!state.isUndecided || state.isPostcopy) return;
   noteIncoming(state, reference);
   state.note('incoming replaced', reason);
-  if (!state.wantDiscard) state.enter(state.phase, `the waiting guest was started anew: ${reason}`);
+  if (!state.wantDiscard)
+    state.enter(state.phase, `the destination process was restarted: ${reason}`);
 }
 
-/** The source sent everything. */
+/** Handles `copied`: the source has sent all pages and the device state. */
 export function load(state: DestinationState): void {
   if (state.phase !== 'receiving') return;
-  state.enter('loading', 'everything arrived, loading');
+  state.enter('loading', 'all memory received, loading the VM');
   state.busy = 'load';
   state.emit({ type: 'load' });
 }
 
 export function loaded(state: DestinationState, outcome: Outcome<void>): void {
-  // This load belongs to a guest that is being removed.
+  // Ignore the result: the incoming VM that was loading is being removed.
   if (state.busy === 'clearing') return;
   state.busy = null;
   if (state.isPostcopy) return memoryCame(state, outcome);
@@ -71,5 +72,5 @@ export function loaded(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) return fail(state, outcome.error);
   state.send({ type: 'loaded' });
   if (state.isFenced) return arrive(state);
-  state.enter('loaded', 'ready to run, waiting for the fence of the source');
+  state.enter('loaded', 'ready to run, waiting for the source to freeze the VM');
 }

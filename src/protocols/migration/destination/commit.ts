@@ -1,6 +1,6 @@
 /**
- * The destination proposes the commit once it holds `fenced`, the loaded guest and a durable
- * arrival record. From then on only the applied log decides whether the guest resumes or is
+ * The destination proposes the commit once it has received `fenced`, loaded the VM and written a
+ * durable arrival record. From then on only the applied log decides whether the VM is resumed or
  * discarded.
  */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
@@ -22,7 +22,10 @@ export function restore(state: DestinationState, record: ArrivalRecord, isAlive:
   state.staysPaused = record.isHeld ?? false;
   if (isAlive) return proposeCommit(state);
   const what = `the process of "${record.guestName}" is gone`;
-  state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', `${what}; it had arrived and not resumed`);
+  state.failure = new DwcpError(
+    'ERR_DWCP_GUEST_FAILED',
+    `${what}; it exited on ${state.options.self} before the VM could resume there`,
+  );
   state.isGone = true;
   proposeAbort(state, what);
 }
@@ -35,29 +38,37 @@ export function fenced(
   state.staysPaused = staysPaused;
   if (state.phase === 'loading' && epoch === state.epoch && !postcopy) {
     state.isFenced = true;
-    state.reason = 'the source is fenced, loading';
+    state.reason = 'the source VM is frozen, loading the device state';
     return;
   }
   const isReady = postcopy ? mayFollow(state) : state.phase === 'loaded';
   if (!isReady || epoch !== state.epoch) {
-    const what = `fenced for epoch ${epoch} does not fit phase ${state.phase}`;
+    const what = `${state.options.from} announced the switchover of "${state.guestName}" (epoch ${epoch}) when the destination did not expect it (${state.phase})`;
     const error = new DwcpError('ERR_DWCP_PROTOCOL', what);
-    // The source's guest stays stopped until an abort is applied. This makes the source propose it.
+    // The source VM stays frozen until an abort is applied. Reporting the failure makes the source
+    // propose that abort.
     if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
     return fail(state, error);
   }
   state.isPostcopy = postcopy;
-  // A post-copy guest writes while its memory arrives, so no comparison is possible.
+  // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
   if (postcopy) state.isCompared = true;
   arrive(state);
 }
 
-/** The source is fenced, and the guest could run here. */
+/** Writes the arrival record. Called once the source VM is frozen and this copy is ready to run. */
 export function arrive(state: DestinationState): void {
-  state.enter('arriving', 'the source is fenced, noting the arrival');
+  state.enter('arriving', 'the source VM is frozen, recording the switchover on disk');
   const { migrationId, from } = state.options;
   const { epoch, guestName, isPostcopy: postcopy, staysPaused, reference } = state;
-  if (reference === null) return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', 'nothing arrived'));
+  if (reference === null)
+    return fail(
+      state,
+      new DwcpError(
+        'ERR_DWCP_PROTOCOL',
+        `${from} announced the switchover of "${guestName}" before sending the VM`,
+      ),
+    );
   const value = {
     migrationId,
     guestName,
@@ -75,19 +86,19 @@ export function arrivalStored(state: DestinationState, outcome: Outcome<void>): 
   if (state.phase !== 'arriving') return;
   state.hasArrivalRecord = true;
   if (outcome.ok) return proposeCommit(state);
-  // It may or may not have reached the disk, so it is taken away again behind the abort.
+  // The record may have reached the disk despite the error, so it is deleted after the abort.
   state.failure = outcome.error;
   state.send({ type: 'migrationFailed', error: outcome.error });
   proposeAbort(state, outcome.error.message);
 }
 
 function proposeCommit(state: DestinationState): void {
-  state.enter('committing', 'everything is here, committing in the log of the group');
+  state.enter('committing', 'transfer complete, committing the change of owner');
   propose(state, { type: 'commit', ...nameOf(state) });
 }
 
 function proposeAbort(state: DestinationState, reason: string): void {
-  state.enter('committing', `aborting in the log of the group: ${reason}`);
+  state.enter('committing', `recording the abort in the cluster log: ${reason}`);
   propose(state, { type: 'abort', ...nameOf(state), reason });
 }
 
@@ -101,8 +112,9 @@ export function proposeAgain(state: DestinationState): void {
 }
 
 /**
- * The answer to our own command decides, for commit or abort. An `applied` event does not: a
- * restarted host replays the log, and may see the commit before a later claim that undid it.
+ * Decides between resuming and discarding from the result of our own commit or abort command. An
+ * `applied` event is not enough: a restarted host replays the log, and may see the commit before a
+ * later claim that undid it.
  */
 export function commandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'committing') return;
@@ -114,28 +126,28 @@ export function commandApplied(state: DestinationState, outcome: Outcome<Ownersh
   const { vm } = outcome.value;
   if (isOurs(state, vm) || isClaimed(state, vm)) return resume(state, vm);
   const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it under epoch ${vm.epoch}`;
-  const what = `the group did not commit "${state.guestName}": ${owner}`;
+  const what = `the cluster did not commit the migration of "${state.guestName}": ${owner}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what);
   beginDiscard(state, what);
 }
 
 function resume(state: DestinationState, vm: VmOwnership | null): void {
   state.epoch = vm?.epoch ?? state.epoch;
-  state.note('commit', 'the guest is ours');
+  state.note('commit', 'this host owns the VM');
   state.emit({ type: 'cancelTimer', id: 'propose' });
-  const then = state.staysPaused ? 'stands still here as it did there' : 'runs here';
-  state.enter('resuming', `committed: the guest ${then}`);
+  const then = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
+  state.enter('resuming', `committed: the VM ${then}`);
   if (state.isPostcopy) return runEarly(state);
   if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
-  const what = `"${state.guestName}" is this host's in the log, and its process is gone`;
+  const what = `"${state.guestName}" now belongs to ${state.options.self}, but its process is gone`;
   resumed(state, { ok: false, error: new DwcpError('ERR_DWCP_GUEST_FAILED', what) });
 }
 
 export function resumed(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
-  state.enter('committed', 'the guest runs here');
+  state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
-    // The source still has its frozen copy, and an operator may claim the guest for it.
+    // The source still has its frozen copy, so an operator can claim the VM back to the source.
     state.failure = outcome.error;
     state.resumeFailed = true;
     sayResumeFailed(state, outcome.error);
@@ -151,17 +163,27 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
   sayRuns(state);
 }
 
-/** A source that was cut off, or whose agent restarted, wants to let its frozen copy go. */
+/**
+ * Tells the source whether the VM resumed here. A source asks after a disconnect or a restart,
+ * because it must know before it destroys its frozen copy.
+ */
 export function answerQuery(state: DestinationState): void {
   if (state.phase !== 'committed') return;
   if (!state.resumeFailed) return sayRuns(state);
   sayResumeFailed(
     state,
-    state.failure ?? new DwcpError('ERR_DWCP_GUEST_FAILED', 'it did not resume'),
+    state.failure ??
+      new DwcpError(
+        'ERR_DWCP_GUEST_FAILED',
+        `"${state.guestName}" did not resume on ${state.options.self}`,
+      ),
   );
 }
 
-/** An earlier agent may have resumed the guest and died before it could record that. The source must not rule it out. */
+/**
+ * Reports a failed resume. After an agent restart the outcome is reported as unknown, because the
+ * previous agent may have resumed the VM and died before recording that.
+ */
 function sayResumeFailed(state: DestinationState, cause: DwcpError): void {
   const mayHaveRun = state.options.begin.type === 'arrived';
   const error = mayHaveRun ? new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', cause.message) : cause;
@@ -187,7 +209,7 @@ function nameOf(state: DestinationState): {
   return { vm: state.guestName, epoch: state.epoch - 1, migrationId, host: self };
 }
 
-/** An operator claimed the guest for this host before the commit. The loaded guest may run. */
+/** Whether an operator claimed the VM for this host before the commit. If so, the VM may run. */
 function isClaimed(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }

@@ -1,4 +1,6 @@
-/** Comparing what landed with the digests of the source's frozen memory, block by block in order. */
+/**
+ * Verifies the received pages against the digests of the source's frozen memory, block by block.
+ */
 import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -9,7 +11,10 @@ import type { DestinationState } from './state.ts';
 import type { DigestBlock } from './types.ts';
 
 const FIRST_DIFFERENT_MAX = 16;
-/** The source's mark for a page that the guest gave to its balloon. Any page can have this CRC, but not this digest. */
+/**
+ * The digest that the source sends for a page that the guest gave to the balloon. It is honoured
+ * only with keyed digests, because a real page could have this value as its CRC.
+ */
 const GIVEN_UP = new Uint8Array(PAGE_DIGEST_BYTES).fill(0xff);
 
 export function takeBlock(state: DestinationState, block: DigestBlock): void {

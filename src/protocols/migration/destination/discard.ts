@@ -1,11 +1,11 @@
-/** Giving up before any commit: the incoming guest is removed. */
+/** Aborts before the commit by removing the incoming VM. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
 import { loseTransfer } from './loss.ts';
 import { finish, forgetArrival } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** Gives up an undecided migration and tells the source why. */
+/** Aborts a migration that has not begun to commit, and tells the source why. */
 export function fail(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return;
   state.failure = error;
@@ -13,13 +13,16 @@ export function fail(state: DestinationState, error: DwcpError): void {
   beginDiscard(state, error.message);
 }
 
-/** The hypervisor lost the incoming guest. After `fenced` the failing resume reports that. */
+/**
+ * Handles the hypervisor's report that the incoming VM failed. After `fenced` it is only logged,
+ * because the resume will fail and report it.
+ */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
   // The failure belongs to the guest of an earlier attempt.
   if (state.busy === 'clearing' || (state.busy === 'prepareIncoming' && state.keepsPages)) return;
-  // A transfer that died with its link is not fatal: the source may regain or begin anew. QEMU may
-  // report a lost stream first, under another error code.
+  // A transfer that failed because its link broke is not fatal: the source may reattach or restart
+  // it. QEMU may report the lost stream first, under another error code.
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
   const isKept = state.terms !== null && isReattachable(state.terms);
   if (state.isCut && (isNamed || !isKept)) return loseTransfer(state);
@@ -32,7 +35,7 @@ export function sourceAborted(state: DestinationState, code: string, reason: str
   beginDiscard(state, reason);
 }
 
-/** Removes the incoming guest. Safe, because only the destination proposes the commit. */
+/** Removes the incoming VM. This is safe because only the destination proposes the commit. */
 export function beginDiscard(state: DestinationState, reason: string): void {
   state.wantDiscard = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });

@@ -1,6 +1,6 @@
 /**
- * A link that breaks before `fenced` has arrived. The received pages are kept a little longer than
- * the source waits, so that the source gives up first and puts the abort into the log.
+ * Handles a link that breaks before `fenced` has arrived. The destination keeps the received pages
+ * a little longer than the source waits, so that the source times out first and logs the abort.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
@@ -11,7 +11,10 @@ import type { DestinationState } from './state.ts';
 
 /** The margin over the source's grace period, for its abort to arrive through the log. */
 const LONGER_US = 10_000_000;
-/** A source that restarted first asks the log whether its migration still holds. */
+/**
+ * How long to wait for a message after a reconnect. A restarted source first checks in the
+ * replicated log that its migration is still valid.
+ */
 const SPEAKS_WITHIN_US = 60_000_000;
 
 export function linkDown(state: DestinationState, error: DwcpError, isRefusal: boolean): void {
@@ -32,7 +35,7 @@ export function waitForSource(state: DestinationState): void {
 export function linkUp(state: DestinationState, peerRestarted: boolean): void {
   if (!state.isCut || !state.isUndecided) return;
   if (peerRestarted) loseTransfer(state);
-  // The source may have given up meanwhile. A source that goes on sends a message.
+  // The source may have aborted meanwhile, so keep a timeout until it sends a message.
   setGrace(state, SPEAKS_WITHIN_US);
 }
 
@@ -41,15 +44,16 @@ function setGrace(state: DestinationState, afterUs: number): void {
 }
 
 export function graceOver(state: DestinationState): void {
-  if (state.isCut && state.isUndecided) beginDiscard(state, 'the source did not come back');
+  if (state.isCut && state.isUndecided)
+    beginDiscard(state, `the source ${state.options.from} did not reconnect in time`);
 }
 
 /** The source has reconnected and may have missed our last message. */
 export function reattach(state: DestinationState): void {
-  // The stream is lost, but the source wants to continue that stream.
+  // The source wants to continue a stream that no longer exists here, so the migration fails.
   const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
   if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
-    const what = 'what came of the guest was lost while the link was down';
+    const what = `the data received for "${state.guestName}" was lost while the link was down`;
     return fail(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what));
   }
   if (state.isCut && !state.needsReattach) {
@@ -74,6 +78,9 @@ export function applied(state: DestinationState, vm: VmOwnership | null): void {
   // The source is told as well, because its replica may lag behind.
   fail(
     state,
-    new DwcpError('ERR_DWCP_CANCELLED', 'the log of the group has the abort of this migration'),
+    new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      `migration ${state.options.migrationId} was aborted; "${state.guestName}" stays on ${state.options.from}`,
+    ),
   );
 }

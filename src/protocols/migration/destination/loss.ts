@@ -1,6 +1,7 @@
 /**
- * The transfer died with its link, and the chunks in flight are lost. Pages that landed in shared
- * memory are kept for the source to regain. A QEMU that loads a stream is removed at once.
+ * Handles a transfer that failed with its link, losing the chunks in flight. Pages already in
+ * shared memory are kept so that the source can reattach. A QEMU that was loading a migration
+ * stream is removed at once.
  */
 import { isReattachable } from '../types.ts';
 import type { DestinationState } from './state.ts';
@@ -11,19 +12,21 @@ export function loseTransfer(state: DestinationState): void {
   if (!isKept) clear(state);
 }
 
-/** The incoming guest's memory can serve a successor: no device has been loaded yet. */
+/** Whether a replacement process can reuse the received memory: no device state is loaded yet. */
 export function mayHandOn({ keepsPages, phase }: DestinationState): boolean {
   return keepsPages && phase === 'receiving';
 }
 
-/** Removes the incoming guest before its successor takes the same name and as much memory. */
+/**
+ * Removes the incoming VM first, because its replacement needs the same name and as much memory.
+ */
 export function clear(state: DestinationState): void {
   // A guest that is still being prepared has no stream to lose.
   if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
   state.keepsPages = false;
   state.isReattaching = true;
   state.forgetComparison();
-  state.enter('preparing', 'the stream was lost, waiting for the source to begin anew');
+  state.enter('preparing', 'the stream was lost, waiting for the source to restart the transfer');
   state.busy = 'clearing';
   state.emit({ type: 'discard' });
 }

@@ -24,7 +24,7 @@ export function memoryCame(state: DestinationState, outcome: Outcome<void>): voi
   if (!state.awaitsMemory) return;
   state.awaitsMemory = false;
   if (outcome.ok) {
-    state.note('postcopy', 'all of its memory is here');
+    state.note('postcopy', 'all memory has arrived');
     if (state.phase === 'committed') sayRuns(state);
     return finishWhenCompared(state);
   }

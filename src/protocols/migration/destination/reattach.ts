@@ -1,7 +1,7 @@
 /**
- * Continuing after either agent died during the transfer. The incoming guest's process survived
- * with the received pages. The source asks for their hashes, which are computed from the memory
- * itself and never taken from records.
+ * Continues a transfer after either agent died. The incoming VM's process survived with the pages
+ * received so far. The source asks for their hashes, which are always computed from the memory
+ * itself, never taken from a record.
  */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
@@ -19,7 +19,7 @@ import { fail } from './discard.ts';
 import { reattach, waitForSource } from './interruption.ts';
 import type { DestinationState } from './state.ts';
 
-/** Continues with a partly received guest that an earlier agent process left. */
+/** Continues with a partly received VM that was left by the previous agent process. */
 export function restorePartial(state: DestinationState, { reference }: IncomingRecord): void {
   state.reference = reference;
   state.hasIncomingRecord = true;
@@ -49,7 +49,7 @@ export function reattachAfterRestart(state: DestinationState): void {
   const isHere = state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
   if (state.phase === 'discarding') return reattach(state);
   if (!isHere || terms === null || !isReattachable(terms)) {
-    const what = `nothing can be regained while ${state.phase}`;
+    const what = `the transfer of "${state.guestName}" cannot continue after the agent restart (the destination is ${state.phase})`;
     return fail(state, new DwcpError('ERR_DWCP_GUEST_STATE', what));
   }
   state.isCut = false;
@@ -62,7 +62,7 @@ export function reattachAfterRestart(state: DestinationState): void {
 export function resumeIncoming(state: DestinationState, terms: MigrationTerms): void {
   state.receivedInFlight = 0;
   state.forgetComparison();
-  state.enter('preparing', 'finding what is here already');
+  state.enter('preparing', 'checking which pages were already received');
   state.isReattaching = true;
   state.busy = 'prepareIncoming';
   state.emit({ type: 'resumeIncoming', terms });
@@ -82,7 +82,7 @@ export function hashReceived(
     // Requests from before a link broke may still be in progress.
     state.receivedInFlight < 2 * RECEIVED_REQUESTS_MAX;
   if (!fits) {
-    const what = `asked for hashes of ${pageCount} pages from ${firstPage} on`;
+    const what = `sent an invalid request for the hashes of ${pageCount} pages, starting at page ${firstPage}`;
     return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', `${state.options.from} ${what}`));
   }
   state.receivedInFlight += 1;

@@ -1,6 +1,6 @@
 /**
- * Restarting a QEMU migration after either agent died. The source repeats `prepareRequest`, and a
- * new waiting QEMU takes the memory of the former over, or receives all memory again.
+ * Restarts a QEMU migration after either agent died. The source repeats `prepareRequest`, and a new
+ * destination QEMU either reuses the previous QEMU's memory or receives all memory again.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
@@ -23,12 +23,12 @@ export function restartArrival(state: DestinationState): void {
   if (state.busy === 'prepareIncoming') return;
   if (mayHandOn(state)) return resumeIncoming(state, terms);
   state.isRestartAsked = true;
-  // The waiting QEMU may hold part of an earlier agent's stream, so it is replaced.
+  // The destination QEMU may have loaded part of the previous stream, so it is replaced.
   if (state.phase !== 'preparing') clear(state);
   makeRoom(state);
 }
 
-/** The waiting QEMU of the earlier attempt has been removed. */
+/** Called when the previous attempt's destination QEMU has been removed. */
 export function cleared(state: DestinationState, outcome: Outcome<void>): void {
   state.busy = null;
   if (state.wantDiscard) return afterDiscard(state, outcome);

@@ -1,10 +1,13 @@
-/** The end: the guest record replaces the arrival record, and the comparison is awaited. */
+/**
+ * The destination's last steps: replace the arrival record with the VM's record, and wait for the
+ * verification.
+ */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import type { DestinationState } from './state.ts';
 import type { DestinationResult } from './types.ts';
 
-/** A source that never comes to compare does not occupy a session for ever. */
+/** Ends the session if the source never sends the digests to verify. */
 const COMPARE_TIMEOUT_US = 180_000_000;
 
 /** The arrival record is removed only once the guest record is durable or the process is gone. */
@@ -34,7 +37,7 @@ export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>
   finishWhenCompared(state);
 }
 
-/** The comparison is complete or was given up. */
+/** Called when the verification has completed or was abandoned. */
 export function comparisonOver(state: DestinationState): void {
   state.isCompared = true;
   finishWhenCompared(state);

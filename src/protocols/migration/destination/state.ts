@@ -20,7 +20,7 @@ const BEFORE_FENCED: ReadonlySet<DestinationPhase> = new Set([
   'loaded',
 ]);
 
-/** Null for a guest that arrived whole: it only waits for its commit. */
+/** Null if the VM had fully arrived before an agent restart and only awaits its commit. */
 export function termsOf(begin: DestinationBeginning): MigrationTerms | null {
   if (begin.type === 'arrived') return null;
   return begin.type === 'asked' ? begin.terms : begin.record.terms;
@@ -48,16 +48,16 @@ export class DestinationState {
   /** The hypervisor operation in flight. `clearing` removes a guest that lost its stream. */
   busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
 
-  // a broken link
+  // Recovery from a broken link
   readonly resumeGraceMs: number;
   isCut = false;
   /** This host applied the migration's `prepare`. */
   isPrepared = false;
 
-  // an agent that died
+  // Recovery from an agent restart
   readonly terms: MigrationTerms | null;
   hasIncomingRecord = false;
-  /** The pages that arrived outlive a lost transfer. */
+  /** The received pages survive the loss of the transfer. */
   keepsPages = false;
   /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
   needsReattach = false;
@@ -66,7 +66,7 @@ export class DestinationState {
   isRestartAsked = false;
   receivedInFlight = 0;
 
-  // the commit
+  // The commit
   /** The guest was paused at the source and stays paused here. */
   staysPaused = false;
   /** `fenced` arrived while the guest was still loading. */
@@ -75,25 +75,25 @@ export class DestinationState {
   command: OwnershipCommand | null = null;
   /** The arrival record may be on the disk and must be removed at the end. */
   hasArrivalRecord = false;
-  /** The process that an earlier agent noted is gone. */
+  /** The process named in the previous agent's arrival record no longer exists. */
   isGone = false;
   /** Committed, but the guest does not run. */
   resumeFailed = false;
   isRecordSettled = false;
 
-  // post-copy
+  // Post-copy
   isPostcopy = false;
-  /** The guest is ours, and not all of its memory is here. */
+  /** This host owns the VM, but part of its memory has yet to arrive. */
   awaitsMemory = false;
 
-  // giving up
+  // Aborting
   wantDiscard = false;
   isDiscarding = false;
 
-  // comparing
+  // Verification
   blocks: DigestBlock[] = [];
   isComparing = false;
-  /** Nothing is left to compare, or nobody to compare with. */
+  /** The verification is finished, was abandoned, or is not needed. */
   isCompared: boolean;
   nextBlockPage = 0;
   comparedPages = 0;
@@ -116,8 +116,8 @@ export class DestinationState {
   }
 
   /**
-   * The destination has not begun to commit and may still give up on its own. A source that fenced
-   * meanwhile learns the outcome from the log.
+   * The destination has not begun to commit and may still abort on its own. A source that has
+   * frozen the VM meanwhile learns the outcome from the log.
    */
   get isUndecided(): boolean {
     return BEFORE_FENCED.has(this.phase);

@@ -1,6 +1,6 @@
 /**
- * Giving up before `fenced` was sent. The guest continues at the source at once, because no commit
- * is possible without `fenced`. The abort still goes into the log, so that a later migration can be
+ * Aborts before `fenced` was sent. The VM resumes on the source at once, because no commit is
+ * possible without `fenced`. The abort still goes into the log, so that a later migration can be
  * prepared.
  */
 import { assert } from '../../../util/assert.ts';
@@ -19,7 +19,10 @@ export function fail(state: SourceState, error: DwcpError): void {
   abort(state, error, true);
 }
 
-/** A destination that gives up closes its transfers, and their reset may outrun the message that names the cause. */
+/**
+ * Handles the destination's failure message. Its transfers may have been reset before the message
+ * arrived, so the real cause replaces the protocol error that the reset produced.
+ */
 export function peerGaveUp(state: SourceState, error: DwcpError): void {
   if (state.wantAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
   state.failure = staysHere(error, state.options.terms.guestName);

@@ -1,12 +1,16 @@
 /**
- * The frozen copy of a VM that an operator has claimed back from its destination. If the VM ran there, the copy's memory
- * is older than the disks. The log knows when it did run, but the destination may have died before it could say so.
+ * Decides about the frozen copy of a VM that an operator has claimed back from its destination. If
+ * the VM ran there, the copy's memory is older than the disks. The log normally records that the VM
+ * ran, but the destination may have died before reporting it.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
 import type { SourceState } from './state.ts';
 
-/** True when only the operator can say whether the copy may run. Without writable disks, resuming loses nothing more. */
+/**
+ * Whether the operator must choose between resuming and discarding the frozen copy. A VM without
+ * writable disks needs no choice, because it has no disk that could be newer than its memory.
+ */
 export function needsChoice({
   history,
   options,
@@ -20,7 +24,10 @@ export function needsChoice({
   return hasDisks && !hasResumedHere;
 }
 
-/** Only a process that refused to resume, or died before it could, proves that. A post-copy guest runs before it is whole. */
+/**
+ * Whether the destination's error proves that the VM never ran there: its process refused to
+ * resume, or died first. Not in post-copy, where the VM runs before all of its memory has arrived.
+ */
 export function provesNeverRan(state: SourceState, { code }: DwcpError): boolean {
   const isOfProcess = code === 'ERR_DWCP_QMP' || code === 'ERR_DWCP_GUEST_FAILED';
   return isOfProcess && state.isPastNoReturn && !state.isPostcopy;
@@ -37,7 +44,7 @@ export function awaitChoice(state: SourceState): void {
 
 export function undecidedCopy(vm: string): DwcpError {
   const claim = `dwcp vm claim ${shellWord(vm)} --host-is-fenced`;
-  const what = `the copy of "${vm}" stays frozen: nobody knows whether the VM ran at its destination and wrote to its disks`;
+  const what = `the copy of "${vm}" stays frozen: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `To boot it from its disks: ${claim} --discard-copy, then start it. Only if it never ran there: ${claim} --resume-copy`,
   });

@@ -9,7 +9,7 @@ export const ASK_AGAIN_US = 1_000_000;
 /** Waits for `resumed`. The frozen copy is kept meanwhile. */
 export function awaitRunning(state: SourceState): void {
   const { to } = state.options;
-  state.enter('committed', `${to} owns the guest, waiting to hear that it runs there`);
+  state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   state.confirmByUs = state.nowUs + OUTCOME_TIMEOUT_US;
   state.setTimer('outcome', ASK_AGAIN_US);
   if (!state.linkIsUp) return unconfirmed(state, `${to} is not connected`);
@@ -19,8 +19,8 @@ export function awaitRunning(state: SourceState): void {
 export function unconfirmed(state: SourceState, why: string): void {
   const { terms, to } = state.options;
   const { guestName, epoch } = terms;
-  const message = `${to} owns "${guestName}" under epoch ${epoch} and did not say that it runs there: ${why}`;
-  const hint = `The copy here stays stopped until ${to} answers. If that host is dead or powered off for certain, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced --from ${to}`;
+  const message = `${to} owns "${guestName}" under epoch ${epoch} but has not confirmed that it runs there: ${why}`;
+  const hint = `The source copy stays frozen until ${to} answers. If you are certain that this host is dead or powered off, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // The reason includes the hint, because watchers see no error until a migration has failed.
   state.enter('unconfirmed', `${message}. ${hint}`);

@@ -1,5 +1,5 @@
 /**
- * Giving the guest up: stop the guest for good, make the fence record durable, then send `fenced`.
+ * Freezes the VM for switchover: pause it, write the durable fence record, then send `fenced`.
  * Sending `fenced` is the point of no return.
  */
 import { assert } from '../../../util/assert.ts';
@@ -10,7 +10,7 @@ import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
 export function fence(state: SourceState): void {
   state.cancelTimer('verify');
-  state.enter('fencing', 'stopping the source for good');
+  state.enter('fencing', 'freezing the VM for switchover');
   state.busy = 'fence';
   state.emit({ type: 'fence' });
 }
@@ -29,7 +29,7 @@ export function fenceRecord({ options, isPostcopy: postcopy }: SourceState): Fen
 
 function persistFence(state: SourceState): void {
   const { migrationId } = state.options.terms;
-  state.enter('fencePersisting', 'noting durably that the source gave the guest up');
+  state.enter('fencePersisting', 'recording the switchover on disk');
   state.busy = 'persistFence';
   state.emit({
     type: 'persist',
@@ -55,7 +55,7 @@ export function fenceStored(state: SourceState, outcome: Outcome<void>): void {
 
 /** The point of no return. */
 export function sendFenced(state: SourceState): void {
-  state.enter('fenced', 'waiting for the destination to commit in the log');
+  state.enter('fenced', 'waiting for the destination to commit the change of owner');
   const { epoch } = state.options.terms;
   const { staysPaused, isPostcopy: postcopy } = state;
   const message = {
@@ -65,7 +65,7 @@ export function sendFenced(state: SourceState): void {
     ...(staysPaused ? { staysPaused } : {}),
   } as const;
   state.emit({ type: 'send', after: 'fence', message });
-  // A destination that is still loading gets the allowed downtime on top.
+  // If the destination is still loading, extend the timeout by the downtime limit.
   const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;
   state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadUs);
 }

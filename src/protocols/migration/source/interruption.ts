@@ -14,7 +14,7 @@ import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
-/** The phases that wait for a broken link. Earlier phases have no progress to lose. */
+/** The phases that wait for a broken link to recover. Earlier phases have no progress to lose. */
 const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'opening',
   'precopy',
@@ -45,7 +45,7 @@ export function interrupted(state: SourceState, error: DwcpError, isRefusal = fa
   limitWait(state);
 }
 
-/** Sets the grace timer. Called again when the guest stops, because waiting is then downtime. */
+/** Sets the grace timer. Called again when the VM is paused, because waiting is then downtime. */
 export function limitWait(state: SourceState): void {
   if (state.cut !== null) state.setTimer('grace', graceMs(state) * 1000);
 }
@@ -55,12 +55,11 @@ export function graceOver(state: SourceState): void {
   if (cut === null || !holdsOut(state)) return;
   const { to } = state.options;
   const what = `the link to ${to} was down for ${seconds((state.nowUs - cut.sinceUs) / 1000)} s`;
-  const limit =
-    state.stoppedAtUs === null ? 'migrations.resumeGraceMs' : 'the downtime that was allowed';
+  const limit = state.stoppedAtUs === null ? 'migrations.resumeGraceMs' : 'the downtime limit';
   const isRenewal = cut.error.code === 'ERR_DWCP_IDENTITY';
   const code = isRenewal ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
   const error = new DwcpError(code, `${what}: ${cut.error.message}`, {
-    hint: `Longer than ${isRenewal ? 'a new certificate takes' : limit}. Start the migration anew once ${to} is connected.`,
+    hint: `The outage exceeded ${isRenewal ? 'the time allowed for a new certificate' : limit}. Start the migration again once ${to} is connected.`,
     cause: cut.error,
   });
   fail(state, error);
@@ -72,7 +71,7 @@ export function reattached(state: SourceState, peerRestarted: boolean): void {
   if (cut === null || !holdsOut(state)) return;
   state.cut = null;
   state.cancelTimer('grace');
-  // This agent restarted, and asks the log first.
+  // This agent restarted and must first check the migration in the replicated log.
   if (state.phase === 'proposing') return;
   if (peerRestarted || state.isTransferLost) {
     return goesOnIn(state)
@@ -92,7 +91,10 @@ function holdsOut({ phase, isReattaching }: SourceState): boolean {
   return HOLDS_OUT.has(phase) || (phase === 'proposing' && isReattaching);
 }
 
-/** Whether the migration survives an agent's restart now. A stopped guest cannot wait that long. */
+/**
+ * Whether the migration can survive an agent restart in this phase. A paused VM cannot wait that
+ * long.
+ */
 function goesOnIn({ phase, options }: SourceState): boolean {
   return outlivesAgents(options.terms) && (phase === 'precopy' || phase === 'reattaching');
 }

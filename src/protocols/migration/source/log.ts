@@ -7,7 +7,7 @@ export function prepareCommand(state: SourceState): OwnershipCommand {
   const { terms, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = terms;
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
-  // A log without histories cannot decode the mark.
+  // A cluster whose log format has no VM histories yet cannot decode `copiesDisks`.
   const isMarked = (terms.disks ?? []).length > 0 && state.history !== null;
   return isMarked ? { ...prepare, copiesDisks: true } : prepare;
 }
@@ -30,14 +30,14 @@ export function refusedPrepare(
   if (code === 'migrationPrepared') {
     const other = vm?.migration?.migrationId ?? 'another migration';
     return new DwcpError('ERR_DWCP_GUEST_STATE', `"${guestName}" is in migration ${other}`, {
-      hint: 'The log of the group still has it, and its own host has not given it up. See: dwcp status',
+      hint: 'That migration has neither finished nor been aborted. Wait for it or cancel it. See: dwcp status',
     });
   }
   if (code === 'sameHost') {
     return new DwcpError('ERR_DWCP_USAGE', `"${guestName}" is on this host already`);
   }
   const owner = vm === null ? 'nobody' : `"${vm.owner}" under epoch ${vm.epoch}`;
-  const what = `the log of the group refused to prepare the migration (${code}): ${owner} owns "${guestName}"`;
+  const what = `the cluster refused to prepare the migration (${code}): ${owner} owns "${guestName}"`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See who owns it with: dwcp status',
   });

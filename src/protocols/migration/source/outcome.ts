@@ -1,9 +1,9 @@
 /**
- * After the fence. Commit and abort race in the log, and the first entry wins. The source accepts
- * two proofs of the outcome:
+ * Determines the outcome after `fenced` was sent. Commit and abort race in the log, and the first
+ * entry wins. The source accepts two proofs of the outcome:
  *
- * - The answer to its own abort, which follows its prepare in the log.
- * - An applied state that names this migration, if this very process proposed the prepare.
+ * - The result of its own abort command, which follows its prepare in the log.
+ * - An applied state that names this migration, if this same process proposed the prepare.
  *
  * Any other applied state may be stale, because a restarted host replays the whole log. Such a
  * state only makes the source propose the abort.
@@ -26,15 +26,17 @@ export function restore(state: SourceState): void {
   doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
-/** Handles a failure after the fence. The source only proposes the abort and does not resume. */
+/**
+ * Handles a failure after `fenced`. The source only proposes the abort and does not resume the VM.
+ */
 export function doubt(state: SourceState, cause: DwcpError): void {
   if (state.phase !== 'fenced' && state.phase !== 'idle') return;
   const { terms, to } = state.options;
   state.cause = cause;
   state.cancelTimer('outcome');
-  const message = `"${terms.guestName}" is fenced for ${to}, and ${cause.message}`;
+  const message = `"${terms.guestName}" is frozen for switchover to ${to}, and ${cause.message}`;
   const hint =
-    'It stays stopped here until this host has applied which of commit and abort the group noted, which needs a majority of it. Nobody has to do anything then.';
+    'The VM stays frozen until this host learns whether the cluster committed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   state.enter('outcomeUnknown', `${message}. ${hint}`);
   ask(state);
@@ -45,7 +47,8 @@ export function ask(state: SourceState): void {
   if (state.isAsking || !isAwaited(state)) return;
   state.isAsking = true;
   const cause =
-    state.cause ?? new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the outcome is asked for');
+    state.cause ??
+    new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the source needs to know the outcome');
   const command = abortCommand(state, cause);
   state.emit({ type: 'propose', token: 'abort', command, timeoutMs: null });
 }
@@ -64,7 +67,8 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   if (isShort(state)) return lost(state, vm);
   const { epoch } = state.options.terms;
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
-    // Only a claim right behind the commit can be of a VM that has not run since this copy was frozen.
+    // The frozen copy is current only if the claim directly followed the commit and the VM never
+    // resumed on the destination.
     if (state.peerResumed || vm.epoch > epoch + 1) return outdated(state);
     return claimed(state, vm.by.operator);
   }
@@ -81,14 +85,14 @@ export function applied(state: SourceState, vm: VmOwnership | null): void {
 function committed(state: SourceState): void {
   if (state.isCommitted) return;
   const { to } = state.options;
-  state.note('commit', `${to} owns the guest`);
+  state.note('commit', `${to} owns the VM`);
   state.isCommitted = true;
   state.failure = null;
   if (state.isPostcopy) {
     state.cancelTimer('outcome');
     return startPostcopy(state);
   }
-  state.enter('committed', `${to} owns the guest, waiting to hear that it runs there`);
+  state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   if (state.peerResumed) return resumed(state, state.isWholeThere);
   awaitRunning(state);
 }
@@ -132,7 +136,7 @@ export function outcomeTimedOut(state: SourceState): void {
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   const isLate = state.phase === 'committed' && state.nowUs >= state.confirmByUs;
-  if (isLate) unconfirmed(state, 'it is silent');
+  if (isLate) unconfirmed(state, 'it does not answer');
   askPeer(state);
   state.setTimer('outcome', ASK_AGAIN_US);
 }
@@ -143,7 +147,7 @@ export function claimed(state: SourceState, operator: string): void {
   if (state.peerResumed) return ask(state);
   if (needsChoice(state)) return awaitChoice(state);
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `claimed by ${operator}`, {
-    hint: 'The guest runs at the source again.',
+    hint: 'The VM runs at the source again.',
   });
   state.note('claim', `operator ${operator}`);
   unfence(state);
@@ -151,10 +155,11 @@ export function claimed(state: SourceState, operator: string): void {
 
 function aborted(state: SourceState): void {
   const { code, message } =
-    state.cause ?? new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination gave it up');
+    state.cause ??
+    new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
   state.note('abort', message);
-  state.failure = new DwcpError(code, `the group noted the abort: ${message}`, {
-    hint: `"${state.options.terms.guestName}" runs at the source again; start the migration anew.`,
+  state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
+    hint: `"${state.options.terms.guestName}" runs at the source again; start the migration again.`,
   });
   unfence(state);
 }
@@ -176,13 +181,13 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   state.note('lost', owner);
   if (isShort(state)) {
     state.isLost = true;
-    const what = `"${guestName}" was lost in post-copy, half of it at either host: ${owner}`;
+    const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'Start it anew, from its disks or a backup.',
+      hint: 'Start the VM again from its disks or a backup.',
     });
   } else if (!state.isCommitted) {
     state.isLost = true;
-    const what = `the frozen copy of "${guestName}" is released: ${owner}`;
+    const what = `the frozen copy of "${guestName}" is destroyed: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
       hint: 'See where it is with: dwcp status',
     });
@@ -194,7 +199,7 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
     });
   }
   state.cancelTimer('outcome');
-  // The release does not wait for the post-copy operation.
+  // Destroying the source VM does not wait for the post-copy operation.
   if (state.busy === 'postcopy') state.busy = null;
   destroySource(state);
 }
@@ -223,12 +228,12 @@ function isAwaited({ phase }: SourceState): boolean {
   );
 }
 
-/** The commit is applied here. */
+/** Whether the commit is applied here and the source is waiting to hear that the VM runs. */
 function isAwaitedToRun({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
 }
 
-/** Whether this very migration gave the guest its current owner. */
+/** Whether this migration gave the VM its current owner. */
 function isByUs(state: SourceState, vm: VmOwnership | null): boolean {
   return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
 }

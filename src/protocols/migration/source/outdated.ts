@@ -1,6 +1,7 @@
 /**
- * Once the VM has run at the destination, the frozen copy is older than the VM's disks. While that copy is kept, for the
- * comparison or for post-copy, its fence record says so: otherwise a claim after a restart of the agent would resume it.
+ * Once the VM has run on the destination, the frozen copy is older than the VM's disks. While that
+ * copy is kept for verification or post-copy, its fence record is marked as outdated. Otherwise a
+ * claim after an agent restart would resume the copy.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
@@ -19,7 +20,7 @@ export function recordOutdated(state: SourceState): void {
   });
 }
 
-/** Without the record the copy is not kept for a mere comparison. */
+/** If the mark could not be written, skip the verification and destroy the frozen copy now. */
 export function outdatedStored(state: SourceState, outcome: Outcome<void>): void {
   state.outdatedRecord = outcome.ok ? 'written' : 'none';
   if (!outcome.ok && state.phase === 'verifying') verificationFailed(state, outcome.error);

@@ -1,10 +1,10 @@
 /**
- * The last step of the ladder: the guest runs at the destination before all of its memory is there.
- * Stop, fence record and commit happen as in any other move; only then does QEMU start post-copy.
- * No abort is possible afterwards, and losing either host loses the guest. The source's QEMU only
- * serves pages, and is killed once the last page has arrived.
+ * Post-copy, the last step of the convergence ladder: the VM runs on the destination before all of
+ * its memory is there. The pause, the fence record and the commit happen as in any migration, and
+ * only then does QEMU start post-copy. After that no abort is possible, and losing either host
+ * loses the VM. The source QEMU only serves pages, and is killed once the last page has arrived.
  *
- *   precopy -> fencing (by its run state) -> fencePersisting -> fenced -> switching -> postcopy -> releasing
+ * Phases: precopy, fencing, fencePersisting, fenced, switching, postcopy, releasing.
  */
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
@@ -12,7 +12,9 @@ import { limitWait } from './interruption.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
-/** Stops the guest by its run state. The process is not frozen, because it must serve pages. */
+/**
+ * Pauses the VM through QEMU's run state. The process is not frozen, because it must serve pages.
+ */
 export function beginPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
   state.stoppedAtUs = state.nowUs;
@@ -22,11 +24,11 @@ export function beginPostcopy(state: SourceState, reason: string): void {
   state.emit({ type: 'stopForPostcopy' });
 }
 
-/** This host applied the commit: the point of no return of the memory, too. */
+/** Starts post-copy after this host has applied the commit. The VM now depends on both hosts. */
 export function startPostcopy(state: SourceState): void {
   const { to } = state.options;
-  state.enter('switching', `${to} owns the guest, its devices are on their way`);
-  state.note('postcopy', 'losing either host now loses the guest');
+  state.enter('switching', `${to} owns the VM, sending the device state`);
+  state.note('postcopy', 'losing either host now loses the VM');
   state.busy = 'postcopy';
   state.emit({ type: 'postcopy' });
   if (state.options.isRestored) askPeer(state);
@@ -38,8 +40,11 @@ export function runsThere(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
   if (state.isWhole) return destroySource(state);
-  state.enter('postcopy', `the guest runs at ${to} and gets the rest of its memory from here`);
-  // A break from before the confirmation is handled again in the new phase.
+  state.enter(
+    'postcopy',
+    `post-copy: the VM runs at ${to} and fetches its remaining memory from the source`,
+  );
+  // If the stream broke before the confirmation, handle that error again in the new phase.
   if (state.shortBecause !== null) broken(state, state.shortBecause);
 }
 
@@ -51,7 +56,9 @@ export function postcopyDone(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase === 'switching') awaitRunning(state);
 }
 
-/** The post-copy stream or one of its ends failed. Neither host resumes a guest because of that. */
+/**
+ * Handles a failure of the post-copy stream or of either end. It never makes a host resume the VM.
+ */
 export function broken(state: SourceState, error: DwcpError): void {
   state.shortBecause = error;
   if (state.phase === 'switching') {
@@ -63,7 +70,7 @@ export function broken(state: SourceState, error: DwcpError): void {
   const { terms, to } = state.options;
   const message = `"${terms.guestName}" runs at ${to} without all of its memory: ${error.message}`;
   const hint =
-    'What is missing there is in the stopped process here, which is kept. It is lost if that host or this one is.';
+    'The missing pages are in the paused source process, which is kept. Keep both hosts up and restore the link between them: if either host fails, the VM is lost.';
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });
   state.enter('postcopy', `${message}. ${hint}`);
 }
@@ -93,7 +100,8 @@ export function goOn(state: SourceState): void {
 }
 
 /**
- * Whether the guest has run at the destination while pages are missing: no host has a whole copy.
+ * Whether the VM has run on the destination while pages are missing, so that no host has a complete
+ * copy.
  */
 export function isShort({ isPostcopy, isWhole, peerResumed }: SourceState): boolean {
   return isPostcopy && peerResumed && !isWhole;

@@ -1,4 +1,4 @@
-/** From `prepare` in the log until all memory is at the destination and the guest is stopped. */
+/** Pre-copy: the steps from logging `prepare` until the VM is paused and all memory is sent. */
 import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
@@ -21,7 +21,7 @@ import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.t
 import type { SourceInput } from './types.ts';
 import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
-/** The wait for a majority. Afterwards the migration fails and the guest runs on. */
+/** How long to wait for a quorum. After that the migration fails and the VM keeps running. */
 const PROPOSE_TIMEOUT_MS = 5_000;
 const BUSY_US = 100_000;
 const LOADED_TIMEOUT_US = 60_000_000;
@@ -29,7 +29,7 @@ const LOADED_TIMEOUT_US = 60_000_000;
 export function propose(state: SourceState): void {
   const { to } = state.options;
   if (!state.linkIsUp) return state.finish({ type: 'stayed', error: unreachablePeer(to) });
-  state.enter('proposing', 'noting the migration in the log of the group');
+  state.enter('proposing', 'recording the migration in the cluster log');
   state.proposeUntilUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
 }
@@ -44,7 +44,7 @@ export function proposePrepare(state: SourceState): void {
 export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'proposing') return;
   if (state.isReattaching) {
-    // A peer that has not connected since the restart is awaited as after a broken link.
+    // If the peer has not connected since this agent restarted, wait for it as after a broken link.
     const isAlone = !state.linkIsUp && state.cut === null;
     if (isAlone) interrupted(state, unreachablePeer(state.options.to));
     return resumeApplied(state, outcome);
@@ -62,7 +62,7 @@ export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAns
 function prepare(state: SourceState): void {
   const { terms, to } = state.options;
   if (!state.linkIsUp) return abort(state, unreachablePeer(to), false);
-  state.enter('preparing', 'asking the destination');
+  state.enter('preparing', 'waiting for the destination to prepare');
   state.send({ type: 'prepareRequest', terms });
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
@@ -90,14 +90,15 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyAsked = state.options.asked?.verify !== undefined;
   if (isBefore && mayCompareBefore(state.options)) state.verify = 'strict';
-  // An older destination keeps no digests of a stream that it passes through.
+  // A destination of an older release keeps no digests of the QEMU stream that it forwards.
   const hasNoDigests = isBefore && state.digestKey === null;
   state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
   state.uncompared = (outcome.ok && outcome.value?.uncompared) || null;
-  // An earlier `written` belonged to another stream.
+  // Forget a `written` event from the previous attempt's stream.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);
-  // The incoming guest was lost during the open. If the link is down, `reattached` begins again.
+  // The incoming VM was lost while we were opening. If the link is down, `reattached` retries
+  // later.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
   if (state.isReattaching && state.isPeerHolding) return askReceived(state);
@@ -137,7 +138,7 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
   state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes });
   if (wasCut && !stopped) {
     state.remainingBytes = remainingBytes;
-    state.reason = 'the link was down during this round, which says nothing of its rate';
+    state.reason = 'the link was down during this round, so its rate is ignored';
     return nextRound(state);
   }
   const decision = state.ladder.afterRound({
@@ -171,7 +172,7 @@ function follow(state: SourceState, decision: LadderDecision): void {
   state.emit({ type: 'stopAndCopy' });
 }
 
-/** After a successful help another round measures the effect. A failed help is skipped. */
+/** After a successful ladder step, another round measures its effect. A failed step is skipped. */
 export function helped(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.busy !== 'help') return;
   state.busy = null;
@@ -187,15 +188,15 @@ export function copied(state: SourceState, outcome: Outcome<RoundReport>): void 
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
-  state.enter('awaitLoaded', 'everything is sent, the destination loads');
+  state.enter('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
   state.send({ type: 'copied' });
   state.setTimer('loaded', LOADED_TIMEOUT_US);
   if (state.isWritten) written(state);
 }
 
 /**
- * Fences while the destination still loads, which saves a round trip of downtime. If the load
- * fails, the abort in the log gives the guest back.
+ * Freezes the VM while the destination is still loading, which saves a round trip of downtime. If
+ * the load fails, the abort in the log lets the VM resume on the source.
  */
 export function written(state: SourceState): void {
   state.isWritten = true;
@@ -204,7 +205,9 @@ export function written(state: SourceState): void {
   fence(state);
 }
 
-/** The destination could run the guest: compare first if that was asked for, then give it up. */
+/**
+ * The destination is ready to run the VM. Verify first in `strict` mode, then freeze the source.
+ */
 export function loaded(state: SourceState): void {
   state.isLoaded = true;
   if (state.phase !== 'awaitLoaded') return;

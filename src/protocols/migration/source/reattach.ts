@@ -1,15 +1,13 @@
 /**
- * Continuing after either agent died during the rounds. Both guest processes survived, so only the
- * pages that differ are sent again. The destination hashes the memory that it holds. The source
- * first starts dirty tracking, then compares the hashes with its own memory.
+ * Continues pre-copy after either agent died. The VM's processes survived on both hosts, so only
+ * the pages that differ are sent again. The destination hashes the memory that it has received. The
+ * source first starts dirty tracking, then compares those hashes with its own memory.
  *
- *   [an earlier process: prepare applied -> unfence] -> regain -> prepareReply -> openOutgoing
- *     -> (heldRequest -> receivedPages -> held)* -> round
+ * A restarted source first confirms its `prepare` in the log and resumes the VM. It then asks the
+ * destination to continue, reopens the transfer, exchanges the hashes and starts a round.
  *
- * A waiting QEMU cannot outlive its stream, so a new QEMU is requested. The hashes follow
- * where that QEMU took the memory of the former over:
- *
- *   ... -> prepareRequest -> prepareReply -> openOutgoing -> [hashes] -> round
+ * A destination QEMU cannot survive the loss of its stream, so the source asks for a new one with
+ * `prepareRequest`. Hashes are then exchanged only if the new QEMU reused the old one's memory.
  */
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -25,12 +23,14 @@ import { prepareCommand, refusedPrepare } from './log.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
 
-/** Continues from an outgoing record. The log must first confirm that the migration still holds. */
+/**
+ * Continues from an outgoing record. The log must first confirm that the migration is still valid.
+ */
 export function resume(state: SourceState): void {
   state.isProposed = true;
   state.hasOutgoingRecord = true;
   state.isReattaching = true;
-  state.enter('proposing', 'asking the log whether the migration still holds');
+  state.enter('proposing', 'the agent restarted, checking that the migration is still valid');
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
@@ -42,8 +42,8 @@ export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnsw
     return abort(state, refusedPrepare(state, outcome.value), false);
   }
   state.restarts += 1;
-  // The dead agent may have left the guest stopped. The log has just confirmed our ownership.
-  state.enter('reattaching', 'the agent restarted, the guest goes on');
+  // The previous agent may have left the VM paused. The log has just confirmed that we own it.
+  state.enter('reattaching', 'the agent restarted, continuing the migration');
   state.busy = 'unfence';
   state.emit({ type: 'unfence' });
 }
@@ -53,7 +53,7 @@ export function reattachAfterRestart(state: SourceState): void {
   state.isReattaching = true;
   state.restarts += 1;
   state.cancelTimer('prepare');
-  state.enter('reattaching', `${state.options.to} restarted, asking it to go on`);
+  state.enter('reattaching', `${state.options.to} restarted, asking it to continue`);
   beginAgain(state);
 }
 
@@ -71,7 +71,7 @@ function isGoingOn({ busy }: SourceState): boolean {
   return busy === 'abortGuest' || busy === 'unfence';
 }
 
-/** The guest runs, and nothing is open any more that could send. */
+/** Called once the VM runs again and the old outgoing transfer is closed. */
 export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
   state.isOpen = false;
   if (!outcome.ok) return fail(state, outcome.error);
@@ -109,7 +109,7 @@ export function askReceived(state: SourceState): void {
 export function askReceivedAgain(state: SourceState): void {
   if (isGoingOn(state)) return;
   if (!state.isOpen) return beginAgain(state);
-  // The destination gives up after a cut unless the source says that it goes on.
+  // After a broken link the destination aborts unless the source says that it continues.
   state.send({ type: 'reattach' });
   state.receivedAskedPages = state.receivedPages;
   askReceived(state);
@@ -123,7 +123,7 @@ export function receivedPages(
   if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
   const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
   if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
-    const what = `${state.options.to} sent hashes that nobody asked for`;
+    const what = `${state.options.to} sent page hashes that were not requested`;
     return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
   }
   state.receivedPages += pages;

@@ -1,4 +1,4 @@
-/** The next round of the pre-copy, when there is a link to send it over. */
+/** Starts the next pre-copy round if the link is up. */
 import type { SourceState } from './state.ts';
 
 /** Rounds pause while the link is down, because their pages could not be sent. */

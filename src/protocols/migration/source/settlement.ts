@@ -1,4 +1,6 @@
-/** The end: the frozen guest is released, or runs again, and the records go. */
+/**
+ * The source's last steps: destroy or resume the frozen VM, then delete the migration's records.
+ */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
@@ -9,20 +11,23 @@ import type { SourceState } from './state.ts';
 import type { PlainOperation, Verification } from './types.ts';
 
 export function destroySource(state: SourceState): void {
-  assert(state.isCommitted || state.isLost, 'a guest is released only once another host owns it');
+  assert(
+    state.isCommitted || state.isLost,
+    'the source is destroyed only once another host owns the VM',
+  );
   state.cancelTimer('verify');
-  state.enter('releasing', 'another host has the guest, releasing the source');
+  state.enter('releasing', 'another host owns the VM, removing the source copy');
   destroySourceWhenIdle(state);
 }
 
-/** Releases the guest once no digests are being read from the frozen memory. */
+/** Destroys the source VM as soon as no digests are being read from its frozen memory. */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.busy !== null) return;
   state.busy = 'destroySource';
   state.emit({ type: 'destroySource' });
 }
 
-/** The guest was released, or runs here again. */
+/** Called when the source VM has been destroyed or resumed. */
 export function guestSettled(
   state: SourceState,
   operation: Exclude<PlainOperation, 'fence' | 'postcopy'>,
@@ -31,15 +36,15 @@ export function guestSettled(
   if (state.phase === 'reattaching') return guestGoesOn(state, outcome);
   if (state.wantAbort !== null && operation === 'unfence') return abortNow(state);
   if (!outcome.ok) {
-    // The guest stands where it is; its record stays, so a restarted agent tries again.
+    // The VM is left as it is. Its record is kept, so a restarted agent tries again.
     state.note(`${operation} failed`, outcome.error.message);
     state.failure = outcome.error;
     return finish(state);
   }
   if (operation !== 'destroySource') return forgetFence(state);
   state.enter('settling', state.reason);
-  // The process is dead. The guest's record goes first: with a fence record left, a crash in
-  // between still settles; the other way round a dead guest would look like ours.
+  // The process is dead. Delete the VM's record before the fence record: after a crash in between,
+  // the fence record lets the agent finish. In the other order, a dead VM would look like ours.
   const key = recordKey('guest', state.options.terms.guestName);
   state.emit({ type: 'forget', token: 'forgetGuest', key });
   forgetFence(state);
@@ -55,12 +60,12 @@ function finish(state: SourceState): void {
     return state.finish({ type: 'moved', verification: verificationOf(state) });
   }
   const error = state.failure;
-  assert(error !== null, 'a migration that stayed has a reason');
+  assert(error !== null, 'a failed migration has an error');
   state.finish({ type: state.isLost ? 'lost' : 'stayed', error });
 }
 
 function verificationOf(state: SourceState): Verification | null {
-  // In post-copy the guest writes while its memory comes: there is nothing to compare.
+  // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
   if (state.verify === 'off' || state.isPostcopy || state.isBeyondComparison) return null;
   const { comparedPages, differentPages, pageCount, stretches } = state;
   const disks = stretches.flatMap(({ disk, endPage }, index) => {

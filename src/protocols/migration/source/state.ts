@@ -17,10 +17,15 @@ import {
   type SourceResult,
 } from './types.ts';
 
-/** After this long without an outcome the source proposes the abort. A time-out never resumes. */
+/**
+ * After this long without an outcome the source proposes the abort. A timeout alone never resumes
+ * the VM.
+ */
 export const OUTCOME_TIMEOUT_US = 10_000_000;
 
-/** The destination's time to make room, or to find the pages that it already holds. */
+/**
+ * How long the destination may take to reserve memory, or to hash the pages that it already has.
+ */
 export const PREPARE_TIMEOUT_US = 60_000_000;
 
 export class SourceState {
@@ -33,18 +38,21 @@ export class SourceState {
   linkIsUp: boolean;
   /** Operation in flight; an abort waits for those that could still act on the guest. */
   busy: SourceOperation | 'persistFence' | null = null;
-  /** The hypervisor holds an outgoing migration, which only its own abort or release ends. */
+  /**
+   * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
+   * source VM.
+   */
   isOpen = false;
   /** The error that an operator is shown; null while all is well. */
   failure: DwcpError | null = null;
 
-  // pre-copy
+  // Pre-copy
   round = 0;
   readonly ladder: ConvergenceLadder;
   remainingBytes = 0;
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;
-  /** The guest was already paused when the migration stopped it. */
+  /** The VM was already paused before the migration reached the switchover. */
   staysPaused = false;
   /** The guest's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
@@ -52,29 +60,30 @@ export class SourceState {
   /** The mode in effect: `terms.verify`, adjusted to the hypervisor's abilities. */
   verify: VerifyMode;
   /**
-   * The default comparison is impossible afterwards and too slow before, so no result is reported.
+   * The default verification is impossible after the switchover and too slow before it, so none is
+   * reported.
    */
   isBeyondComparison = false;
   /** The key that both hosts agreed on for the current attempt. */
   digestKey: DigestKey = null;
-  /** The guest memory that the comparison leaves out. */
+  /** Describes the part of the VM's memory that the verification cannot cover, if any. */
   uncompared: string | null = null;
   /** Why the comparison after the commit ended early. */
   cutShortBy: string | null = null;
-  /** The destination restarted after the fence, and lost the digests of the pages that landed. */
+  /** The destination restarted after `fenced`, and so lost the digests of the received pages. */
   hasPeerForgotten = false;
   /** The link broke after the fence, so the destination may have given up on the comparison. */
   wasCutAfterFence = false;
 
-  // a broken link
-  /** The break being waited out; null if the link is up or is not awaited. */
+  // Recovery from a broken link
+  /** The link outage that the migration is waiting out; null if there is none. */
   cut: { readonly sinceUs: number; readonly error: DwcpError } | null = null;
   cuts = 0;
   /** The link was down during the current round, so the round's rate is meaningless. */
   isRoundCut = false;
   isFenceDurable = false;
 
-  // an agent that died
+  // Recovery from an agent restart
   /** The transfer died with its link, and the chunks in flight are lost. */
   isTransferLost = false;
   isReattaching = false;
@@ -89,15 +98,15 @@ export class SourceState {
   receivedEqualPages = 0;
   receivedBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
 
-  // giving up before the fence
+  // Aborting before `fenced`
   wantAbort: DwcpError | null = null;
 
-  // the log
+  // The replicated log
   /** The prepare was proposed and may be applied at any time, so giving up needs an abort. */
   isProposed = false;
   proposeUntilUs = 0;
   isCommitted = false;
-  /** Our abort is under way in the log; its answer says who owns the guest. */
+  /** Our abort has been proposed; its result will say who owns the VM. */
   isAsking = false;
   /** The reason for our abort, reported if the abort wins. */
   cause: DwcpError | null = null;
@@ -113,14 +122,14 @@ export class SourceState {
   confirmByUs = 0;
   /** The guest ended, or another host got it by other means than this migration. */
   isLost = false;
-  /** What the log remembers of the VM. Null before the upgrade entry. */
+  /** The VM's history in the log. Null until the cluster has logged the data format upgrade. */
   history: VmHistory | null;
   /** The VM was claimed back, and the operator must say what becomes of the frozen copy. */
   isAwaitingChoice = false;
   /** The operator said that the VM never ran at the destination. */
   mayResume = false;
 
-  // post-copy
+  // Post-copy
   isPostcopy: boolean;
   /** Every page is at the destination. */
   isWhole = false;
@@ -129,11 +138,11 @@ export class SourceState {
   /** The error that broke the post-copy stream. */
   shortBecause: DwcpError | null = null;
 
-  // comparing
+  // Verification
   nextDigestPage = 0;
   comparedPages = 0;
   differentPages = 0;
-  /** The number of different pages in each stretch. */
+  /** The number of differing pages in each range: the memory, then each disk. */
   readonly differentIn: number[];
 
   #effects: SourceEffect[] = [];
@@ -158,7 +167,7 @@ export class SourceState {
     this.differentIn = this.stretches.map(() => 0);
   }
 
-  /** From here on neither cancel nor failure may make the guest run again. */
+  /** From here on, neither a cancel nor a failure may resume the VM on the source. */
   get isPastNoReturn(): boolean {
     return PAST_NO_RETURN.has(this.phase);
   }
@@ -214,6 +223,6 @@ export function unreachablePeer(peer: string): DwcpError {
 
 export function timedOut(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', message, {
-    hint: 'Look at the log of the destination.',
+    hint: 'Check the log of the agent on the destination, then start the migration again.',
   });
 }

@@ -85,9 +85,9 @@ export type SourceInput =
       /** The link's current limit; 0 is unlimited. */
       readonly maxBytesPerSec: number;
     }
-  /** The number of compared pages that the destination already holds. */
+  /** The number of compared pages that the destination already has with equal content. */
   | { readonly type: 'compareReceived'; readonly outcome: Outcome<number> }
-  /** The outcome of a `help`; an error says why the step was impossible. */
+  /** The outcome of a ladder step; an error says why the step was impossible. */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
   /** The stopped guest's process has written all the state that the destination QEMU needs. */
@@ -115,7 +115,10 @@ export type SourceEffect =
       readonly endpoint: IncomingEndpoint;
       readonly digestKey: DigestKey;
     }
-  /** Asks the destination to hash pages that it holds, under the key of the outgoing migration. */
+  /**
+   * Asks the destination to hash pages that it has received, with the outgoing migration's hash
+   * key.
+   */
   | { readonly type: 'askReceived'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
@@ -123,7 +126,7 @@ export type SourceEffect =
   | { readonly type: 'help'; readonly help: LadderHelp }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'fence' }
-  /** Stops the guest by its run state alone. Answered like `fence`. */
+  /** Pauses the VM without freezing its process. Answered like `fence`. */
   | { readonly type: 'stopForPostcopy' }
   /** Emitted only after the commit is applied. Done when every page is at the destination. */
   | { readonly type: 'postcopy' }
@@ -136,7 +139,7 @@ export type SourceEffect =
 export type SourceResult =
   | { readonly type: 'moved'; readonly verification: Verification | null }
   | { readonly type: 'stayed'; readonly error: DwcpError }
-  /** The guest ended or changed owner outside this migration. The frozen copy is released. */
+  /** The VM ended or changed owner outside this migration. The frozen copy is destroyed. */
   | { readonly type: 'lost'; readonly error: DwcpError };
 
 export interface Verification {
@@ -145,33 +148,41 @@ export interface Verification {
   readonly complete: boolean;
   /** False when a host of an older release allowed only CRCs. */
   readonly isKeyed: boolean;
-  /** What kept the comparison from covering every page; null when it is complete, or nobody knows. */
+  /** Why the verification did not cover every page; null if it did, or if the cause is unknown. */
   readonly cutShortBy: string | null;
-  /** The disks that moved along. `isEqual` is null for a disk that was not compared fully and showed no difference. */
+  /**
+   * The migrated disks. `isEqual` is null if a disk was only partly verified and showed no
+   * difference.
+   */
   readonly disks: readonly { readonly name: string; readonly isEqual: boolean | null }[];
 }
 
-/** A move as its source's node knows it, from an operator or from a record. */
+/**
+ * Describes a migration to its source. Built from an operator's request or from a stored record.
+ */
 export interface SourceMove {
   readonly terms: MigrationTerms;
   readonly to: string;
   readonly reference: FenceRecord['reference'];
-  /** The operator's options. A move from a record has none: no throttle, no extra downtime and no post-copy. */
+  /**
+   * The operator's options. Absent for a migration restored from a record, which therefore uses no
+   * throttling, extra downtime or post-copy.
+   */
   readonly asked?: MigrateOptions;
-  /** A fence record was found at start: everything before it happened in an earlier process. */
+  /** A fence record was found at startup: a previous agent process had already frozen the VM. */
   readonly isRestored?: boolean;
   /** The restored fence record belongs to a post-copy. */
   readonly isPostcopy?: boolean;
   /** The restored fence record says that the guest has run at the destination. */
   readonly isOutdated?: boolean;
-  /** An outgoing record was found at start: the rounds of an earlier process continue. */
+  /** An outgoing record was found at startup: continue the previous agent process's pre-copy. */
   readonly isResumed?: boolean;
 }
 
 export interface SourceOptions extends SourceMove {
   readonly self: string;
   readonly linkIsUp: boolean;
-  /** As applied when the session begins. */
+  /** The VM's history as this host has applied it when the migration begins. */
   readonly history?: VmHistory | null;
   /** The frozen process did not outlive the agent that froze it. */
   readonly isGone?: boolean;

@@ -1,6 +1,7 @@
 /**
- * Comparing the frozen memory with what landed, page by page: before the fence (`strict`), where a
- * difference aborts, or after the commit (`after`), where it can only be reported.
+ * Verifies the destination's pages against the source's frozen memory. In `strict` mode this
+ * happens before the switchover and a difference aborts. In `after` mode it follows the commit and
+ * a difference can only be reported.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { stretchAt } from '../page-space.ts';
@@ -17,7 +18,9 @@ import type { SourceMove } from './types.ts';
 
 type VerifyResult = MigrationMessage & { type: 'verifyResult' };
 
-/** Giving up on comparing after the commit costs only the comparison: the guest runs elsewhere. */
+/**
+ * After the commit, a timeout only skips the verification, because the VM already runs elsewhere.
+ */
 const VERIFY_TIMEOUT_US = 120_000_000;
 /**
  * A destination that saw the link break ends its session, and digests that arrive just then get no
@@ -25,12 +28,18 @@ const VERIFY_TIMEOUT_US = 120_000_000;
  */
 const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
 
-/** Both hosts read all memory at about this rate, pages that are touched for the first time included. */
+/** The assumed rate at which both hosts hash memory, including first-touch page faults. */
 const COMPARED_BYTES_PER_MS = 500_000;
-/** The rest of the allowed downtime is for the last pages, the devices and the commit. */
+/**
+ * The share of the downtime limit that verification may use. The rest is for the last pages, the
+ * device state and the commit.
+ */
 const COMPARISON_SHARE = 0.5;
 
-/** Whether the default comparison may run during the downtime, for guests that allow none later. */
+/**
+ * Whether the default verification fits into the downtime. Used for VMs whose memory cannot be
+ * verified after the switchover.
+ */
 export function mayCompareBefore({ terms, asked }: SourceMove): boolean {
   const lastsMs = terms.memoryBytes / COMPARED_BYTES_PER_MS;
   const fits = lastsMs <= terms.maxDowntimeMs * COMPARISON_SHARE;
@@ -38,7 +47,7 @@ export function mayCompareBefore({ terms, asked }: SourceMove): boolean {
 }
 
 export function startStrictVerification(state: SourceState): void {
-  state.enter('strictVerify', 'comparing memory before the guest resumes');
+  state.enter('strictVerify', 'verifying memory before the VM resumes');
   awaitResult(state);
   nextDigests(state);
 }
@@ -48,7 +57,7 @@ export function startVerification(state: SourceState): void {
   if (!state.linkIsUp || state.hasPeerForgotten) {
     return verificationFailed(state, unreachablePeer(state.options.to));
   }
-  state.enter('verifying', 'the guest runs at the destination, comparing what arrived');
+  state.enter('verifying', 'the VM runs at the destination, verifying the transferred data');
   awaitResult(state);
   nextDigests(state);
 }
@@ -76,7 +85,9 @@ function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }
 
-/** The page count of the block at `firstPage`. A block never spans two stretches. */
+/**
+ * The page count of the block at `firstPage`. A block never spans the end of the memory or a disk.
+ */
 function blockAt({ stretches }: SourceState, firstPage: number): number {
   const endPage = stretches[stretchAt(stretches, firstPage)]?.endPage ?? 0;
   return Math.min(DIGEST_BLOCK_PAGES, endPage - firstPage);
@@ -108,10 +119,10 @@ export function compared(state: SourceState, message: VerifyResult): void {
     differentPages >= state.differentPages &&
     differentPages <= comparedPages;
   if (!isSane) {
-    const what = `${state.options.to} compared pages that were not sent`;
+    const what = `${state.options.to} reported a verification result for pages that were not sent`;
     return verificationFailed(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
   }
-  // Results come block by block, so all new differences lie in one stretch.
+  // Results come block by block, so all new differences lie in the memory or in one disk.
   const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
   const found = differentPages - state.differentPages;
   if (found > 0 && state.differentIn[stretch] === 0) noteDifference(state, stretch, message);
@@ -131,20 +142,24 @@ export function compared(state: SourceState, message: VerifyResult): void {
       'ERR_DWCP_VERIFY_FAILED',
       `${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
       {
-        hint: 'Please report this: it is a bug or bad memory.',
+        hint: `The copy on ${state.options.to} is corrupt, which means faulty RAM or a bug. Test the memory of both hosts, and report a bug if it is sound.`,
       },
     ),
     true,
   );
 }
 
-/** The log hears of a stretch's first difference at once, because the comparison may never end. */
+/**
+ * Logs the first difference in the memory or a disk at once, because the verification may never
+ * finish.
+ */
 function noteDifference(state: SourceState, stretch: number, result: VerifyResult): void {
   const { disk = null, firstPage = 0 } = state.stretches[stretch] ?? {};
   const { terms, to } = state.options;
   const [from, end] = [state.comparedPages, result.comparedPages];
   const page = result.firstDifferent.find((each) => each >= from && each < end);
-  // The peer lists only the first few pages of the whole guest. The block stands in for a later page.
+  // The peer lists only the VM's first few differing pages. For a later one, report the block's
+  // range.
   const where =
     page === undefined
       ? `among pages ${from - firstPage} to ${end - 1 - firstPage}`

@@ -1,4 +1,4 @@
-/** Histories and reports as bytes. */
+/** The binary encoding of VM histories and `ran` reports. */
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
 

@@ -1,22 +1,26 @@
 /**
- * Where the disks of a definition are now. A definition names the files that the VM had when it was written. Snapshots
- * and migrations have moved the VM's writes since, and the log's history knows where to.
+ * Finds the current images of a defined VM's disks. A definition names the files that the VM used
+ * when it was written. Snapshots and migrations may have redirected the VM's writes to other files
+ * since, and the VM's history in the log names those.
  */
 import type { CurrentImage, VmHistory } from './types.ts';
 
 export interface DeclaredDisks {
   readonly sharedFiles: readonly string[];
   readonly localFiles: readonly string[];
-  /** The files that the arguments have the VM write to. Any other declared file is a backing file, read-only or unused. */
+  /**
+   * The top images, which the VM writes to. Any other declared file is a backing file, read-only or
+   * unused.
+   */
   readonly topFiles: readonly string[];
   /** The revision of the VM's history when the definition was written; 0 without one. */
   readonly revision: number;
-  /** The operator said that these files were current at that revision, whatever the log knew. */
+  /** The operator asserted that these files were current at that revision, overriding the log. */
   readonly areCurrent: boolean;
 }
 
 export interface FollowedDisk {
-  /** As the definition names it. */
+  /** The file name in the definition. */
   readonly declaredFile: string;
   readonly image: CurrentImage;
 }
@@ -24,9 +28,9 @@ export interface FollowedDisk {
 export type CurrentDisks =
   /** A declared file that is not among `followed` is current as the definition declares it. */
   | { readonly type: 'known'; readonly followed: readonly FollowedDisk[] }
-  /** `host` has newer images, and did not tell their names. */
+  /** `host` has newer images, but has not reported their file names. */
   | { readonly type: 'unreported'; readonly host: string }
-  /** The VM wrote to `image`, which may be what became of `declaredFile`. */
+  /** The VM wrote to `image`, which may have replaced `declaredFile`. */
   | ({ readonly type: 'unmatched' } & FollowedDisk);
 
 export function currentDisks(declared: DeclaredDisks, history: VmHistory | null): CurrentDisks {
@@ -60,17 +64,22 @@ function isAsDeclared(
   { sharedFiles, localFiles, topFiles, revision }: DeclaredDisks,
   history: VmHistory,
 ): boolean {
-  // A backing file is rightly older than the top image. Declaring the current image does not make the VM write to it.
+  // A backing file is expected to be older than the top image. But an outdated top image is wrong
+  // even if the current image is also declared, because the VM would not write to that one.
   if (image.file !== file) {
     return !topFiles.includes(file) && [...sharedFiles, ...localFiles].includes(image.file);
   }
   // A VM that was adopted without `--shared-disk` reports a shared volume as local.
   if (sharedFiles.includes(file)) return image.host === null || image.movedAt <= revision;
-  // Defining a VM says that its local disks are on the defining host, as after copying them by hand.
+  // Defining a VM asserts that its local disks are on the defining host, for example after a manual
+  // copy.
   return image.host === null || (image.movedAt === 0 && revision >= history.revision);
 }
 
-/** The definition may spell a file differently from the running VM, or the disk may have moved before the log kept images. */
+/**
+ * Whether `image` may have replaced `file` although their names do not match: the definition may
+ * spell the path differently, or the disk may have moved before the log tracked images.
+ */
 function maySucceed(
   image: CurrentImage,
   file: string,

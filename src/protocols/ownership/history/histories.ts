@@ -8,9 +8,12 @@ import { readHistory, writeHistory } from './codec.ts';
 import { imagesAfter, isReported } from './images.ts';
 import type { CurrentImage, RanCommand, VmHistory } from './types.ts';
 
-/** Sizes count characters. Every snapshot holds all histories. */
+/** Limits that keep snapshots small, since each contains all histories. Sizes are in characters. */
 export interface HistoryLimits {
-  /** Histories of VMs that are neither running nor defined. The oldest go first. */
+  /**
+   * The number of histories kept for VMs that are neither running nor defined. The oldest are
+   * dropped.
+   */
   readonly unusedMax: number;
   readonly vmImagesSizeMax: number;
   readonly imagesSizeMax: number;
@@ -80,12 +83,17 @@ export class VmHistories {
     }
   }
 
-  /** From the commit of this migration on, the source's images are out of date. */
+  /**
+   * Records that this migration copies disks: once it commits, the source's images are outdated.
+   */
   copyPrepared(vm: string, migrationId: string): void {
     this.#change(vm, { copyingMigration: migrationId });
   }
 
-  /** A report may come after the VM's stop, but not after its next owner. Null when the report is noted. */
+  /**
+   * Records that the VM ran. A report is accepted after the VM stopped, but not after its owner
+   * changed. Returns null on success.
+   */
   ran(report: RanCommand): OwnershipRefusal | null {
     const { vm, epoch, host } = report;
     const history = this.get(vm);
@@ -112,7 +120,7 @@ export class VmHistories {
     }
   }
 
-  /** The VMs in use of which only `host` has the current disks, or a frozen copy that may be the last. */
+  /** The VMs in use whose current disks, or possibly last frozen copy, exist only on `host`. */
   lastCopiesOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
     return [...this.#byVm].flatMap(([vm, history]) => {
       const { images, unreportedOn, migratedFrom, ranEpoch, lastEpoch } = history;
@@ -129,7 +137,7 @@ export class VmHistories {
     writer.list([...this.#byVm], ([vm, history]) => writeHistory(writer.name(vm), history));
   }
 
-  /** A state that ends here has no histories. */
+  /** A snapshot that ends before this section has no histories. */
   read(reader: ByteReader): void {
     const isAbsent = reader.isWhole;
     this.#lastRevision = isAbsent ? 0 : reader.number();

@@ -1,7 +1,10 @@
-/** How a VM's current images follow from its owner's report. */
+/** Derives a VM's current disk images from its owner's report. */
 import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
 
-/** A definition names either the first file of a disk or a recent one, so the middle of a long list goes. */
+/**
+ * A definition names either a disk's first file or a recent one, so the middle of a long list is
+ * dropped.
+ */
 const FORMER_FILES_KEPT = { newest: 8, oldest: 8 };
 const DETACHED_MAX = 16;
 
@@ -32,7 +35,7 @@ export function imagesAfter(
   return [...attached, ...detached.map((known) => ({ ...known, drive: null }))];
 }
 
-/** True when the history says all that the report says. */
+/** True if the report adds nothing to the history. */
 export function isReported(history: VmHistory, report: RanCommand): boolean {
   if (history.ranEpoch !== report.epoch) return false;
   const next = imagesAfter(history, report, history.revision + 1);
@@ -65,7 +68,7 @@ function bounded(files: readonly string[], current: string | null = null): reado
   return others.filter((_, at) => at < newest || at >= others.length - oldest);
 }
 
-/** Former files change only together with the file. */
+/** `formerFiles` need not be compared, because it changes only when `file` does. */
 function isEqual(a: CurrentImage, b: CurrentImage | undefined): boolean {
   return a.drive === b?.drive && a.file === b.file && a.format === b.format && a.host === b.host;
 }

@@ -6,11 +6,13 @@ export interface OpenImage {
   readonly drive: string;
   /** The top image, to which the VM writes. */
   readonly file: string;
-  /** Empty when file and format alone do not open the image as the VM has it. */
+  /**
+   * Empty if the file name and format alone are not enough to reopen the image as the VM has it.
+   */
   readonly format: string;
-  /** Nearest first. */
+  /** The backing chain, starting with the top image's direct backing file. */
   readonly backingFiles: readonly string[];
-  /** Declared as seen by every host. */
+  /** The operator declared the image to be on storage that all hosts share. */
   readonly isShared: boolean;
 }
 
@@ -35,18 +37,24 @@ export interface VmHistory {
   readonly claimedFrom: string | null;
   /** The highest epoch under which an owner reported that it has the VM's process; 0 if none did. */
   readonly ranEpoch: number;
-  /** The last prepared migration that takes disks along. */
+  /** The id of the last prepared migration that copies disks. */
   readonly copyingMigration: string | null;
   readonly images: readonly CurrentImage[];
-  /** No start or claim came after the last report. After one, the same drive name may stand for an unrelated disk. */
+  /**
+   * True if no start or claim followed the last report. After either, the same drive name may
+   * denote an unrelated disk.
+   */
   readonly isSameRun: boolean;
   /** A host that has newer images than `images`, under names that the log does not know. */
   readonly unreportedOn: string | null;
-  /** Grows whenever the images may have got new writes under a new epoch or name. Unique among all VMs. */
+  /**
+   * Increases whenever the images may have received writes under a new epoch or file name. Unique
+   * among all VMs.
+   */
   readonly revision: number;
 }
 
-/** The owner under `epoch` has the VM's process, with these images. */
+/** The owner's report that it has the VM's process under `epoch`, with these images open. */
 export interface RanCommand {
   readonly type: 'ran';
   readonly vm: string;

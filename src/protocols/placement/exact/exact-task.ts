@@ -1,8 +1,9 @@
 /**
- * The task for an exact solver: a better plan than the search found, or the proof that none exists.
+ * A task for an exact solver: find a better plan than the heuristic search did, or prove that none
+ * exists.
  *
- * The model knows neither the reserve nor the order of moves. Its least cost therefore bounds every plan, while its solution
- * counts only once the judge has passed each step.
+ * The model ignores failover capacity and the order of migrations. Its optimum is therefore a lower
+ * bound for every plan, but its solution is used only after the judge has checked each step.
  */
 import type { PlanGoal } from '../../../ports/placement.ts';
 import type { Solution } from '../../../ports/solver.ts';
@@ -16,17 +17,20 @@ import { linearModel, on } from './linear-model.ts';
 
 export interface ExactTask {
   readonly model: string;
-  /** Never worse than the plan of the search. */
+  /** Turns the solver's solution into a plan that is never worse than the heuristic one. */
   conclude(solution: Solution): PlannedSteps;
 }
 
-/** VMs times hosts. Larger models are rarely solved while an operator waits. */
+/** The limit on VMs times hosts. Larger models are rarely solved while an operator waits. */
 const PLACES_MAX = 2_000;
-/** Less than a VM, and less than a MiB. */
+/** Costs within this distance are equal. It is less than the cost of one VM or of one MiB. */
 const TOLERANCE = 0.5;
 const MIB = 2 ** 20;
 
-/** Null where the group is too large, breaks a rule already, or `searched` leaves nothing to gain. */
+/**
+ * Returns null if the cluster is too large, already violates a rule, or `searched` cannot be
+ * improved.
+ */
 export function exactTask(
   goal: PlanGoal,
   cluster: Cluster,
@@ -59,7 +63,9 @@ export function exactTask(
   return { model: linearModel(inMib(problem)), conclude };
 }
 
-/** Each VM that leaves gains 1. All other VMs stay. */
+/**
+ * Models an evacuation: each VM that leaves the host lowers the cost by 1, and all other VMs stay.
+ */
 function evacuation(judge: Judge, subject: string): Problem {
   const from = judge.host(subject);
   const problem = withOpenHosts(judge, (origin) => origin === from);
@@ -84,7 +90,10 @@ function withOpenHosts(judge: Judge, mayLeave: (origin: number) => boolean = () 
   return { ...problem, vms };
 }
 
-/** The same costs with memory in MiB: a solver's tolerances fail on numbers of bytes. */
+/**
+ * Rescales memory to MiB without changing costs, because byte counts overwhelm a solver's
+ * tolerances.
+ */
 function inMib(problem: Problem): Problem {
   const unitOf = (resource: number): number => (resource === 0 ? MIB : 1);
   const scaled = (amounts: readonly number[]) => amounts.map((amount, at) => amount / unitOf(at));

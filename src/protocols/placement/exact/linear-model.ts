@@ -1,6 +1,6 @@
 /**
- * A placement problem as a mixed-integer program, in the LP format that solvers read. A proof needs all of it: every rule and
- * every cost that the evaluator knows.
+ * Writes a placement problem as a mixed-integer program in LP format. A proof of optimality is
+ * valid only if the model has every rule and cost that the evaluator has.
  */
 import type { Problem, Tie } from '../problem.ts';
 
@@ -63,7 +63,10 @@ export function linearModel(problem: Problem): string {
   ].join('\n');
 }
 
-/** `zones`: variables that are 1 where a zone counts as used. */
+/**
+ * The constraints for one affinity rule. Appends to `zones` the variables that are 1 for a used
+ * zone.
+ */
 function tieRules(tie: Tie, at: number, zones: string[]): readonly string[] {
   const { members } = tie;
   const hostsOf = new Map<number, number[]>();
@@ -114,7 +117,7 @@ function terms(all: readonly Term[]): readonly string[] {
   return some.map(([factor, name]) => `${factor < 0 ? '-' : '+'} ${Math.abs(factor)} ${name}`);
 }
 
-/** Lines of a few terms each: readers have a limit for long ones. */
+/** Puts ten terms on each line, because LP parsers limit the line length. */
 function join(words: readonly string[]): string {
   const lines: string[] = [];
   for (let at = 0; at < words.length; at += 10) lines.push(words.slice(at, at + 10).join(' '));
