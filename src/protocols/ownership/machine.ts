@@ -30,9 +30,8 @@ export interface OwnershipLimits {
 const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 
 /**
- * Marks a snapshot that starts with the host table; no epoch is ever this high. While the
- * membership is unchanged since bootstrap, snapshots keep the first release's format, so that old
- * and new hosts can form one cluster during an upgrade.
+ * Marks a snapshot that starts with the host table; no epoch is this high. Until the membership
+ * changes, snapshots keep the first release's format, so that old and new hosts can work together.
  */
 const WITH_HOSTS = 2 ** 52;
 

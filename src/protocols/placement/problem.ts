@@ -1,6 +1,7 @@
 /**
- * A placement problem in numbers: VMs and hosts by index, so that a search judges a million moves a second. What a group's
- * hosts say of themselves becomes one, and so do the reassignment instances of the benchmark.
+ * A placement problem in numeric form. VMs and hosts are indices, so that a search can evaluate a
+ * million moves a second. It is built from the hosts' reports, or from the benchmark's machine
+ * reassignment instances.
  */
 
 export interface Problem {
@@ -13,7 +14,7 @@ export interface Problem {
 }
 
 export interface Resource {
-  /** A VM that moves has it on both hosts, until every move is over. */
+  /** A migrating VM occupies this resource on both hosts until all migrations are over. */
   readonly isTransient: boolean;
   /** The cost of each unit above a host's safety level. */
   readonly loadWeight: number;
@@ -30,17 +31,20 @@ export interface ProblemVm {
   readonly host: number;
   readonly needs: readonly number[];
   readonly moveCost: number;
-  /** 1 for each host that may have it; null: any may. Shared by VMs that ask for the same. */
+  /**
+   * 1 for each host that may run the VM; null allows all. VMs with the same requirements share one
+   * array.
+   */
   readonly allowed: Uint8Array | null;
-  /** VMs that are one service: moving many of one costs. */
+  /** The service that the VM belongs to. Migrating many VMs of one service costs extra. */
   readonly service: number;
 }
 
-/** A rule about where the VMs of a group are in relation to each other. */
+/** An affinity rule: it constrains where a group of VMs may run relative to each other. */
 export type Tie = {
   /** Indices of VMs, without repetition. */
   readonly members: readonly number[];
-  /** For each host, in which zone it lies: itself, its rack, its site. */
+  /** The zone of each host. Depending on the rule, a zone is a host, a rack or a site. */
   readonly zones: Int32Array;
 } & (
   | { readonly type: 'apart'; readonly most: number }
@@ -51,7 +55,10 @@ export type Tie = {
   | { readonly type: 'near'; readonly others: readonly number[] }
 );
 
-/** Costs `weight` for each unit that a host has less of `of` than `target` times what is free of `against`. */
+/**
+ * Penalises an imbalance between two resources. A host should have `target` free units of `of` for
+ * each free unit of `against`; each missing unit costs `weight`.
+ */
 export interface Balance {
   readonly against: number;
   readonly of: number;
@@ -61,8 +68,8 @@ export interface Balance {
 
 export interface MoveCosts {
   readonly perVm: number;
-  /** For the service of which most VMs moved, each. */
+  /** The cost per migrated VM of the service that has the most migrated VMs. */
   readonly perService: number;
-  /** From host to host, on top; null: none. */
+  /** An extra cost for each pair of source and destination host; null for none. */
   readonly between: readonly (readonly number[])[] | null;
 }

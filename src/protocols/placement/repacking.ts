@@ -1,15 +1,21 @@
-/** Local search for an evacuation that largest-first could not finish: in a tight group the early choices block later VMs. */
+/**
+ * Local search for an evacuation that largest-first placement could not finish, because in a nearly
+ * full cluster the early choices block later VMs.
+ */
 import { seededStream } from '../../util/seeded-stream.ts';
 import { type Choice, inLegalOrder } from './choices.ts';
 import { Evaluator } from './evaluator.ts';
 import type { Judge } from './judge.ts';
 import { Search } from './search.ts';
 
-/** Some tens of milliseconds in all: the search runs in the agent's own thread. */
+/** Limits the search to tens of milliseconds, because it runs on the agent's main thread. */
 const ROUNDS = 20;
 const STEPS = 2_000;
 
-/** Legal moves that take all of `leaving` off their host, or null where none were found. The judge has moved nothing yet. */
+/**
+ * Returns legal migrations that take all of `leaving` off their host, or null if none were found.
+ * The judge must be in its initial state.
+ */
 export function repacked(judge: Judge, leaving: readonly number[]): readonly Choice[] | null {
   const { problem } = judge.evaluator;
   const vms = problem.vms.map((vm, at) => {

@@ -1,6 +1,7 @@
 /**
- * Room for one host's failure: the VMs of each protected host must fit into what the other hosts have free. Ties are left
- * out, because a VM beside its replica is better than a VM that is down.
+ * Failover capacity: the VMs of each protected host must fit into the free capacity of the other
+ * hosts. Affinity rules are ignored, because running next to its replica is better for a VM than
+ * being down.
  */
 import type { Evaluator } from './evaluator.ts';
 
@@ -9,10 +10,13 @@ export interface ReserveTerms {
   readonly mayRestart: (vm: number, host: number) => boolean;
 }
 
-/** Packing is hard. A host for which no packing was found after so many steps back counts as uncovered. */
+/**
+ * Bin packing is NP-hard, so a host counts as uncovered if no packing is found within this many
+ * backtracking steps.
+ */
 const RETREATS_MAX = 2_000;
 
-/** The protected hosts whose failure would leave a VM without a place. */
+/** The protected hosts whose failure would leave a VM with no host to restart on. */
 export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): readonly number[] {
   const { hosts, vms } = evaluator.problem;
   const needsOf = (vm: number): readonly number[] => vms[vm]?.needs ?? [];
@@ -46,7 +50,10 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
   });
 }
 
-/** The host that `vm` on `host` would leave uncovered, or undefined. A lack elsewhere that existed before forbids nothing. */
+/**
+ * The host that would lose its failover capacity if `vm` migrated to `host`, or undefined. A
+ * shortage that another host already had does not forbid the migration.
+ */
 export function uncoveredBy(
   evaluator: Evaluator,
   terms: ReserveTerms,

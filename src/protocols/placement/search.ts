@@ -1,11 +1,11 @@
 /**
- * Local search: moves one VM, or swaps two, and keeps what breaks no more and costs no more. It may be stopped at any time,
- * never ends worse than it began, and does the same twice from the same seed.
+ * Local search: moves one VM or swaps two, and keeps the change unless it makes the placement
+ * worse. It can be stopped at any time, and is deterministic for a given seed.
  */
 import type { SeededStream } from '../../util/seeded-stream.ts';
 import type { Evaluator } from './evaluator.ts';
 
-/** Every third step is a swap: it gets VMs into hosts that are full. */
+/** Every third step is a swap, because only a swap can get a VM onto a full host. */
 const SWAP_EVERY = 3;
 
 export class Search {

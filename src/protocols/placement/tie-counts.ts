@@ -1,9 +1,13 @@
-/** How far a tie between VMs is from being kept, as VMs come and go: 0 is kept. */
+/**
+ * Counts the violations of one tie (affinity rule) incrementally as VMs move; 0 means satisfied.
+ */
 import type { Tie } from './problem.ts';
 
 export class TieCounts {
   readonly tie: Tie;
-  /** Members in each zone; for `near`, of `others` too. */
+  /**
+   * The number of members in each zone. For a `near` rule, `#others` counts its `others` likewise.
+   */
   readonly #members: Int32Array;
   readonly #others: Int32Array;
   #zonesUsed = 0;
@@ -41,7 +45,7 @@ export class TieCounts {
     this.#brokenZones += this.brokenAt(host) - before;
   }
 
-  /** Whether a member on `host` is a reason why the tie is broken. */
+  /** Whether a member on `host` contributes to the rule's violation. */
   blames(host: number): boolean {
     const { type, zones } = this.tie;
     if (type === 'apart' || type === 'near') return this.brokenAt(host) > 0;
@@ -49,7 +53,7 @@ export class TieCounts {
     return this.broken > 0 && (type === 'together' || !isAlone);
   }
 
-  /** In the zone of one host; 0 for ties that concern all zones at once. */
+  /** The violations in the zone of `host`; 0 for rules that apply to all zones at once. */
   brokenAt(host: number): number {
     const { tie } = this;
     const zone = tie.zones[host] as number;

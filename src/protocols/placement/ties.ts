@@ -1,4 +1,6 @@
-/** Ties between VMs: from what operators said to the evaluator's numbers, and back to words. */
+/**
+ * Converts operators' affinity rules to the evaluator's numeric ties, and describes them as text.
+ */
 import type { VmRules, VmTie } from '../../ports/placement.ts';
 import type { HostFacts } from './cluster.ts';
 import type { Tie } from './problem.ts';
@@ -8,7 +10,10 @@ export interface NamedTie {
   readonly tie: Tie;
 }
 
-/** VMs that say the same about the same group are tied; where they differ in the number, the strictest counts. */
+/**
+ * VMs with the same rule type, affinity group and zone form one tie. If their counts differ, the
+ * strictest applies.
+ */
 export function tiesOf(
   places: readonly { readonly rules: VmRules }[],
   hosts: readonly HostFacts[],
@@ -34,7 +39,7 @@ export function tiesOf(
   });
 }
 
-/** Hosts without the label may lie anywhere, so they count as one zone. */
+/** Hosts without the label could be anywhere, so together they count as one zone. */
 function zonesOf(zone: string, hosts: readonly HostFacts[]): Int32Array {
   if (zone === 'host') return Int32Array.from(hosts.keys());
   const names = [...new Set(hosts.map(({ labels }) => labels[zone]))];

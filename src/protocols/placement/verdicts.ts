@@ -21,7 +21,10 @@ export function verdicts(vm: number, judge: Judge, cluster: Cluster): readonly H
   );
 }
 
-/** The same for a VM that runs nowhere yet: the VM is judged as if it came from a host outside the group. */
+/**
+ * Like `verdicts`, for a VM that is not running: it is evaluated as if it came from a host outside
+ * the cluster.
+ */
 export function verdictsOnStart(vm: VmFacts, cluster: Cluster): readonly HostVerdict[] {
   const unpinned = { ...(cluster.rules.get(vm.name) ?? NO_RULES), isPinned: false };
   const rules = new Map(cluster.rules).set(vm.name, unpinned);

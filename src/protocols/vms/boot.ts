@@ -1,18 +1,21 @@
 /**
- * The last check of a boot. A host may hang between choosing a VM's files and registering the VM, and meanwhile the VM may
- * run elsewhere, write to other files and stop again. Once the registration is applied, nobody else can run the VM.
+ * The last check before a VM boots. A host may stall between choosing the VM's files and
+ * registering the VM, and meanwhile the VM may run elsewhere, write to other files and stop again.
+ * Once the registration is applied, no other host can run the VM.
  */
 import type { VmSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellWord } from '../../util/input/name.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
-/** `spec` was made from what `known` says now. */
+/** `spec` must have been derived from the current state of `known`. */
 export function bootAction(vm: string, spec: VmSpec, known: HostKnowledge): BootAction {
   return { type: 'boot', spec, version: known.bootVersion(vm) };
 }
 
-/** Asked once this host has applied its registration. Null when the VM's process may start. */
+/**
+ * Call after this host has applied its registration. Returns null if the VM's process may start.
+ */
 export function refusalToOpen(
   vm: string,
   { version }: BootAction,

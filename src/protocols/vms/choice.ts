@@ -11,7 +11,10 @@ export interface HostWish {
   readonly avoided?: string | undefined;
 }
 
-/** Null when no host has a process of the VM, and `owner` answers. */
+/**
+ * Refuses a start that could create a second copy. Returns null if no host has a process of the VM
+ * and its `owner`, if any, is reachable.
+ */
 export function secondCopy(vm: string, owner: string | null, cluster: Cluster): DwcpError | null {
   const running = hostOfVm(cluster, vm);
   if (running !== undefined) {
@@ -25,8 +28,9 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
 }
 
 /**
- * The best host that the rules allow and on which the VM may boot. Failover capacity guides the choice but forbids no
- * start, because starts after a failure are what it is kept for.
+ * Picks the best host that the rules allow and on which the VM can boot. Failover capacity
+ * influences the choice but never forbids a start, because it is reserved precisely for restarting
+ * VMs.
  */
 export function chooseHost(
   vm: VmFacts,

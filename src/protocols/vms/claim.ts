@@ -1,6 +1,7 @@
 /**
- * `dwcp vm claim`: an operator's word that the owner of a VM is off. A link outlives a host that lost power by some seconds,
- * so a claim waits until the owner answers a ping or the link fails.
+ * `dwcp vm claim`: an operator asserts that a VM's owner is powered off. A link still looks up for
+ * a few seconds after its peer lost power, so a claim waits until the owner answers a ping or the
+ * link fails.
  */
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import {
@@ -23,7 +24,10 @@ export interface ClaimRequest {
   readonly operator: string;
   /** The host that the operator knows to be off; null when the claim names none. */
   readonly from: string | null;
-  /** What the operator wants done with a frozen copy on this host; null leaves it to what is known. */
+  /**
+   * What the operator wants done with a frozen copy on this host; null decides from the known
+   * facts.
+   */
   readonly choice: 'discard' | 'resume' | null;
   /** The claim is refused if the owner's link is still up by then. */
   readonly untilUs: number;
@@ -35,9 +39,9 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
   readonly history: () => VmHistory | null;
   /** This host's process of the VM. */
   readonly guest: () => { readonly migrationId: string | null } | undefined;
-  /** The id of a process of the VM that has not answered since this agent started. */
+  /** The PID of a process of the VM that has not responded since this agent started. */
   readonly silentPid: () => number | undefined;
-  /** The migration of the VM that has its source here. */
+  /** The VM's outgoing migration on this host, if any. */
   readonly source: () => { readonly migrationId: string; readonly copy: FrozenCopy | null } | null;
 }
 
@@ -46,14 +50,14 @@ export type ClaimInput =
   | { readonly type: 'review'; readonly nowUs: number }
   /** The owner answered a ping that was sent after the claim arrived. */
   | { readonly type: 'ownerHeard' }
-  /** The same for the host from which the VM was last claimed. */
+  /** The host from which the VM was last claimed answered such a ping. */
   | { readonly type: 'formerOwnerHeard' }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
 export type ClaimEffect =
   /** Pings the owner once on each link, and reviews the claim again soon. */
   | { readonly type: 'awaitOwner' | 'awaitFormerOwner'; readonly owner: string }
-  /** Both go to the migration that has its source here. */
+  /** Both effects are delivered to the VM's outgoing migration on this host. */
   | { readonly type: 'discardCopy' | 'tellSource' }
   /** Answered by `answered`. */
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
@@ -67,7 +71,7 @@ export type ClaimResult =
   | { readonly type: 'choiceMissing' }
   | { readonly type: 'unknownVm' }
   | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
-  /** The claim would make a process from an earlier epoch the VM. */
+  /** This host has a stale process from an earlier epoch, which the claim would revive. */
   | { readonly type: 'oldCopyHere'; readonly entry: VmOwnership }
   | { readonly type: 'silentCopyHere'; readonly pid: number }
   | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
@@ -88,7 +92,10 @@ export class Claim {
   readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
   /** The log's entry when the claim arrived. */
   readonly #entry: VmOwnership | null;
-  /** The migration from here that gave the VM to its owner, if it still ran when the claim was proposed. */
+  /**
+   * The outgoing migration that gave the VM to its owner, if it was still open when the claim was
+   * proposed.
+   */
   #migrationId: string | null = null;
   #isFormerOwnerHeard = false;
 
@@ -107,14 +114,17 @@ export class Claim {
     }
     const entry = this.#known.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
-    // The operator's word is not about an owner that came while the claim waited.
+    // The operator's assertion does not cover a host that became the owner while the claim waited.
     if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
     const isChoice = entry.owner === this.#known.self && this.#known.source()?.copy === 'undecided';
     return isChoice ? this.#choose(entry) : this.#review(entry, input.nowUs);
   }
 
-  /** A further claim says what becomes of the frozen copy that an earlier claim left undecided. */
+  /**
+   * Handles a second claim, which resumes or discards the frozen copy that the first left
+   * undecided.
+   */
   #choose({ epoch }: VmOwnership): readonly ClaimEffect[] {
     const { choice } = this.#request;
     if (choice === null) return this.#finish({ type: 'choiceMissing' });
@@ -132,7 +142,8 @@ export class Claim {
       entry,
       history: this.#known.history(),
       from,
-      // A link outlives its host by seconds, so it does not prove that the former owner is back.
+      // A link looks up for seconds after its peer died, so only a ping proves that the former
+      // owner is back.
       answers: (host) => (host === entry.owner || this.#isFormerOwnerHeard) && answers(host),
       copy,
     });
@@ -166,7 +177,8 @@ export class Claim {
     const answer = outcome.value;
     if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
     const source = this.#known.source();
-    // A copy from an earlier migration is destroyed by its session, which hears of the claim from the log.
+    // A copy from an earlier migration is destroyed by that migration, which sees the claim in the
+    // log.
     const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
     const epoch = answer.vm?.epoch ?? 0;
     const copy = source === null || isOwnCopy ? this.#fateOf(source?.copy ?? null, epoch) : 'none';
@@ -174,7 +186,10 @@ export class Claim {
     return isOwnCopy ? [{ type: 'tellSource' }, ...finish] : finish;
   }
 
-  /** The migration's source decides by the same facts, but may not have read the log's newest history yet. */
+  /**
+   * Predicts what will happen to the frozen copy. The outgoing migration decides from the same
+   * facts, but may not have seen the latest history yet.
+   */
   #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
     const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;
     if (this.#known.guest() === undefined || copy === 'outdated' || hasRunElsewhere) return 'none';
@@ -182,7 +197,7 @@ export class Claim {
     return isUnknown && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
   }
 
-  /** The source of the migration that gave the VM to its owner, if that is this host. */
+  /** The outgoing migration on this host that gave the VM to its owner, if any. */
   #committedSource({ by }: VmOwnership): ReturnType<ClaimKnowledge['source']> {
     const source = this.#known.source();
     return by.type === 'migrated' && by.migrationId === source?.migrationId ? source : null;

@@ -1,4 +1,4 @@
-/** Errors that several procedures share. */
+/** Errors shared by several VM procedures. */
 import { DwcpError } from '../../util/errors.ts';
 
 export function undefinedVm(vm: string): DwcpError {
@@ -14,7 +14,10 @@ export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
   });
 }
 
-/** A start or stop waits this long for this host's copy of the log, so that the caller's next command sees the change. */
+/**
+ * How long a start or stop waits until this host has applied the change, so that the caller's next
+ * command sees it.
+ */
 export const APPLIED_WITHIN_MS = 20_000;
 
 export function notApplied(vm: string, host: string): DwcpError {

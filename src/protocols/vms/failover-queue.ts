@@ -12,7 +12,7 @@ export type QueueInput =
 export type QueueEffect =
   /** Answered by `tried`. */
   | { readonly type: 'failOver'; readonly vm: string }
-  /** Asks the log for anything, so that the voters notice a dead leader. */
+  /** Sends a request to the log, so that the voters notice a dead leader. */
   | { readonly type: 'pokeLog' }
   | { readonly type: 'warn'; readonly vm: string; readonly obstacle: string };
 
@@ -25,7 +25,7 @@ export class FailoverQueue {
   readonly #priorityOf: (vm: string) => VmRules['priority'];
   readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
   #round: string[] = [];
-  /** By VM, the last reason why the VM still waits: each is logged once. */
+  /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
   readonly #obstacles = new Map<string, string>();
 
   constructor(known: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
@@ -40,7 +40,7 @@ export class FailoverQueue {
   }
 
   #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
-    // An idle PBFT cluster keeps a dead primary, and then nobody would begin a failover.
+    // An idle PBFT cluster does not replace a dead primary, and only the primary starts failovers.
     const { leader } = this.#known.group();
     if (leader !== null && this.#known.deadHosts().includes(leader)) return [{ type: 'pokeLog' }];
     const entries = hosts.length === 0 ? [] : this.#known.log().list();

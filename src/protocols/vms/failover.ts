@@ -1,6 +1,7 @@
 /**
- * The leader's part in a failover: it picks a failover target for each defined VM of a dead host, and the target does the
- * rest. A VM stays with the dead host until the target claims it, so a new leader needs to be told nothing.
+ * The leader's part in a failover: it picks a failover target for each defined VM of a dead host,
+ * and the target does the rest. The dead host owns the VM until the target claims it, so a new
+ * leader needs no handover.
  */
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,6 +1,6 @@
 /**
- * Fencing: this host's own proof that the owner of a VM is off. No other host's word counts, neither that the owner is dead
- * nor that a command succeeded.
+ * Fencing: this host runs the fencing command itself to prove that a VM's owner is off. It never
+ * relies on another host's report that the owner is dead or that a command succeeded.
  */
 import type { Fencing } from '../../ports/vms.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -8,7 +8,7 @@ import type { VmOwnership } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
 
-/** `Asker` stands for whoever waits for a proof. */
+/** `Asker` identifies the caller that waits for a proof. */
 export type FenceInput<Asker> = { readonly nowUs: number } & (
   | { readonly type: 'look' }
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
@@ -38,12 +38,15 @@ interface Question<Asker> {
 interface Death<Asker> {
   readonly host: string;
   readonly phases: Phases<Phase>;
-  /** A host whose agent started meanwhile has to die again. */
+  /** If the host's boot count changes, its agent has restarted and this record is dropped. */
   readonly bootCount: number | undefined;
   dueUs: number;
   /** The number of the last command for this host; 0 before the first. */
   run: number;
-  /** The command runs once for all VMs of the host. Its success proves nothing about VMs that the host got later. */
+  /**
+   * The VMs that the host owned when the command started. Its success proves nothing about VMs that
+   * the host acquired later.
+   */
   vms: readonly VmOwnership[];
   /** Empty unless the command is running. */
   readonly waiting: Question<Asker>[];
@@ -63,7 +66,10 @@ export class Fence<Asker> {
     this.#settings = settings;
   }
 
-  /** The hosts that had been dead for long enough at the last step. A death counts from the first step that sees it. */
+  /**
+   * The hosts that had been dead for long enough at the last step, counted from the first step that
+   * saw them dead.
+   */
   get due(): readonly string[] {
     const deaths = [...this.#deaths.values()];
     return deaths.filter(({ dueUs }) => dueUs <= this.#nowUs).map(({ host }) => host);
@@ -79,8 +85,8 @@ export class Fence<Asker> {
 
   #look(): Effects<Asker> {
     const { log, group, deadHosts } = this.#known;
-    // Without a leader this host may be the host that is cut off, so that time does not count.
-    // A host whose state differs from the quorum's cannot tell who owns what.
+    // Without a leader, this host may be the one that is cut off, so that time does not count. A
+    // host whose state differs from the quorum's cannot tell who owns which VM.
     const { leader, cluster } = group();
     const isBlind = this.#settings.command.length === 0 || leader === null || cluster?.isOutvoted;
     const dead = isBlind ? [] : deadHosts();
@@ -111,7 +117,7 @@ export class Fence<Asker> {
     phases.enter('returned');
     this.#deaths.delete(host);
     const answers = waiting.map((each) => this.#refuse(each, host, 'that host came back'));
-    // A command that went on would power off a healthy host, with every VM that it runs by then.
+    // Kill the command, or it would power off a healthy host together with its VMs.
     return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
   }
 

@@ -1,6 +1,7 @@
 /**
- * What the cores of this folder share. A procedure is one operation on one VM, such as a start. It waits for one effect
- * at a time, and ends with `finish`. None of them lets a VM run: the log does, when the starting host registers the VM.
+ * The base of this directory's state machines. A procedure is one operation on one VM, such as a
+ * start. It waits for one effect at a time, and ends with `finish`. No procedure grants the right
+ * to run a VM: only the log does, when the starting host registers the VM.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { VmSpec } from '../../ports/vms.ts';
@@ -16,10 +17,12 @@ export interface HostKnowledge {
   readonly self: string;
   readonly log: () => OwnershipMachine;
   readonly group: () => GroupView;
-  /** The hosts that membership calls dead, and to which no link is up. */
+  /** The hosts that the failure detector reports dead and to which no link is up. */
   readonly deadHosts: () => readonly string[];
   readonly isLinked: (host: string) => boolean;
-  /** This host has a process of the VM: running, frozen, or silent since the agent started. */
+  /**
+   * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
+   */
   readonly hasProcess: (vm: string) => boolean;
   /** Also true of a definition that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
@@ -42,16 +45,16 @@ interface MeantEpoch {
   readonly epoch?: number | undefined;
 }
 
-/** One host's request to another, as it travels. */
+/** A request from one host to another, as sent over the link. */
 export type VmRequest =
-  /** The receiver claimed a VM that is to start elsewhere. */
+  /** Asks the receiver to give up a VM that it has claimed, so that the VM can start elsewhere. */
   | { readonly type: 'giveUp'; readonly vm: string }
-  /** As `giveUp`, on an operator's word that the VM does not run on the receiver. */
+  /** Like `giveUp`, after an operator asserted that the VM does not run on the receiver. */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
   /** The receiver is the failover target of a dead host's VM. */
   | { readonly type: 'inherit'; readonly vm: string }
-  /** To voters under PBFT, where the claim of the failover target (`heir`) needs their word. */
+  /** Under PBFT, asks a voter to support the failover target's claim. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 
@@ -70,11 +73,14 @@ export interface BootAction {
   readonly version: string;
 }
 
-/** Each is about the procedure's VM, and is answered by `done` or `failed` unless its comment names another input. */
+/**
+ * Each action concerns the procedure's VM, and is answered by `done` or `failed` unless its comment
+ * names another input.
+ */
 export type VmAction =
-  /** Applies all that the cluster has decided so far, which takes a quorum. */
+  /** Applies everything that the cluster has committed so far. Needs a quorum. */
   | { readonly type: 'catchUp' }
-  /** Answered by `surveyed`. */
+  /** Collects the state of all hosts. Answered by `surveyed`. */
   | { readonly type: 'survey' }
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
   /** Done once every host has answered or failed. */
@@ -153,7 +159,7 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
 
 export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'new' | 'ended'>;
 
-/** Under PBFT a host does not act on the word of a single peer. */
+/** Under PBFT a host does not act on the request of a single peer. */
 export function trustsPeers({ group }: HostKnowledge): boolean {
   return group().consensus?.engine === 'raft';
 }

@@ -1,4 +1,4 @@
-/** This host's part in starting or stopping a VM, whichever agent took the command. */
+/** This host's part in starting or stopping a VM, whichever agent received the command. */
 import { DwcpError } from '../../util/errors.ts';
 import { bootAction } from './boot.ts';
 import {
@@ -12,7 +12,10 @@ import {
 } from './procedure.ts';
 import { Takeover, Vouch } from './takeover.ts';
 
-/** Without trust, the word of one host must not start or end a VM on another host. Null when the request may be served. */
+/**
+ * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
+ * request may be served.
+ */
 export function refusalOfPeer({ type }: VmRequest, known: HostKnowledge): DwcpError | null {
   const isProvenHere = type === 'inherit' || type === 'vouch';
   if (isProvenHere || trustsPeers(known)) return null;
@@ -89,7 +92,7 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     const request = this.#request;
     const meant = request.type === 'giveUp' ? undefined : request.epoch;
     const epoch = this.known.log().get(this.vm)?.epoch ?? 0;
-    // A request that was held up must not end a later run of the VM.
+    // A delayed request must not stop a later run of the VM.
     if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
     if (request.type === 'stop') {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });

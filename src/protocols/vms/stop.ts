@@ -43,7 +43,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
         return this.#begin();
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        // Freeing the name would also end a frozen copy on another host, which may be the last.
+        // Unregistering the VM would also destroy a frozen copy on another host, which may be the
+        // last copy.
         const refusal = this.#options.alreadyOff ? secondCopy(vm, host, input.cluster) : null;
         return refusal === null ? this.#ask() : this.fail(refusal);
       }
@@ -81,7 +82,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     return this.enter('stopping', { type: 'ask', host: this.#host, request });
   }
 
-  /** Someone may have started the VM again before this host saw it without an owner. */
+  /** Also true if the VM was started again before this host saw it without an owner. */
   #isApplied(): boolean {
     const entry = this.known.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);

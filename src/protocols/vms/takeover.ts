@@ -1,6 +1,6 @@
 /**
- * The failover target's part in a failover, and under PBFT the voters' part. Both catch up first, which takes a quorum, so
- * a host that is cut off fences nobody.
+ * The failover target's part in a failover, and under PBFT the voters' part. Both first catch up
+ * with the log, which needs a quorum, so a partitioned host cannot fence another.
  */
 import type { VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
@@ -17,7 +17,7 @@ import {
 
 type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'claiming' | 'booting';
 
-/** The only way to `claiming` and `booting` leads through `fencing`. */
+/** `claiming` and `booting` can be reached only through `fencing`. */
 const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
@@ -62,12 +62,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   #claim(proof: FenceProof): VmEffects<void> {
     this.#proof = proof;
     const { vm, known } = this;
-    // The command may have run for a minute. A VM that cannot boot here stays with its owner, for the next round.
+    // Check again, since fencing may have taken a minute. A VM that cannot boot here stays with its
+    // owner until the next round.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
-    // The claim has no time-out: applied after one, it would leave a VM that nobody starts.
+    // The claim has no timeout: if it were applied after one, no host would start the VM.
     return this.enter('claiming', { type: 'propose', command, timeoutMs: null });
   }
 
@@ -82,7 +83,10 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     return this.enter('booting', bootAction(vm, spec.value, known));
   }
 
-  /** The claim would make an old process on this host the VM, with memory that is older than its disks. */
+  /**
+   * Refuses if this host still has an old process of the VM: the claim would revive it, with memory
+   * older than its disks.
+   */
   #spec(): Outcome<VmSpec> {
     const { self, hasProcess, bootSpec } = this.known;
     return hasProcess(this.vm) ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
@@ -101,7 +105,7 @@ const VOUCH: ProcedureTransitions<VouchPhase> = {
 
 const VOUCH_TIMEOUT_MS = 10_000;
 
-/** A voter fences the owner itself before it tells the log that `target` may claim the VM. */
+/** A voter fences the owner itself before it states in the log that `target` may claim the VM. */
 export class Vouch extends Procedure<VouchPhase, void> {
   readonly #target: string;
 

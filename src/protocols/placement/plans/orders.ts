@@ -1,6 +1,7 @@
 /**
- * The migrations that plans ask of this host, their source. An order may come twice, so a known order is only reported.
- * After a restart the VM and the log tell the outcome of an order.
+ * Executes the migrations that plans order from this host, their source. An order may arrive twice,
+ * so a repeated order only gets a status report. After a restart, the outcome of an order is
+ * derived from the VM's process and the log.
  */
 import type { PlacementProblem } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -11,11 +12,11 @@ import type { MoveOrder, MoveReport } from './plan-run.ts';
 export interface OrderedMove extends Omit<MoveOrder, 'from'> {
   readonly planId: string;
   readonly operator: string;
-  /** 0 is the default of the source. */
+  /** 0 selects the source's default. */
   readonly maxDowntimeMs: number;
 }
 
-/** One try of one migration of a plan. */
+/** One attempt at one migration of a plan. */
 export type Attempt = Pick<OrderedMove, 'planId' | 'vm' | 'retries'>;
 
 export interface Order {
@@ -34,7 +35,7 @@ export interface SourceKnowledge {
 
 export type OrderInput =
   | ({ readonly type: 'order' } & Order)
-  /** A migration that succeeded has a problem if the VM arrived different. */
+  /** A successful migration carries a problem if verification found differing pages. */
   | ({ readonly type: 'ended'; readonly outcome: Outcome<PlacementProblem | null> } & Order);
 
 export type OrderEffect =
@@ -43,18 +44,18 @@ export type OrderEffect =
   /** `attribute` notes which plan and operator asked for the migration. */
   | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string };
 
-/** Both are about the order of the input. */
+/** The effects and the report both refer to the order in the input. */
 export interface OrderStep {
   readonly effects: readonly OrderEffect[];
   readonly report: MoveReport;
 }
 
-/** Reports that are kept for planners who ask again. */
+/** The number of reports kept for planners that repeat an order. */
 const REPORTS_MAX = 4_096;
 
 export class Orders {
   readonly #known: SourceKnowledge;
-  /** The phase of each attempt: absent, then `moving`, then its end. */
+  /** The latest report of each attempt: first `moving`, then its result. */
   readonly #reports = new Map<string, MoveReport>();
   /** By VM, the last order that was carried out for a running migration. */
   readonly #orders = new Map<string, OrderedMove>();
@@ -70,7 +71,7 @@ export class Orders {
 
   #order({ move, planner }: Order): OrderStep {
     const { self, trustsPeers } = this.#known;
-    // A liar's order would make the owner sign its VM away.
+    // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers()) return { effects: [], report: untrusted(self) };
     const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
     if (known?.type === 'moving') return { effects: this.#steer(move), report: known };
@@ -92,27 +93,30 @@ export class Orders {
     if (wasWithdrawn) return this.#keep(move, destinationLost(move));
     const { code, message, hint } = outcome.error;
     if (code === 'ERR_DWCP_LIMIT') {
-      // The host is in as many migrations as it may be.
+      // The host has reached its limit on concurrent migrations.
       this.#reports.delete(keyOf(move));
       return { type: 'busy' };
     }
     return this.#keep(move, { type: 'failed', problem: { code, message, hint } });
   }
 
-  /** Only a changed share is set, so that an operator's own `dwcp limit` lasts. */
+  /**
+   * Applies a repeated order to its running migration. The bandwidth is set only when the plan
+   * changes it, so that an operator's own `dwcp limit` is not overwritten.
+   */
   #steer(move: OrderedMove): readonly OrderEffect[] {
     const migrationId = this.#known.guest(move.vm)?.migrationId ?? null;
     const before = this.#orders.get(move.vm);
     if (migrationId === null || before?.isWithdrawn === true) return [];
     this.#orders.set(move.vm, move);
-    // A restarted agent has forgotten who asked.
+    // A restarted agent has forgotten which plan and operator requested the migration.
     const effects: OrderEffect[] = before === undefined ? [{ type: 'attribute', migrationId }] : [];
     if (move.isWithdrawn) return [...effects, { type: 'cancel', migrationId }];
     if (move.maxBandwidth === (before?.maxBandwidth ?? 0)) return effects;
     return [...effects, { type: 'limit', migrationId }];
   }
 
-  /** Null when the migration is to begin now. */
+  /** Reports on a migration that began before this order arrived; null if it should start now. */
   #earlier({ vm, to }: OrderedMove): MoveReport | null {
     const entry = this.#known.entry(vm);
     const guest = this.#known.guest(vm);

@@ -1,6 +1,7 @@
 /**
- * A plan that runs. Every beat brings the state of the group and is answered with an order for each move that should run.
- * Sources take a repeated order as a question, so nothing that is lost needs to be remembered.
+ * Executes a plan. Each `beat` (a periodic tick) brings the cluster's state, and returns an order
+ * for every migration that should be running. Sources treat a repeated order as a status query, so
+ * lost messages need no tracking.
  */
 import type { PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -18,9 +19,9 @@ export type PlanInput =
 
 export type MoveReport =
   | { readonly type: 'moving' }
-  /** `problem`: the VM runs at its destination, but arrived different. */
+  /** `problem`: the VM runs on its destination, but verification found differing pages. */
   | { readonly type: 'moved'; readonly problem?: PlacementProblem }
-  /** The source is in as many moves as it may be: the order is to be repeated later. */
+  /** The source has reached its limit on concurrent migrations: repeat the order later. */
   | { readonly type: 'busy' }
   | { readonly type: 'failed'; readonly problem: PlacementProblem };
 
@@ -28,7 +29,7 @@ export interface MoveOrder extends Way {
   readonly retries: number;
   /** Bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
-  /** The destination is gone: the source is to cancel the move. */
+  /** The destination is unreachable, so the source should cancel the migration. */
   readonly isWithdrawn: boolean;
 }
 
@@ -39,7 +40,7 @@ const PLAN_TRANSITIONS: Transitions<Plan['state']> = {
   ended: [],
 };
 
-/** A migration that waits is `moved` when someone else has taken its VM away. */
+/** A waiting migration becomes `moved` directly if something else has migrated its VM. */
 const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
   waiting: ['moving', 'moved', 'failed', 'stopped'],
   moving: ['waiting', 'moved', 'failed'],
@@ -48,14 +49,18 @@ const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
   stopped: [],
 };
 
-/** Only the source can move its VMs, so the source is given time to restart. */
+/**
+ * The timeout for an unreachable source. It is long, because only the source can migrate its VMs.
+ */
 const SOURCE_TIMEOUT_US = 60_000_000;
-/** Another host can stand in for a destination. */
+/** The timeout for an unreachable destination. It is short, because another host can replace it. */
 const DESTINATION_TIMEOUT_US = 15_000_000;
-/** Figures of hosts lag behind moves, and a group needs a moment to elect a leader. */
+/**
+ * How long to let the cluster settle: hosts report their load late, and an election takes a moment.
+ */
 const SETTLE_US = 2_000_000;
 const RETRIES_MAX = 3;
-/** Failures that say nothing against the move itself. */
+/** Transient failures, after which the migration is retried. */
 const PASSING: ReadonlySet<string> = new Set([
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_NO_QUORUM',
@@ -71,7 +76,7 @@ export class PlanRun {
   #activeUs: number | null = null;
   readonly #retryAtUs = new Map<string, number>();
 
-  /** `plan` was begun, perhaps in an earlier life of this agent. */
+  /** `plan` must have been started, possibly before this agent restarted. */
   constructor(plan: Plan) {
     assert(plan.state !== 'proposed', 'the plan was begun');
     this.#plan = plan;
@@ -123,7 +128,7 @@ export class PlanRun {
       });
   }
 
-  /** Ends a move of which no report will come. */
+  /** Tracks unreachable hosts, and ends a migration whose source will never report. */
   #observe({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
     for (const host of [from, to]) {
       if (hostOf(cluster, host) !== undefined) this.#silentSinceUs.delete(host);
@@ -141,7 +146,10 @@ export class PlanRun {
     return this.#silentSinceUs.has(to) && !this.#isLost(to);
   }
 
-  /** A refused move waits while other moves may clear its way. Then the move gets another destination, or fails. */
+  /**
+   * Starts the migration if it is legal now. Otherwise it waits while other migrations may still
+   * make it legal, and then gets another destination or fails.
+   */
   #begins({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
     const check = new StepCheck(this.#plan, cluster);
     const refusal = check.refusal(vm, to);
@@ -153,7 +161,7 @@ export class PlanRun {
     const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" cannot go to "${to}" any more: ${refusal}`;
-    // Other goals chose the destination for its own sake.
+    // Only an evacuation accepts any destination; other goals chose this one deliberately.
     const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm) : undefined;
     if (instead !== undefined) {
       this.#activeUs = this.#nowUs;
@@ -213,7 +221,7 @@ export class PlanRun {
   }
 }
 
-/** The phase is part of the plan, because the plan is what is stored. */
+/** Checks the state transition. The state lives in the plan, because the plan is what is stored. */
 function entering(plan: Plan, state: Plan['state']): Plan {
   new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };

@@ -1,4 +1,4 @@
-/** This host's plans. A proposed plan may start for ten minutes; a run asks sources for moves. */
+/** How long a proposed plan may wait before it is run. */
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { unknownVm } from '../../vms/errors.ts';
@@ -42,7 +42,7 @@ export class PlanTable {
     });
   }
 
-  /** The moves that no source knows of yet. */
+  /** The planned migrations that have not been ordered from their source yet. */
   waitingMoves(): readonly MoveFacts[] {
     return this.list().flatMap(({ id: planId, operator, moves }) => {
       const waiting = moves.filter(({ state }) => state === 'waiting');
@@ -82,7 +82,7 @@ export class PlanTable {
     return succeeded(run.plan);
   }
 
-  /** Resumes a plan from an earlier life of this agent. */
+  /** Resumes a plan that was running before this agent restarted. */
   resume(plan: Plan): void {
     if (!this.#runs.has(plan.id)) this.#runs.set(plan.id, new PlanRun(plan));
   }
@@ -111,7 +111,7 @@ export class PlanTable {
   report(from: string, { planId, vm, retries }: Attempt, report: MoveReport): void {
     const run = this.#runs.get(planId);
     const move = run?.plan.moves.find((each) => each.vm === vm);
-    // Only the source has a word in a move, and only about the current try.
+    // Accept reports only from the migration's source, and only about the current attempt.
     if (move?.from !== from || (move.retries ?? 0) !== retries) return;
     run?.step({ type: 'report', vm, report });
   }
@@ -124,7 +124,10 @@ export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSte
   return clash === null ? succeeded(planned) : failed(clash);
 }
 
-/** Two hosts that are emptied into each other are never empty. */
+/**
+ * Refuses to evacuate a host that another plan is evacuating or filling, since it might never
+ * become empty.
+ */
 function clashOf({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | null {
   if (type !== 'evacuate') return null;
   for (const { name, plans } of hosts) {
@@ -153,7 +156,7 @@ function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
   });
 }
 
-/** The oldest that may go make room. */
+/** Keeps the table within its limit by dropping the oldest entries that `mayGo` allows. */
 function trim<T>(table: Map<string, T>, mayGo: (entry: T) => boolean): void {
   for (const [id, entry] of table) {
     if (table.size <= PLANS_MAX) return;

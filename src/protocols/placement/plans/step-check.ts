@@ -1,6 +1,6 @@
 /**
- * The check of a move just before it begins. Moves under way may arrive or fail, so the move must be legal both without them
- * and with them.
+ * Checks a planned migration just before it starts. Migrations in progress may succeed or fail, so
+ * this one must be legal in both cases.
  */
 import type { Plan, PlannedMove } from '../../../ports/placement.ts';
 import { type Cluster, EMPTY_VM, openMoves, type Way } from '../cluster.ts';
@@ -18,7 +18,7 @@ export class StepCheck {
       plan.moves.filter(({ state }) => state === wanted);
     const options = { planId: plan.id, goal: plan.goal };
     this.#plan = plan;
-    // The report of a move is newer than the figures of its hosts.
+    // A migration's report is newer than the load that its hosts last reported.
     this.#cluster = after(inState('moved'), cluster);
     this.#without = new Judge(this.#cluster, options);
     const underWay = [...openMoves(cluster), ...inState('moving')];
@@ -43,7 +43,8 @@ export class StepCheck {
     const targets = new Map<number, number>();
     for (const move of this.#plan.moves.filter(isOpen)) {
       const [member, target] = [judge.vm(move.vm), judge.host(move.to)];
-      // A move whose destination is gone will follow this move.
+      // If a migration's destination is gone, assume that its VM will go to the same host as this
+      // one.
       if (member !== undefined) targets.set(member, target ?? host);
     }
     return judge.refusals(index, host, targets.set(index, host))[0]?.reason ?? null;
@@ -54,7 +55,10 @@ export function isOpen({ state }: PlannedMove): boolean {
   return state === 'waiting' || state === 'moving';
 }
 
-/** The group once `ways` have arrived. A VM that has gone on to a third host stays there. */
+/**
+ * The cluster as it will be after these migrations. A VM that is already on a third host stays
+ * there.
+ */
 function after(
   ways: readonly (Way & { readonly memoryBytes: number })[],
   cluster: Cluster,

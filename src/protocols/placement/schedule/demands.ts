@@ -1,4 +1,4 @@
-/** A move's demand on the network, from the hosts' measurements of its guest and its link. */
+/** A migration's demand on the network, from the hosts' measurements of its VM and its link. */
 import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
 import { evenly, moveMs } from '../../forecast/duration.ts';
 import type { GuestProfile } from '../../forecast/move-meter.ts';
@@ -6,20 +6,23 @@ import type { Cluster, HostFacts, LinkRate, Way } from '../cluster.ts';
 
 export interface Demand extends Way {
   readonly weight: number;
-  /** Null: nobody knows what the link carries. */
+  /** Null if the link's rate is unknown. */
   readonly link: LinkRate | null;
   /** The share of the source's uplink that moves may take, in bytes per second; infinite where none is declared. */
   readonly uplinkBytesPerSec: number;
-  /** Twice the dirty rate: below that, most of what travels is sent again. */
+  /** The lowest useful rate, twice the dirty rate. Below it, most pages have to be sent again. */
   readonly floorBytesPerSec: number;
-  /** Null where rounds at that rate do not catch up with the guest. */
+  /** The estimated duration at this rate; null if pre-copy would not converge. */
   durationMs(bytesPerSec: number): number | null;
 }
 
 /** The rest of an uplink is left to the guests' own traffic. */
 const UPLINK_SHARE = 0.9;
 const DOWNTIME_MS = 300;
-/** Assumed of a guest that never moved: a twin starts, and the hosts talk some ten times. */
+/**
+ * The overhead assumed for a VM that has never migrated: starting the destination QEMU, plus about
+ * ten round trips.
+ */
 const FIXED_MS = 200;
 const FIXED_ROUND_TRIPS = 10;
 
@@ -29,7 +32,7 @@ export class Demands {
   readonly #profiles = new Map<string, GuestProfile>();
   readonly #assumedBytesPerSec: number;
 
-  /** `assumedBytesPerSec` stands for links that were never measured; 0 assumes nothing. */
+  /** `assumedBytesPerSec` is the rate to use for unmeasured links; 0 leaves them unknown. */
   constructor({ hosts, rules }: Cluster, assumedBytesPerSec = 0) {
     this.#rules = rules;
     this.#hosts = new Map(hosts.map((host) => [host.name, host]));
@@ -63,7 +66,7 @@ export class Demands {
     };
   }
 
-  /** The moves that a host takes part in at once, coming and going. */
+  /** The host's limit on concurrent migrations, incoming and outgoing together. */
   movesMax(host: string): number {
     return this.#hosts.get(host)?.movesMax || Number.POSITIVE_INFINITY;
   }
@@ -91,7 +94,7 @@ export class Demands {
   }
 }
 
-/** The rate of a move that has the network to itself; infinite where nothing is known. */
+/** The rate of a migration that has the network to itself; infinite if no rate is known. */
 export function aloneBytesPerSec({ link, uplinkBytesPerSec }: Demand): number {
   return Math.min(link?.bytesPerSec ?? Number.POSITIVE_INFINITY, uplinkBytesPerSec);
 }

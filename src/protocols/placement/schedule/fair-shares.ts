@@ -7,7 +7,7 @@ export interface Claim {
   readonly cap: number;
 }
 
-/** One halving for each bit of a double. */
+/** The number of bisection steps: one for each bit of a double. */
 const HALVINGS = 64;
 
 /** One share for each claim. Floors that exceed the capacity together shrink in proportion. */

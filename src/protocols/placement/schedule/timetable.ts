@@ -1,21 +1,23 @@
-/** When the moves of a plan will begin and end: the scheduler, played forward over estimated durations. */
+/** Estimates when each migration of a plan will start and end, by simulating the scheduler. */
 import type { MoveEstimate, PlanGoal } from '../../../ports/placement.ts';
 import { type Cluster, openMoves, type Way } from '../cluster.ts';
 import { type Demand, Demands } from './demands.ts';
 import { Traffic } from './traffic.ts';
 
-/** Infinite times belong to a move of unknown length, and to the moves behind it. */
+/** Times are infinite for a migration of unknown duration, and for those that wait for it. */
 interface Slot {
   readonly demand: Demand;
   startMs: number;
   endMs: number;
-  /** The share of the move that is still to do. */
+  /** The fraction of the migration that remains. */
   left: number;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** One estimate for each of `ways`. Moves that run already are counted at their whole length. */
+/**
+ * Returns one estimate per migration. Those already in progress are assumed to have just started.
+ */
 export function timetable(
   ways: readonly Way[],
   cluster: Cluster,

@@ -1,9 +1,9 @@
 /**
- * The scheduler of moves: which move may join those that run, and at what rate each runs. The timetable of a plan and its run
- * both ask here.
+ * The migration scheduler: decides whether another migration may start, and the rate of each. Both
+ * a plan's timetable and its execution use it.
  *
- * A link carries one move, because the streams of one move fill the link and a second move would only lengthen the rounds of
- * both. Links of one source share its uplink.
+ * Each link carries one migration at a time, because one migration's streams fill the link and a
+ * second would only lengthen the rounds of both. All links of a source share its uplink.
  */
 import { aloneBytesPerSec, type Demand, type Demands } from './demands.ts';
 import { type Claim, fairShares, sum } from './fair-shares.ts';
@@ -34,15 +34,15 @@ export class Traffic {
     return !isFilled && sum(floors) <= uplinkBytesPerSec;
   }
 
-  /** The bytes per second that a running move gets; infinite where nothing is known. */
+  /** The bytes per second that a running migration gets; infinite if no rate is known. */
   rate(demand: Demand): number {
     const rivals = this.#from(demand.from);
     return fairShares(demand.uplinkBytesPerSec, rivals.map(claimOf))[rivals.indexOf(demand)] ?? 0;
   }
 
   /**
-   * The setting of the link's token bucket for a running move; 0 is unlimited. The whole uplink is handed out, so that a link
-   * may turn out faster than its forecast.
+   * The token bucket rate for a running migration; 0 is unlimited. The whole uplink is distributed,
+   * so that a link can run faster than its forecast.
    */
   limit(demand: Demand): number {
     if (!Number.isFinite(demand.uplinkBytesPerSec)) return 0;
@@ -60,10 +60,13 @@ export class Traffic {
   }
 }
 
-/** An idle guest keeps this share of its link, so that the floors of its rivals never stop its move. */
+/**
+ * Even an idle VM gets this share of its link, so that the minimum rates of other migrations cannot
+ * starve it.
+ */
 const FLOOR_SHARE_MIN = 0.05;
 
-/** A guest whose floor is above what its link carries claims the whole link. */
+/** A VM whose minimum rate exceeds its link's rate claims the whole link. */
 function claimOf(demand: Demand): Claim {
   const cap = aloneBytesPerSec(demand);
   const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * FLOOR_SHARE_MIN));
