@@ -1,30 +1,30 @@
 /**
- * A separate control group for every guest that this host starts. A child inherits its parent's group, so a service
- * manager that stops the agent would otherwise kill the guests too.
+ * Gives every VM that this host starts its own cgroup. A child inherits its parent's cgroup, so a
+ * service manager that stops the agent would otherwise kill the VMs too.
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
 
-/** The parent of the guests' groups, directly under the cgroup v2 root, on a host without systemd. */
+/** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
 const GROUPS = 'dwcp-guests';
 const LOOK_EVERY_MS = 5;
 const LOOKS_MAX = 1_000;
 
 let refusal: string | null = null;
 
-/** The reason why the latest guest could not leave the agent's group. Null when that guest is safe. */
+/** Why the most recently started VM could not leave the agent's cgroup; null if that VM is safe. */
 export function sharedGroup(): string | null {
   return refusal;
 }
 
 /**
- * Moves a process and its threads out of the agent's group. A guest that cannot leave still runs.
- * {@link sharedGroup} then gives the reason.
+ * Moves a process and its threads out of the agent's cgroup. If that fails the VM still runs, and
+ * {@link sharedGroup} gives the reason.
  */
 export function leaveOurGroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
-    // The root group is never killed, so a guest may safely stay there.
+    // The root cgroup is never killed, so a VM may safely stay there.
     refusal = groupOf('self') === '/' ? null : problem;
     done();
   };
@@ -32,9 +32,12 @@ export function leaveOurGroup(pid: number, done: () => void): void {
   else enterOwnGroup(pid, finish);
 }
 
-/** Waits until the process is in its scope, because memory stays charged to the group in which it was first touched. */
+/**
+ * Waits until the process is in its systemd scope, because memory stays charged to the cgroup in
+ * which it was first touched.
+ */
 function enterScope(pid: number, finish: (problem: string | null) => void): void {
-  // The time keeps the name unique where a scope outlives the process that gave its pid.
+  // The timestamp keeps the name unique if an old scope outlives its process and the PID is reused.
   const unit = `dwcp-guest-${pid}-${Date.now().toString(36)}.scope`;
   const look = (looks: number): void => {
     // Each hierarchy has a line, so this works with cgroup v1 too.
@@ -53,7 +56,8 @@ function enterOwnGroup(pid: number, finish: (problem: string | null) => void): v
   try {
     const group = makeGroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');
-    // The memory controller gives each guest its own account. A host without that controller refuses, at no harm.
+    // Enable per-VM memory accounting. On a host without the memory controller this fails
+    // harmlessly.
     writeFile(join(dirname(group), 'cgroup.subtree_control'), '+memory', () => {
       // The write is asynchronous, because the kernel is slow to move a process.
       writeFile(join(group, 'cgroup.procs'), String(pid), (error) => {
@@ -93,15 +97,18 @@ function makeGroup(pid: number): string | null {
   return group;
 }
 
-/** Removes the groups of guests that ended. The kernel refuses to remove a group that has a process. */
+/**
+ * Removes the cgroups of VMs that have ended. The kernel refuses to remove a cgroup that has a
+ * process.
+ */
 function removeEmpty(groups: string): void {
   for (const name of readdirSync(groups)) {
-    // A process that lives may be about to enter its group.
+    // Skip live processes: they may be about to enter their cgroup.
     if (!/^\d+$/.test(name) || groupOf(Number(name)) !== null) continue;
     try {
       rmdirSync(join(groups, name));
     } catch {
-      // A guest runs there.
+      // A VM still runs in this cgroup.
     }
   }
 }

@@ -1,4 +1,7 @@
-/** The machines that this host can run, as far as that can be known before a guest arrives. */
+/**
+ * Finds the machine types and CPUs that this host supports, so that placement can check them before
+ * a migration.
+ */
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -7,16 +10,16 @@ import { complete } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
 const HELP_WITHIN_MS = 30_000;
-/** A planner waits four seconds for a host's answer. */
+/** Shorter than the four seconds that a planner waits for a host's answer. */
 const WAIT_MS = 3_000;
 
-/** The keys are those of guests' descriptions. */
+/** Uses the same keys as `GuestDescription.machine`. */
 export function hostMachine(): QemuOffer['machine'] {
   const processors = [...new Set(cpus().map(({ model }) => model.trim()))];
   return { architecture: [process.arch], processor: processors };
 }
 
-/** QEMU is asked once, at the first `ask`. */
+/** Probes QEMU's capabilities once, at the first call of `ask`. */
 export function qemuProbe(qemu: QemuBinary): QemuProbe {
   let offer: QemuOffer = { machine: {}, cpuFeatures: {} };
   let asked: Promise<void> | null = null;
@@ -48,7 +51,7 @@ function askMachineTypes(qemu: QemuBinary): Promise<QemuOffer['machine']> {
   });
 }
 
-/** A line per type, its name first; the first line is a heading. */
+/** Parses `-machine help`: a heading, then one line per machine type that starts with its name. */
 export function machineTypes(help: string): readonly string[] {
   const lines = help.trim().split('\n').slice(1);
   return lines.map((line) => line.split(/\s/, 1)[0] ?? '').filter((name) => name !== '');

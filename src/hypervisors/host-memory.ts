@@ -1,6 +1,7 @@
 /**
- * A host's memory figures, from the kernel. Guests of other managers, such as libvirt, count too, because every guest
- * takes RAM on first touch. `root` is the folder that holds `/proc` and `/sys`.
+ * Reads a host's memory figures from the kernel. VMs of other managers, such as libvirt, count too,
+ * because every VM takes RAM only on first touch. `root` is the directory that contains `/proc` and
+ * `/sys`.
  */
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -37,7 +38,9 @@ export function hugePages(root: string): readonly HugePages[] {
   });
 }
 
-/** The bytes promised to this host's guests and not yet touched, excluding huge pages. */
+/**
+ * The memory that this host's VMs are entitled to but have not touched yet, excluding huge pages.
+ */
 export function untouchedBytes(root: string): number {
   const pids = namesIn(join(root, 'proc')).map(Number).filter(Number.isInteger);
   return pids.reduce((sum, pid) => {
@@ -46,7 +49,7 @@ export function untouchedBytes(root: string): number {
       .slice(0, -1);
     const promisedBytes = promised(words, pid);
     if (promisedBytes === 0) return sum;
-    // Pages that landed in a shared file take memory before they appear in the guest's RSS.
+    // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), filledBytes(pid, root));
     return sum + Math.max(0, promisedBytes - touchedBytes);
   }, 0);
@@ -64,12 +67,12 @@ function residentBytes(root: string, pid: number): number {
   return fieldsBytes(join(root, `proc/${pid}/status`), ['VmRSS']);
 }
 
-/** Memory of this process that no file holds. */
+/** This process's anonymous resident memory. */
 export function ownBytes(): number {
   return fieldsBytes('/proc/self/status', ['RssAnon']);
 }
 
-/** Sum of fields that the kernel tells in kB; 0 when the file is gone. */
+/** Sums fields that the kernel reports in kB, and returns bytes; 0 if the file is gone. */
 function fieldsBytes(path: string, fields: readonly string[]): number {
   const lines = textOf(path).split('\n');
   const values = lines.filter((line) => fields.includes(line.split(':')[0] ?? ''));

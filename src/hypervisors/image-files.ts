@@ -1,4 +1,4 @@
-/** Image files and devices, as this host's kernel tells of them. */
+/** Inspects disk image files and block devices on this host. */
 import { createHash } from 'node:crypto';
 import {
   closeSync,
@@ -52,8 +52,9 @@ function readQcow2Header(fd: number): FoundImage['qcow2'] {
 }
 
 /**
- * The same under every name of a file or block device; null for anything else. The identity of a file outlives a reboot,
- * and differs from that of a later file with the same inode.
+ * An identifier that is the same for every path to a file or block device; null for anything else.
+ * A file's identifier survives a reboot, and differs from that of a later file that reuses the
+ * inode.
  */
 export function identityOf(path: string): string | null {
   if (!path.startsWith('/')) return null;
@@ -81,8 +82,8 @@ export function filesOpenIn(pid: number): readonly string[] | null {
 }
 
 /**
- * A hash of the size and of samples: files of one likeness are probably copies of each other. A survey compares every
- * page afterwards. Null for a file that cannot be read.
+ * A hash of the file's size and of sampled blocks. Files with the same hash are probably copies,
+ * and the migration later compares every page. Null if the file cannot be read.
  */
 export async function likenessOf(file: string): Promise<string | null> {
   const handle = identityOf(file) === null ? null : await open(file, 'r').catch(() => null);
@@ -102,7 +103,7 @@ export async function likenessOf(file: string): Promise<string | null> {
   }
 }
 
-/** Makes the content of a file, or the names in a folder, outlive a power loss. */
+/** Calls fsync on a file or directory, so that its content survives a power loss. */
 export function syncPath(path: string): void {
   const fd = openSync(path, 'r');
   try {

@@ -1,4 +1,4 @@
-/** The embedded default guest: a real workload in a native process of its own, moved like a VM. */
+/** The built-in memory guest: a native process with a real workload, which migrates like a VM. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
@@ -32,7 +32,7 @@ import { openFrozenGuest, openGuest } from './memory/process.ts';
 import { allThreadsStopped, isAlive, kill, readStartTicks } from './process-fence.ts';
 import { lacksRoom } from './room.ts';
 
-// Seen from dist/src/hypervisors.
+// The path is relative to dist/src/hypervisors.
 const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
 
 export interface MemoryGuestOptions {
@@ -106,7 +106,7 @@ class MemoryHypervisor implements Hypervisor {
       setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', message))));
       return;
     }
-    // A frozen process takes connections, by its kernel, and answers nothing.
+    // The kernel accepts connections for a frozen process, but the process never answers.
     const known = readGuestFile(reference.socketPath)?.process ?? null;
     if (known !== null && allThreadsStopped(reference)) openFrozenGuest(reference, known, answer);
     else openGuest(reference, () => false, answer);
@@ -139,7 +139,8 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
-    // An earlier agent may have reached the folder by another path.
+    // Compare file names only, because a previous agent may have used another path to the
+    // directory.
     const kept = new Set([...keep].map((path) => basename(path)));
     const all = [...listGuestFiles(this.#dataDir), ...listUnfiledGuests(this.#dataDir)];
     const orphans = all.filter(
@@ -244,7 +245,10 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   else leaveOurGroup(pid, open);
 }
 
-/** A guest that no later agent could find is not started at all. */
+/**
+ * Records the guest on disk. If that fails the guest is not started, because no later agent could
+ * find it.
+ */
 function note(socketPath: string, file: GuestFile): Outcome<void> {
   try {
     return succeeded(writeGuestFile(socketPath, file));

@@ -1,6 +1,7 @@
 /**
- * Rounds send a region while its guest writes to it. Written pages are found and protected before
- * they are read, so every write is either in the sent pages or in the next scan.
+ * Pre-copy rounds: sends a memory region while the VM writes to it. Dirty pages are found and
+ * write-protected before they are read, so every write is either in the sent pages or in the next
+ * scan.
  */
 
 import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
@@ -25,11 +26,12 @@ export interface WrittenMemory {
   readonly region: Region;
   readonly tracker: DirtyTracker;
   /**
-   * Completes when the device writes under way at the call have landed. No scan sees such writes:
-   * the kernel pinned their pages before the protection. Absent where only the guest writes.
+   * Completes when the device writes (DMA) in flight at the call have finished. Scans miss such
+   * writes, because the kernel pinned their pages before they were write-protected. Absent if only
+   * the guest writes.
    */
   readonly settle?: (done: Completion<void>) => void;
-  /** Lists the pages that nobody touched. Reading those pages would make them take memory. */
+  /** Lists the pages that were never touched (holes). Reading them would allocate memory. */
   readonly holes?: () => PageSet;
   /** The destination's memory is all zeros, so holes are not sent. */
   readonly isPeerEmpty?: boolean;
@@ -59,12 +61,12 @@ export class PageRounds {
   #dirtyBytesPerSec = 0;
   #skippedPages = 0;
   #firstHoles: PageSet | null = null;
-  /** The holes of the stopped guest, read once for the comparison of digests. */
+  /** The holes of the paused VM's memory, read once for the verification. */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
   #isClosed = false;
 
-  /** Closes the region and the tracker in the end, also when it throws. */
+  /** Takes ownership of the region and the tracker, and closes them even if it throws. */
   constructor(memory: WrittenMemory, options: PageRoundsOptions) {
     const { link, transferId, epoch, digestKey, profile, onFailure } = options;
     const { host, region } = memory;
@@ -90,7 +92,10 @@ export class PageRounds {
     return this.#isClosed;
   }
 
-  /** A page that is written after the comparison shows in the next scan. */
+  /**
+   * Drops the pages that the destination already has from the dirty set. A page written after this
+   * comparison appears in the next scan.
+   */
   compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
     const compare = (): void => {
       const compared = attempt(() => {
@@ -115,7 +120,7 @@ export class PageRounds {
     this.#begin(done, false);
   }
 
-  /** The guest and its devices must stand still. */
+  /** Sends the last dirty pages. The VM and its devices must be paused. */
   lastRound(done: Completion<RoundReport>): void {
     this.#begin(done, true);
   }
@@ -199,7 +204,10 @@ export class PageRounds {
     });
   }
 
-  /** Holes are listed behind the protection, so a write that fills a hole is in the next scan. */
+  /**
+   * Holes are listed after write protection is on, so a write that fills a hole appears in the next
+   * scan.
+   */
   #skipHoles(): void {
     const holes = this.#memory.holes?.() ?? null;
     this.#firstHoles = holes;

@@ -1,6 +1,6 @@
 /**
- * Stopping a guest's process so that nothing of it can run, and knowing it. A pid may be reused, so a
- * process is addressed by pid and start time; stopped counts only when every thread is seen stopped.
+ * Freezes a VM's process with SIGSTOP and confirms that it is frozen, which requires seeing every
+ * thread stopped. PIDs are reused, so a process is identified by PID and start time.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
@@ -16,8 +16,8 @@ const EXIT_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
 
 /**
- * Null when the process is gone or a zombie. A process counts until all its threads have ended:
- * threads that outlive the first still run the guest and hold its memory and devices.
+ * Null if the process is gone or a zombie. It counts as alive until all its threads have ended,
+ * because threads that outlive the main thread still run the VM and hold its memory and devices.
  */
 export function readStartTicks(pid: number): number | null {
   const stat = readStat(`/proc/${pid}/stat`);
@@ -54,7 +54,10 @@ export function allThreadsStopped(identity: ProcessIdentity): boolean {
   }
 }
 
-/** SIGSTOP; done when every thread is seen stopped. A traced process is refused, because its tracer may wake it. */
+/**
+ * Sends SIGSTOP and completes when every thread is stopped. Refuses a traced process, because its
+ * tracer could resume it.
+ */
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
   const tracer = tracerOf(identity.pid);
   if (tracer !== null) {
@@ -108,7 +111,10 @@ function signal(identity: ProcessIdentity, name: NodeJS.Signals): boolean {
   }
 }
 
-/** For what the kernel tells nobody of, such as a process that stopped. */
+/**
+ * Polls for a condition that the kernel sends no notification for, such as a process having
+ * stopped.
+ */
 export function pollUntil(
   { holds, isPossible }: { readonly holds: () => boolean; readonly isPossible: () => boolean },
   { timeoutMs, complaint }: { readonly timeoutMs: number; readonly complaint: string },
@@ -143,7 +149,8 @@ function readStat(path: string): ProcessStat | null {
   } catch {
     return null;
   }
-  // The name in parentheses may itself hold spaces and parentheses; the last one ends it.
+  // The command name in parentheses may itself contain spaces and parentheses, so look for the last
+  // `)`.
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
   const [state, startTicks] = [fields[0], Number(fields[19])];
   return state === undefined || !Number.isSafeInteger(startTicks) ? null : { state, startTicks };

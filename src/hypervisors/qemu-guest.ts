@@ -1,4 +1,4 @@
-/** QEMU guests: started by us or adopted by their QMP socket, and migrated like any other guest. */
+/** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
 import type { QemuBinary } from '../ports/qemu/host.ts';
 import { DIRECT_UNDER_KVM } from '../ports/qemu/host.ts';
@@ -37,17 +37,20 @@ export { DEFAULT_QEMU, SANDBOX };
 
 export type QemuGuestOptions = {
   readonly name: string;
-  /** Files and devices that every host of the cluster sees: writable disks are refused otherwise. */
+  /**
+   * Files and devices that every host of the cluster can access. Other writable disks count as
+   * local.
+   */
   readonly sharedDisks?: readonly string[];
 } & (
   | {
-      /** The arguments to start QEMU with. `@RUN@` stands for the guest's own folder. */
+      /** The arguments to start QEMU with. `@RUN@` stands for the VM's run directory. */
       readonly args: readonly string[];
       /** Default: `qemu-system-x86_64` on the PATH. */
       readonly qemu?: QemuBinary;
     }
   | {
-      /** Takes over a running QEMU; nobody else may be connected to this socket. */
+      /** The QMP socket of a running QEMU to adopt. No other client may be connected to it. */
       readonly qmpPath: string;
     }
 );

@@ -73,7 +73,7 @@ describe('the convergence decision', () => {
     const busy = { dirtyBytesPerSec: 900 * MB };
     const high = decideConvergence(input([500 * MB, 60 * MB, 250 * MB], busy));
     assert.equal(high.action, 'round');
-    assert.match(high.reason, /left only 57 MiB: waiting for another dip/);
+    assert.match(high.reason, /left only 57\.2 MiB: waiting for another dip/);
     const low = decideConvergence(input([500 * MB, 60 * MB, 250 * MB, 62 * MB], busy));
     assert.equal(low.action, 'stopAndCopy');
     const worse = [60 * MB, ...Array.from({ length: LOW_POINT_ROUNDS }, () => 250 * MB)];

@@ -24,7 +24,7 @@ export interface GuestFile {
   readonly startTicks: number;
   /** Null until the guest first answered. */
   readonly process: GuestProcess | null;
-  /** The guest was recorded as a VM. */
+  /** The guest was once recorded as a VM, so it is never killed as an orphan. */
   readonly isProtected?: boolean | undefined;
 }
 
@@ -86,13 +86,17 @@ export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
   });
 }
 
-/** An agent that dies between a guest's start and its file leaves a process that only its command line shows. */
+/**
+ * Finds guests by their command line. Needed if an agent died after starting a guest but before
+ * writing its file.
+ */
 export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
   const directory = guestDirectory(dataDir);
   return allPids().flatMap((pid) => {
     const words = commandLine(pid);
     const socketPath = words[words.lastIndexOf('--socket') + 1] ?? '';
-    // The same path may mean another folder to another agent's guest, whose socket is then not here.
+    // For another agent's guest the same path may name another directory, so check that the socket
+    // exists here.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
     if (!isOurs || readGuestFile(socketPath) !== null) return [];
     const startTicks = readStartTicks(pid);

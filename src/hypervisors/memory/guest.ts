@@ -44,7 +44,7 @@ export class MemoryGuest implements Guest {
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
-    // An arriving guest's process may end before the node has taken the guest over.
+    // An incoming guest's process may exit before this listener is registered.
     if (this.#hasExited) this.#exited();
   }
 
@@ -75,7 +75,10 @@ export class MemoryGuest implements Guest {
     this.#answer(done, undefined);
   }
 
-  /** A time-out is no refusal: a starved guest reads the command later, and runs. */
+  /**
+   * A timeout does not mean failure: a guest that is starved of CPU reads the command later and
+   * resumes.
+   */
   unfence(done: Completion<void>): void {
     const answered: Completion<unknown> = (outcome) => {
       if (outcome.ok) return done(succeeded(undefined));
@@ -91,7 +94,7 @@ export class MemoryGuest implements Guest {
     this.#open(() => new MemoryOutgoing(this, this.#process, options), done);
   }
 
-  /** Receives into this guest, which is empty. A guest that cannot receive is killed. */
+  /** Starts receiving into this empty guest. If that fails, the guest is killed. */
   openIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const open = () => new MemoryIncoming(this, this.#process, { ...options, isResumed: false });
     this.#open(open, (opened) => {

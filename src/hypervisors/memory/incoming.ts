@@ -1,4 +1,7 @@
-/** The destination's end: an empty guest process whose memory the link's pages land in. */
+/**
+ * The destination side of a memory guest's migration: an empty process whose memory receives the
+ * pages.
+ */
 
 import type {
   Guest,
@@ -20,7 +23,10 @@ export interface MemoryIncomingOptions extends IncomingOptions {
   readonly isResumed: boolean;
 }
 
-/** Every digest byte of a page that never landed over this link; see `native/engine/transfer/transfer.h`. */
+/**
+ * The value of every digest byte for a page that was not received over this link; see
+ * `native/engine/transfer/transfer.h`.
+ */
 const NEVER_LANDED = 0xff;
 
 export class MemoryIncoming implements IncomingGuest {
@@ -33,7 +39,9 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #host: PageHost;
   readonly #digestKey: DigestKey;
   readonly #hasBefore: boolean;
-  /** Digests of the memory before anything landed over this link, by each block's first page. */
+  /**
+   * Digests of the memory as it was before this link wrote to it, keyed by each block's first page.
+   */
   readonly #before = new Map<number, Uint8Array>();
   #isResumed = false;
 
@@ -64,9 +72,8 @@ export class MemoryIncoming implements IncomingGuest {
   }
 
   /**
-   * All chunks have landed before the session calls this. The peer's RDMA access ends here, before
-   * the commit: the memory is deregistered first, and the queue pairs are closed only if the device
-   * refuses that.
+   * Called after all chunks have been written. Revokes the peer's RDMA access before the commit:
+   * the memory is deregistered, and the queue pairs are closed only if the device refuses that.
    */
   loaded(done: Completion<void>): void {
     const isRevoked = this.#receiver.revoke();
@@ -109,7 +116,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#host.later(() => done(succeeded(this.#guest)));
   }
 
-  /** The link keeps the digests of landed pages, so they are lost when the link closes. */
+  /** The digests of the received pages. The link stores them, so they are lost when it closes. */
   #landed(firstPage: number, pageCount: number): Outcome<Uint8Array> {
     try {
       const digests = this.#receiver.digests(firstPage, pageCount);
@@ -139,7 +146,9 @@ export class MemoryIncoming implements IncomingGuest {
   }
 }
 
-/** Fills in the earlier digest of each page that never landed over this link. */
+/**
+ * For each page that was not received over this link, fills in the digest from before the reattach.
+ */
 function fillIn(
   digests: Uint8Array,
   firstPage: number,

@@ -1,5 +1,5 @@
 /**
- * The source's end of moving a memory guest. After the rounds the workload is parked, the process
+ * The source side of a memory guest's migration. After pre-copy the workload is paused, the process
  * is frozen, and the last dirty pages are sent.
  */
 
@@ -52,7 +52,7 @@ export class MemoryOutgoing implements OutgoingMigration {
     const rounds = this.#rounds;
     this.#process.command('pause', (paused) => {
       if (!paused.ok) return done(paused);
-      // After an abort the guest runs again, and nothing would undo a freeze.
+      // After an abort the guest is running again. Do not freeze it, because nothing would thaw it.
       if (rounds.isClosed) return done(failed(rounds.aborted()));
       this.#process.freeze((frozen) => {
         if (!frozen.ok) return done(frozen);

@@ -1,4 +1,4 @@
-/** The real twin of `PageHost`. */
+/** The native implementation of `PageHost`. */
 import { randomBytes } from 'node:crypto';
 import { createPageSet, digestPages, hashPages, removeEqualPages } from '../../native.ts';
 import type { PageHost } from '../../ports/memory-process.ts';

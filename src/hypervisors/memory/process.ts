@@ -1,4 +1,4 @@
-/** The real twin of `MemoryProcess`: a control socket, signals and `/proc`. */
+/** The real implementation of `MemoryProcess`, using a control socket, signals and `/proc`. */
 import { createTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
@@ -96,7 +96,10 @@ export function openGuest(
   });
 }
 
-/** A frozen guest cannot answer until it is unfenced, so the caller describes the process. */
+/**
+ * Connects to a frozen guest. It cannot answer until it is thawed, so the caller supplies its
+ * description.
+ */
 export function openFrozenGuest(
   reference: GuestReference,
   process: GuestProcess,

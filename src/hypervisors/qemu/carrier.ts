@@ -1,4 +1,7 @@
-/** The carrier that forwards QEMU's migration stream unparsed, and the sizes of a stream's window. */
+/**
+ * The carrier that forwards QEMU's migration stream unparsed, and the stream's flow control
+ * windows.
+ */
 import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
 import type { ByteSendEvent } from '../../ports/transport.ts';
 
@@ -23,7 +26,7 @@ export function passThrough(carried: CarrierOptions, later: (run: () => void) =>
     writeReturn: (bytes) => sender.writeReturn(bytes),
     roundEnded: () => {},
     setReading: () => {},
-    // This carrier has no backlog to wait for: the window holds QEMU back.
+    // This carrier has no backlog to wait for, because the window applies backpressure to QEMU.
     whenCarried: later,
     loadMs: () => 0,
     whenLoadIsKnown: later,

@@ -1,7 +1,7 @@
 /** QEMU's command line as options with values, and a value's `key=value` pairs, which may be JSON as well. */
 
 export interface CommandOption {
-  /** Without its dashes. */
+  /** The option's name without its leading dashes. */
   readonly name: string;
   readonly value: string | null;
 }
@@ -20,7 +20,7 @@ export function readCommandLine(words: readonly string[]): readonly CommandOptio
   const options: CommandOption[] = [];
   for (let at = 0; at < words.length; at += 1) {
     const word = words[at] ?? '';
-    // An image by itself is the first disk.
+    // A bare argument is the image of the first disk.
     if (!word.startsWith('-')) options.push({ name: 'hda', value: word });
     else {
       const name = word.replace(/^--?/, '');
@@ -76,13 +76,13 @@ export class Settings {
     return typeof value === 'string' || typeof value === 'number' ? String(value) : null;
   }
 
-  /** QEMU takes several words for a switch, JSON's `true`, and the key alone. */
+  /** Accepts QEMU's spellings of true: `on`, `yes`, `y`, `true`, or the key without a value. */
   isOn(key: string): boolean {
     const pair = this.#pairs.findLast(([name]) => name === key);
     return pair !== undefined && /^(?:on|yes|y|true)$/.test(String(pair[1] ?? 'on'));
   }
 
-  /** Null takes a key away. */
+  /** Returns a copy with the changes applied. A null value removes its key. */
   with(changes: Readonly<Record<string, unknown>>): Settings {
     const kept = this.#pairs.filter(([key]) => !(key in changes));
     const added = Object.entries(changes).filter(([, value]) => value !== null);
@@ -96,7 +96,7 @@ export class Settings {
     );
   }
 
-  /** As `key=value` pairs with dotted keys, which `-blockdev` takes as it takes JSON. */
+  /** Converts JSON to `key=value` pairs with dotted keys, which `-blockdev` accepts as well. */
   flat(): Settings {
     return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
   }

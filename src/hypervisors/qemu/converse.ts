@@ -1,4 +1,4 @@
-/** Runs a dialogue against a QEMU, real or simulated. */
+/** Runs a dialogue (a generator of QMP commands) against a real or simulated QEMU. */
 import type { QemuProcess } from '../../ports/qemu/process.ts';
 import type { Dialogue } from '../../protocols/qemu/dialogue.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
@@ -25,7 +25,7 @@ export function converse<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completi
   resume([]);
 }
 
-/** `converse` as a step. */
+/** `converse` in the form that a `Steps` generator can `yield*`. */
 export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
   return call((done) => converse(qemu, dialogue, done));
 }

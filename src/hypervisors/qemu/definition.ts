@@ -22,7 +22,7 @@ export interface DeviceDefinition {
 }
 
 export interface DriveDefinition {
-  /** As QEMU calls the drive, or else the path of the device that uses it. */
+  /** QEMU's name for the drive or, if it has none, the path of the device that uses it. */
   readonly name: string;
   /** The path of the device that uses the drive. Null for an unattached drive. */
   readonly device: string | null;

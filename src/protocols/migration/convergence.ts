@@ -3,6 +3,7 @@
  * pre-copy does not converge. A pure function of the measurements; each decision carries its
  * reason.
  */
+import { formatBytes, formatRate } from '../../util/units.ts';
 import type { Interval } from '../../ports/placement.ts';
 import { timeLeftMs } from '../forecast/duration.ts';
 import type { Trend } from './ladder-trend.ts';
@@ -68,8 +69,8 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     predictedDowntimeMs,
     leastDowntimeMs: downtimeMs(trend.leastBytes, rate),
   });
-  const rates = `dirty rate ${megabytes(dirtyBytesPerSec)}/s, transfer rate ${megabytes(rate)}/s`;
-  const left = megabytes(remainingBytes);
+  const rates = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
+  const left = formatBytes(remainingBytes);
   if (input.stopped) return answer('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
     const isNegligible = predictedDowntimeMs <= negligibleMs(input);
@@ -86,7 +87,7 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     if (!isNegligible && trend.isWorthWaiting && input.round < ROUNDS_MAX) {
       return answer(
         'round',
-        `${left} left is within the limit, but a recent round left only ${megabytes(trend.leastBytes)}: waiting for another dip`,
+        `${left} left is within the limit, but a recent round left only ${formatBytes(trend.leastBytes)}: waiting for another dip`,
       );
     }
     return answer(
@@ -96,7 +97,7 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
   }
   const need = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${rates})`;
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
-    const least = `${trend.stalledRounds} rounds did not get below ${megabytes(trend.bestBytes)}`;
+    const least = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.bestBytes)}`;
     return answer('stalled', `${least}; ${left} left after round ${input.round} ${need}`);
   }
   if (input.round >= ROUNDS_MAX) {
@@ -119,8 +120,4 @@ function measuredRate(input: ConvergenceInput): number {
 
 function downtimeMs(bytes: number, rate: number): number {
   return bytes === 0 ? 0 : Math.ceil((bytes / rate) * 1000);
-}
-
-function megabytes(bytes: number): string {
-  return `${(bytes / 2 ** 20).toFixed(bytes < 10 * 2 ** 20 ? 1 : 0)} MiB`;
 }

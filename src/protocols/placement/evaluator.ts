@@ -135,7 +135,7 @@ export class Evaluator {
 
   #vm(vm: number): ProblemVm {
     const entry = this.problem.vms[vm];
-    assert(entry !== undefined, 'a VM of the problem');
+    assert(entry !== undefined, 'the VM index is in range');
     return entry;
   }
 

@@ -110,13 +110,13 @@ export class HostLoads {
 
   #host(host: number): ProblemHost {
     const entry = this.#problem.hosts[host];
-    assert(entry !== undefined, 'a host of the problem');
+    assert(entry !== undefined, 'the host index is in range');
     return entry;
   }
 
   #vm(vm: number): ProblemVm {
     const entry = this.#problem.vms[vm];
-    assert(entry !== undefined, 'a VM of the problem');
+    assert(entry !== undefined, 'the VM index is in range');
     return entry;
   }
 }

@@ -51,7 +51,7 @@ function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Re
   return Object.entries(requires).flatMap(([label, values]) => {
     const there = labels[label];
     if (there !== undefined && values.includes(there)) return [];
-    const has = there === undefined ? 'that host does not say' : `that host has ${there}`;
+    const has = there === undefined ? 'that host has no such label' : `that host has ${there}`;
     const name = `require ${label}=${values.join()}`;
     return [
       { rule: 'label', name, reason: `the VM needs ${label} ${values.join(' or ')}, and ${has}` },
@@ -64,7 +64,9 @@ function nearReasons({ near }: VmRules, host: HostFacts): readonly Reason[] {
     const there = peer === host.name ? 0 : host.roundTripsMs[peer];
     if (there !== undefined && there <= most) return [];
     const is =
-      there === undefined ? 'nobody knows how far that is' : `that is ${there.toFixed(1)} ms away`;
+      there === undefined
+        ? 'the round-trip time is unknown'
+        : `the round-trip time is ${there.toFixed(1)} ms`;
     const name = `near ${peer}=${most}ms`;
     return [{ rule: 'near', name, reason: `the VM needs ${peer} within ${most} ms, and ${is}` }];
   });

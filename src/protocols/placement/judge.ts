@@ -60,7 +60,7 @@ export class Judge {
     }
     const leaving = leavingHosts(hosts, planId, goal);
     for (const [host, plan] of leaving) {
-      this.#closed.set(host, { host, rule: 'leaving', reason: `${plan} empties the host` });
+      this.#closed.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
     }
     this.#places = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
@@ -143,7 +143,7 @@ export class Judge {
     if (refusals.length > 0) return refusals;
     const lost = uncoveredBy(this.evaluator, this.#reserve, { vm, host });
     if (lost === undefined) return [];
-    const reason = `if "${this.hostName(lost)}" failed then, its VMs would not fit on the other hosts`;
+    const reason = `if "${this.hostName(lost)}" then failed, its VMs would not fit on the other hosts`;
     return [{ host: name, rule: 'reserve', reason }];
   }
 
@@ -171,7 +171,10 @@ export class Judge {
       return [{ host: name, rule: 'room', reason }];
     }
     const tie = this.#ties[breach.tie];
-    assert(tie !== undefined && breach.type !== 'near', 'only operators tie VMs of a group');
+    assert(
+      tie !== undefined && breach.type !== 'near',
+      'every tie comes from an affinity rule of an operator',
+    );
     return [{ host: name, rule: breach.type, name: tieName(tie), reason: tieReason(tie) }];
   }
 
@@ -205,13 +208,13 @@ export class Judge {
 
   #place(vm: number): Place {
     const place = this.#places[vm];
-    assert(place !== undefined, 'a VM of the group');
+    assert(place !== undefined, 'the VM index is in range');
     return place;
   }
 
   #host(host: number): HostFacts {
     const facts = this.#hosts[host];
-    assert(facts !== undefined, 'a host of the group');
+    assert(facts !== undefined, 'the host index is in range');
     return facts;
   }
 }

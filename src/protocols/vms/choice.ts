@@ -18,7 +18,9 @@ export interface HostWish {
 export function secondCopy(vm: string, owner: string | null, cluster: Cluster): DwcpError | null {
   const running = hostOfVm(cluster, vm);
   if (running !== undefined) {
-    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`);
+    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`, {
+      hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellWord(vm)}`,
+    });
   }
   if (owner === null || hostOf(cluster, owner) !== undefined) return null;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
@@ -51,12 +53,12 @@ export function chooseHost(
   }
   if (unbootable !== null) return failed(unbootable);
   const refusals = hosts.flatMap((verdict) => verdict.refusals);
-  const what = `no host is left for "${vm.name}" by ${conflict(refusals).join(' and ')}`;
+  const what = `no host can run "${vm.name}" because of the placement rules: ${conflict(refusals).join(' and ')}`;
   const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);
   return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
 }
 
 function absent(host: string): DwcpError {
-  const hint = 'See who is there with: dwcp status';
+  const hint = 'See which hosts are reachable with: dwcp status';
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `no host "${host}" answers`, { hint });
 }

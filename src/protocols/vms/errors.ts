@@ -21,6 +21,8 @@ export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
 export const APPLIED_WITHIN_MS = 20_000;
 
 export function notApplied(vm: string, host: string): DwcpError {
-  const what = `"${host}" did as asked with "${vm}", but the log of this host does not show that yet`;
-  return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint: 'See the cluster with: dwcp status' });
+  const what = `"${host}" carried out the request for "${vm}", but this host has not seen the result in the cluster log yet`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, {
+    hint: 'Check the VM and the quorum with: dwcp status',
+  });
 }

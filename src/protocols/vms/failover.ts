@@ -40,7 +40,13 @@ export class Failover extends Procedure<Phase, void> {
         const needs = this.known.needsOf(this.vm);
         if (!needs.ok) return this.fail(needs.error);
         if (needs.value.diskHost === null) return this.enter('surveying', { type: 'survey' });
-        return this.fail(new DwcpError('ERR_DWCP_LOCAL_DISK', 'the VM has local disks'));
+        return this.fail(
+          new DwcpError(
+            'ERR_DWCP_LOCAL_DISK',
+            `"${this.vm}" cannot fail over: it has local disks on "${needs.value.diskHost}"`,
+            { hint: 'Bring that host back. Only a VM whose disks are all shared can fail over.' },
+          ),
+        );
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');

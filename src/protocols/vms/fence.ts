@@ -163,7 +163,11 @@ export class Fence<Asker> {
         return { type: 'answer', asker, outcome: succeeded({ owner, epoch, bootCount }) };
       }
       if (death.phases.is('fenced')) this.#retryLater(death);
-      return this.#refuse(question, owner, `"${vm}" came there after the command`);
+      return this.#refuse(
+        question,
+        owner,
+        `"${vm}" arrived there after the fencing command started`,
+      );
     });
   }
 
@@ -178,6 +182,14 @@ export class Fence<Asker> {
 
   #refuse({ asker }: Question<Asker>, owner: string, why: string): FenceEffect<Asker> {
     const what = `"${this.#known.self}" has not fenced "${owner}": ${why}`;
-    return { type: 'answer', asker, outcome: failed(new DwcpError('ERR_DWCP_NOT_OWNER', what)) };
+    return {
+      type: 'answer',
+      asker,
+      outcome: failed(
+        new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+          hint: `Failover is retried automatically. If it keeps failing, check fencing.command on ${this.#known.self}.`,
+        }),
+      ),
+    };
   }
 }

@@ -19,8 +19,10 @@ import { Takeover, Vouch } from './takeover.ts';
 export function refusalOfPeer({ type }: VmRequest, known: HostKnowledge): DwcpError | null {
   const isProvenHere = type === 'inherit' || type === 'vouch';
   if (isProvenHere || trustsPeers(known)) return null;
-  const what = `"${known.self}" takes no orders from other hosts while the cluster runs pbft`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: `Ask the agent of ${known.self}.` });
+  const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: `Run the command through the agent of ${known.self}.`,
+  });
 }
 
 export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<void> {

@@ -140,16 +140,24 @@ function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): 
 }
 
 function oldProcess(vm: string, host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${host}" still has a process of "${vm}"`);
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${host}" still has a process of "${vm}"`, {
+    hint: `The VM cannot fail over to ${host} until that old process has ended. See: dwcp status`,
+  });
 }
 
 function overtaken(vm: string): DwcpError {
   const what = `"${vm}" was stopped or taken by another host right after it was claimed`;
-  return new DwcpError('ERR_DWCP_NOT_OWNER', what);
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: 'See where the VM is with: dwcp status',
+  });
 }
 
 function cameBack(vm: string, owner: string): DwcpError {
-  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" came back while "${vm}" was claimed`, {
-    hint: 'See that the VM does not run there, then start the VM with dwcp vm start.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_NOT_OWNER',
+    `"${owner}" came back while "${vm}" was being claimed`,
+    {
+      hint: 'Make sure that the VM does not run there, then start the VM with dwcp vm start.',
+    },
+  );
 }

@@ -22,7 +22,7 @@ test('one move runs on a link, and each is judged again before it begins', () =>
   run.step({ type: 'beat', nowUs: 2_000_000, cluster: now });
   assert.equal(run.plan.state, 'ended');
   const last = run.plan.moves.find((move) => move.vm === 'v1');
-  const why = '"v1" cannot go to "b" any more: the VM needs 1.0 GiB, and 0 B are free';
+  const why = '"v1" can no longer migrate to "b": the VM needs 1.0 GiB, and 0 B are free';
   assert.equal(last?.problem?.message, why);
 });
 

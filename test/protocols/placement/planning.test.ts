@@ -148,7 +148,7 @@ test('of two hosts that are to be emptied into each other, the second is refused
   second.propose('q', emptyB, plan(emptyB, cluster([a, b])) ?? assert.fail(), 0);
   first.run('p', 'ann', cluster([a, b]), 0);
   const refused = second.run('q', 'bob', cluster([{ ...a, plans: first.running() }, b]), 0);
-  assert.equal(!refused.ok && refused.error.message, 'plan p takes VMs of a to "b" now');
+  assert.equal(!refused.ok && refused.error.message, 'plan p is migrating VMs from a to "b"');
 });
 
 test('VMs leave a host in quarantine, and none goes there', () => {

@@ -49,7 +49,7 @@ test('the command runs once the host was dead for long enough, and once for all 
   assert.equal(scene.end(1), 'v off under 1, w off under 1');
   assert.equal(scene.prove('w'), 'w off under 1');
   scene.log.apply({ type: 'register', vm: 'late', host: 'b' });
-  assert.match(scene.prove('late'), /after the command/);
+  assert.match(scene.prove('late'), /after the fencing command started/);
 });
 
 test('a failed command proves nothing, and is repeated after a pause', () => {

@@ -30,7 +30,10 @@ export function asRamBlocks(value: unknown): RamBlocks {
   return schema.safeParse(value).data ?? {};
 }
 
-/** Throws `ERR_DWCP_INCOMPATIBLE`. A block that only one side has may be one that does not migrate, and passes. */
+/**
+ * Throws `ERR_DWCP_INCOMPATIBLE` if a block's size differs. A block that only one side has is
+ * accepted, because it may not be migrated at all.
+ */
 export function checkRamBlocks(vm: string, wanted: RamBlocks, found: RamBlocks): void {
   for (const [name, here] of Object.entries(found)) {
     const there = wanted[name] ?? here;

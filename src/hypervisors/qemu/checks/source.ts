@@ -21,7 +21,7 @@ export interface CheckedSource {
   readonly reference: GuestReference;
   readonly runDirectory: string;
   readonly memoryBytes: number;
-  /** The absolute paths of the disks declared shared. */
+  /** The absolute paths of the disks that are declared as shared. */
   readonly sharedDisks: readonly string[];
   /** The migration is to take the direct path. */
   readonly isDirect: boolean;

@@ -1,6 +1,6 @@
 /**
- * The CPU that a guest sees. The model's name does not tell: QEMU drops the features that a host lacks with only a
- * warning, and `host` and `max` are another CPU on every host.
+ * The CPU that a guest sees. The model name is not enough: QEMU drops features that the host lacks
+ * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
 import type { Qmp } from '../qmp.ts';
@@ -14,7 +14,10 @@ export interface GuestCpu {
   readonly features: readonly string[];
   /** Vendor, family, model, stepping, brand and CPUID levels, under QEMU's property names. */
   readonly identity: Readonly<Record<string, string | number>>;
-  /** The width of physical addresses where the guest has its host's. Null where the arguments fix the width. */
+  /**
+   * The physical address width, if the guest inherits it from its host. Null if the arguments set
+   * the width.
+   */
   readonly hostAddressBits: number | null;
 }
 
@@ -41,8 +44,8 @@ export function asGuestCpu(value: unknown): GuestCpu | null {
 }
 
 /**
- * Null for a QEMU that does not emulate x86. QEMU applies the options of `-cpu` and `-global` to the expansion as well,
- * so two queries stand in for a query per feature.
+ * Null if the QEMU does not emulate x86. QEMU applies `-cpu` and `-global` options to the model
+ * expansion too, so two queries replace one query per feature.
  */
 export async function readGuestCpu(qmp: Pick<Qmp, 'ask'>): Promise<GuestCpu | null> {
   const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');

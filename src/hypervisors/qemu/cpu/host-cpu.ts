@@ -15,8 +15,9 @@ export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
 }
 
 /**
- * Features by {@link CpuNeeds.kind}, asked of QEMUs without a machine. The list of an accelerator that does not start
- * is empty. A kind that QEMU did not answer for is absent. Never rejects.
+ * Returns the features for each {@link CpuNeeds.kind}, by running QEMU with `-machine none`. The
+ * list is empty if the accelerator does not start, and absent if QEMU gave no answer. Never
+ * rejects.
  */
 export async function hostCpuFeatures(
   qemu: QemuBinary,
@@ -25,11 +26,14 @@ export async function hostCpuFeatures(
     probe(qemu, 'tcg', ['max']),
     probe(qemu, 'kvm', ['max', 'host']),
   ]);
-  // A QEMU that does not start under TCG either tells nothing about KVM.
+  // If QEMU does not even start under TCG, its failure says nothing about KVM.
   return Object.values(tcg).some((features) => features.length > 0) ? { ...tcg, ...kvm } : {};
 }
 
-/** Every named model is a part of `max`. `host` is a kind of its own, because a host's `qemu.args` may restrict it. */
+/**
+ * Every named model is a subset of `max`. `host` is a kind of its own, because a host's `qemu.args`
+ * may restrict it.
+ */
 function kindOf(accelerator: string, model: string): string {
   return model === 'host' ? `${accelerator} host` : accelerator;
 }
@@ -70,7 +74,7 @@ function answerIn(stdout: string, id: string): CpuProperties | null {
       const answer = JSON.parse(line);
       if (answer.id === id) return answer.return.model.props ?? null;
     } catch {
-      // A refusal, or a line that was cut off.
+      // The line is an error reply or was truncated.
     }
   }
   return null;

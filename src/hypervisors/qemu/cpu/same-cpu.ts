@@ -1,6 +1,7 @@
 /**
- * Gives a migrated guest the CPU that it had. A missing feature kills the guest at its next use. An added feature is
- * hidden, because a guest that began to use it could no longer go back.
+ * Gives a migrated guest the same CPU that it had. A missing feature would crash the guest at its
+ * next use. Extra features are hidden, because a guest that began to use them could not migrate
+ * back.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellWord } from '../../../util/input/name.ts';
@@ -34,8 +35,9 @@ export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): v
 }
 
 /**
- * The arguments that turn the CPU `found` into `wanted`, to follow the VM's own `args`. Empty when the CPUs are the
- * same. They are for this host only, because another QEMU may not know the names.
+ * The arguments to append to the VM's `args` to turn the CPU `found` into `wanted`; empty if the
+ * CPUs are the same. They apply to this host only, because another QEMU may not know the feature
+ * names.
  */
 export function maskingArguments(
   args: readonly string[],
@@ -48,7 +50,8 @@ export function maskingArguments(
   if (spareAddressBits(wanted, found) > 0) {
     masks.push(`host-phys-bits-limit=${wanted.hostAddressBits}`);
   }
-  // QEMU makes up the family, model and stepping of `max` together, so all of the identity is given or none.
+  // QEMU derives the family, model and stepping of `max` together, so set either all identity
+  // properties or none.
   const keys = Object.keys(found.identity).filter((key) => key in wanted.identity);
   const isSame = keys.every((key) => wanted.identity[key] === found.identity[key]);
   // `-cpu` cannot quote the comma that a brand may contain, and `-global` can.

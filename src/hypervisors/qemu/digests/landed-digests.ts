@@ -1,4 +1,4 @@
-/** The destination's digests of landed pages. */
+/** The destination's digests of the pages that it has received. */
 import { keyBytes, pageKernels } from '../../../native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import { PAGE_BYTES } from '../memory.ts';
@@ -6,7 +6,10 @@ import { PAGE_BYTES } from '../memory.ts';
 /** Returns `PAGE_DIGEST_BYTES` per page. */
 export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;
 
-/** At the destination, a page that never landed. At the source, a page whose content does not matter. */
+/**
+ * A sentinel digest. On the destination: the page was never received. On the source: its content
+ * does not matter.
+ */
 export const NEVER = 0xffffffffffffffffn;
 
 export function digestsIn(bytes: Uint8Array): BigUint64Array {

@@ -1,4 +1,7 @@
-/** The RAM of a guest that moves within QEMU's stream, opened for the comparison page by page. */
+/**
+ * The RAM of a VM that migrates through QEMU's migration stream, opened for page-by-page
+ * verification.
+ */
 import { closeSync, constants, openSync } from 'node:fs';
 import { digestPages, digestProcessPages, mapRegion } from '../../../native.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
@@ -10,14 +13,14 @@ import { type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 export interface RamDigests {
   /** Where the RAM begins in QEMU's address space. */
   readonly address: bigint;
-  /** `PAGE_DIGEST_BYTES` for each page, of the memory as it is now. */
+  /** Returns `PAGE_DIGEST_BYTES` for each page, computed from the current memory. */
   read(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
   close(): void;
 }
 
 /**
- * Finds the RAM by its size, since a frozen QEMU answers no question. Throws `ERR_DWCP_UNSUPPORTED` unless exactly one
- * mapping has that size and may be read.
+ * Finds the RAM mapping by its size, because a frozen QEMU cannot be queried. Throws
+ * `ERR_DWCP_UNSUPPORTED` unless exactly one mapping has that size and is readable.
  */
 export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
   const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
@@ -52,7 +55,10 @@ function ofPrivateMemory(pid: number, address: bigint): RamDigests {
   return { address, read, close: () => {} };
 }
 
-/** QEMU keeps guest RAM out of its children (flag `dc`), which tells RAM from a heap of the same size. */
+/**
+ * QEMU marks guest RAM as not inherited on fork (flag `dc`), which distinguishes it from a heap of
+ * the same size.
+ */
 function privateMappings(pid: number, sizeBytes: number): readonly bigint[] {
   const mappings = textOf(`/proc/${pid}/smaps`).matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
   return [...mappings].flatMap(([, from, to, flags = '']) => {

@@ -34,7 +34,9 @@ export function refusedPrepare(
     });
   }
   if (code === 'sameHost') {
-    return new DwcpError('ERR_DWCP_USAGE', `"${guestName}" is on this host already`);
+    return new DwcpError('ERR_DWCP_USAGE', `"${guestName}" is on this host already`, {
+      hint: 'Choose another host as the destination.',
+    });
   }
   const owner = vm === null ? 'nobody' : `"${vm.owner}" under epoch ${vm.epoch}`;
   const what = `the cluster refused to prepare the migration (${code}): ${owner} owns "${guestName}"`;

@@ -136,14 +136,21 @@ export class Orders {
 }
 
 function untrusted(self: string): MoveReport {
-  const message = `"${self}" takes no orders from other hosts while the cluster runs pbft`;
+  const message = `"${self}" accepts no requests from other hosts while the cluster runs pbft`;
   const hint = `Run the plan through the agent of ${self}.`;
   return { type: 'failed', problem: { code: 'ERR_DWCP_UNSUPPORTED', message, hint } };
 }
 
 function destinationLost({ to }: OrderedMove): MoveReport {
-  const message = `"${to}" does not answer`;
-  return { type: 'failed', problem: { code: 'ERR_DWCP_PEER_UNREACHABLE', message, hint: null } };
+  const message = `the destination "${to}" does not answer`;
+  return {
+    type: 'failed',
+    problem: {
+      code: 'ERR_DWCP_PEER_UNREACHABLE',
+      message,
+      hint: `Check the agent on ${to}, then plan again.`,
+    },
+  };
 }
 
 function keyOf({ planId, retries, vm }: Attempt): string {

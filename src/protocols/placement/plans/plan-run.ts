@@ -138,7 +138,11 @@ export class PlanRun {
     const host = hostOfVm(cluster, vm)?.name ?? from;
     if (host !== from) return this.#change(vm, { state: 'moved', to: host, problem: null });
     if (this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
-    this.#fail(vm, 'ERR_DWCP_PEER_UNREACHABLE', `"${from}", where "${vm}" was, does not answer`);
+    this.#fail(
+      vm,
+      'ERR_DWCP_PEER_UNREACHABLE',
+      `"${from}", the source of "${vm}", does not answer`,
+    );
   }
 
   #mustWait({ vm, from, to }: PlannedMove): boolean {
@@ -160,7 +164,7 @@ export class PlanRun {
     }
     const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
     if (!isStuck && !this.#isLost(to)) return false;
-    const message = `"${vm}" cannot go to "${to}" any more: ${refusal}`;
+    const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation accepts any destination; other goals chose this one deliberately.
     const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm) : undefined;
     if (instead !== undefined) {
@@ -203,7 +207,7 @@ export class PlanRun {
   }
 
   #fail(vm: string, code: string, message: string): void {
-    const hint = 'Plan again, with what is true now.';
+    const hint = 'The cluster has changed since the plan was made. Make a new plan.';
     this.#change(vm, { state: 'failed', problem: { code, message, hint } });
   }
 

@@ -72,7 +72,13 @@ export class PlanTable {
     this.#proposals.delete(id);
     if (proposal === undefined || proposal.untilUs < nowUs) {
       const hint = 'A plan may be run once, within ten minutes. Plan again.';
-      return failed(new DwcpError('ERR_DWCP_PLACEMENT', `no plan ${id} waits to be run`, { hint }));
+      return failed(
+        new DwcpError(
+          'ERR_DWCP_PLACEMENT',
+          `plan ${id} is unknown, has expired or was already run`,
+          { hint },
+        ),
+      );
     }
     const clash = clashOf(proposal.plan.goal, cluster);
     if (clash !== null) return failed(clash);
@@ -135,10 +141,10 @@ function clashOf({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | n
     if (other === undefined) continue;
     const { id, leaving } = other;
     const does = leaving.includes(subject)
-      ? `empties "${subject}" already`
-      : `takes VMs of ${leaving.join(', ') || 'other hosts'} to "${subject}" now`;
+      ? `is already evacuating "${subject}"`
+      : `is migrating VMs from ${leaving.join(', ') || 'other hosts'} to "${subject}"`;
     return new DwcpError('ERR_DWCP_PLACEMENT', `plan ${id} ${does}`, {
-      hint: `Wait for its end, or ask the agent of "${name}": dwcp plan stop ${id}`,
+      hint: `Wait until it ends, or run on "${name}": dwcp plan stop ${id}`,
     });
   }
   return null;
@@ -148,11 +154,11 @@ function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
   if (type === 'place') return unknownVm(subject, silent);
   if (silent.includes(subject)) {
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${subject}" does not answer`, {
-      hint: 'Its VMs can only be moved by its own agent: start it, or see why with: dwcp status',
+      hint: 'Only the agent of that host can migrate its VMs. Start the agent, or find out why it is unreachable with: dwcp status',
     });
   }
-  return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${subject}"`, {
-    hint: '"dwcp status" lists the peers of this agent.',
+  return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${subject}" is in the cluster`, {
+    hint: '"dwcp status" lists the hosts.',
   });
 }
 
