@@ -14,8 +14,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: No host knows a leader, so no VM starts or moves. What runs goes on.
-              description: 'Run "dwcp status" on any host: it names the hosts that are not heard. See "No majority" in docs/operating.md.'
+              summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
+              description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No majority" in docs/operating.md.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_group_is_leader{job="dwcp",instance="a"}', values: '1x20' }
@@ -27,7 +27,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: 2 hosts lead the group at a time.
+              summary: 2 hosts claim to be the leader.
               description: 'Compare "dwcp status" of the hosts: are they configured with the same group.voters?'
   - interval: 30s
     input_series:
@@ -42,7 +42,7 @@ tests:
           - exp_labels: { severity: critical, guest: vm1 }
             exp_annotations:
               summary: VM vm1 is on 2 hosts.
-              description: 'Run "dwcp vm list" on each of them: at most one may be running. Do not claim the VM before you know.'
+              description: 'Run "dwcp vm list" on each of them: at most one may be running. Do not claim the VM until you know which.'
   - interval: 30s
     input_series:
       - { series: 'up{job="dwcp",instance="a"}', values: '1 0x20' }
@@ -55,7 +55,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: dwcp, instance: a }
             exp_annotations:
-              summary: The agent a does not answer. Its VMs run on, but cannot move.
+              summary: The agent a is unreachable. Its VMs keep running, but cannot migrate.
               description: 'Look at its log: journalctl -u dwcp. See "When something fails" in docs/operating.md.'
       - { eval_time: 6m, alertname: DwcpMajoritySilent }
       - eval_time: 7m
@@ -63,8 +63,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: '2 agents do not answer: more than half of them.'
-              description: 'Nothing starts or moves until most are back. See "No majority" in docs/operating.md.'
+              summary: '2 agents are unreachable, more than half of the cluster.'
+              description: 'No VM can start or migrate until a quorum is back. See "No majority" in docs/operating.md.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_group_term{job="dwcp",instance="a"}', values: '1 2 3 4 5x40' }
@@ -75,8 +75,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: The group elected 4 times in a quarter of an hour.
-              description: 'Hosts are kept waiting by their disk or processor. Run "dwcp doctor" on each, or raise group.electionMs.'
+              summary: The cluster changed its leader or term 4 times in 15 minutes.
+              description: 'A slow disk or CPU may be delaying heartbeats. Run "dwcp doctor" on each, or raise group.electionMs.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_group_commit_index{job="dwcp",instance="a"}', values: '5000x40' }
@@ -101,8 +101,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: dwcp, instance: a, migration: m, guest: vm1 }
             exp_annotations:
-              summary: VM vm1 writes faster than its move carries.
-              description: 'Run "dwcp migrations" at a. More bandwidth, throttling or a longer stop help: see "migrate" in docs/commands.md.'
+              summary: VM vm1 writes memory faster than its migration can copy it.
+              description: 'Run "dwcp migrations" at a. More bandwidth, --throttle or --max-downtime-ceiling can help: see "dwcp migrate --help".'
   - interval: 30s
     input_series:
       - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="b"}', values: '1 0x20' }
@@ -114,7 +114,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b }
             exp_annotations:
-              summary: a does not reach b.
+              summary: a cannot reach b.
               description: 'Run "dwcp status" there: it says why.'
   - interval: 30s
     input_series:
@@ -126,8 +126,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: dwcp, instance: a, peer: b }
             exp_annotations:
-              summary: Somebody forges frames between a and b.
-              description: The frames were refused. Find out who is on that network.
+              summary: Frames failed authentication between a and b.
+              description: The frames were rejected. Check that network for tampering.
       - { eval_time: 15m, alertname: DwcpForgedFrames }
   - interval: 30s
     input_series:
@@ -148,7 +148,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, flag: encoding-v3, rollout: rolledBack }
             exp_annotations:
-              summary: The roll-out of encoding-v3 is rolledBack.
+              summary: The rollout of encoding-v3 is rolledBack.
               description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
   - interval: 30s
     input_series:
@@ -168,7 +168,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, host: c }
             exp_annotations:
-              summary: 'c provably lied to the group.'
+              summary: 'c provably lied to the cluster.'
               description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
       - { eval_time: 0s, alertname: DwcpTooManyLiars }
       - eval_time: 30s
@@ -176,15 +176,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: 'More voters are convicted than the group tolerates, so its log cannot be trusted.'
-              description: 'Run "dwcp evidence list". Move no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+              summary: 'More voters are convicted than the cluster tolerates, so its log cannot be trusted.'
+              description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
       - { eval_time: 4m30s, alertname: DwcpHostSuspected }
       - eval_time: 5m
         alertname: DwcpHostSuspected
         exp_alerts:
           - exp_labels: { severity: warning, host: b }
             exp_annotations:
-              summary: 'b is suspected again and again. Nothing is proven.'
+              summary: 'b is repeatedly suspected of lying, without proof.'
               description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
       - { eval_time: 30s, alertname: DwcpGroupStuck }
       - eval_time: 1m
@@ -192,8 +192,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: 'Every voter was primary in turn, and no command ran.'
-              description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+              summary: 'Every voter has been PBFT primary, and none made progress.'
+              description: 'Run "dwcp status" to see how far the last view change got. See "A group that is stuck" in docs/trust.md.'
       - { eval_time: 0s, alertname: DwcpStateDiffers }
       - eval_time: 30s
         alertname: DwcpStateDiffers

@@ -8,14 +8,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No host knows a leader, so no VM starts or moves. What runs goes on.
-          description: 'Run "dwcp status" on any host: it names the hosts that are not heard. See "No majority" in docs/operating.md.'
+          summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
+          description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No majority" in docs/operating.md.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value }} hosts lead the group at a time.'
+          summary: '{{ $value }} hosts claim to be the leader.'
           description: 'Compare "dwcp status" of the hosts: are they configured with the same group.voters?'
       - alert: DwcpTwoOwners
         expr: count by (guest) (dwcp_guest_epoch{job="dwcp"}) > 1
@@ -23,28 +23,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'VM {{ $labels.guest }} is on {{ $value }} hosts.'
-          description: 'Run "dwcp vm list" on each of them: at most one may be running. Do not claim the VM before you know.'
+          description: 'Run "dwcp vm list" on each of them: at most one may be running. Do not claim the VM until you know which.'
       - alert: DwcpAgentSilent
         expr: up{job="dwcp"} == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: 'The agent {{ $labels.instance }} does not answer. Its VMs run on, but cannot move.'
+          summary: 'The agent {{ $labels.instance }} is unreachable. Its VMs keep running, but cannot migrate.'
           description: 'Look at its log: journalctl -u dwcp. See "When something fails" in docs/operating.md.'
       - alert: DwcpMajoritySilent
         expr: count(up{job="dwcp"} == 0) > count(up{job="dwcp"}) / 2
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value }} agents do not answer: more than half of them.'
-          description: 'Nothing starts or moves until most are back. See "No majority" in docs/operating.md.'
+          summary: '{{ $value }} agents are unreachable, more than half of the cluster.'
+          description: 'No VM can start or migrate until a quorum is back. See "No majority" in docs/operating.md.'
       - alert: DwcpLeaderUnstable
         expr: max(changes(dwcp_group_term{job="dwcp"}[15m])) >= 4
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The group elected {{ $value }} times in a quarter of an hour.
-          description: 'Hosts are kept waiting by their disk or processor. Run "dwcp doctor" on each, or raise group.electionMs.'
+          summary: The cluster changed its leader or term {{ $value }} times in 15 minutes.
+          description: 'A slow disk or CPU may be delaying heartbeats. Run "dwcp doctor" on each, or raise group.electionMs.'
       - alert: DwcpApplyLag
         expr: dwcp_group_commit_index{job="dwcp"} - dwcp_group_applied_index{job="dwcp"} > 1000
         for: 5m
@@ -57,21 +57,21 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: 'VM {{ $labels.guest }} writes faster than its move carries.'
-          description: 'Run "dwcp migrations" at {{ $labels.instance }}. More bandwidth, throttling or a longer stop help: see "migrate" in docs/commands.md.'
+          summary: 'VM {{ $labels.guest }} writes memory faster than its migration can copy it.'
+          description: 'Run "dwcp migrations" at {{ $labels.instance }}. More bandwidth, --throttle or --max-downtime-ceiling can help: see "dwcp migrate --help".'
       - alert: DwcpLinkDown
         expr: dwcp_link_connected{job="dwcp"} == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} does not reach {{ $labels.peer }}.'
+          summary: '{{ $labels.instance }} cannot reach {{ $labels.peer }}.'
           description: 'Run "dwcp status" there: it says why.'
       - alert: DwcpForgedFrames
         expr: increase(dwcp_link_forged_frames{job="dwcp"}[10m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: 'Somebody forges frames between {{ $labels.instance }} and {{ $labels.peer }}.'
-          description: 'The frames were refused. Find out who is on that network.'
+          summary: 'Frames failed authentication between {{ $labels.instance }} and {{ $labels.peer }}.'
+          description: 'The frames were rejected. Check that network for tampering.'
       - alert: DwcpUnusuallySlow
         expr: increase(dwcp_anomalies_total{job="dwcp",direction="worse"}[30m]) >= 3
         labels: { severity: warning }
@@ -83,34 +83,34 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'The roll-out of {{ $labels.flag }} is {{ $labels.rollout }}.'
+          summary: 'The rollout of {{ $labels.flag }} is {{ $labels.rollout }}.'
           description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
       - alert: DwcpHostConvicted
         expr: max by (host) (dwcp_host_convicted{job="dwcp"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.host }} provably lied to the group.'
+          summary: '{{ $labels.host }} provably lied to the cluster.'
           description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
       - alert: DwcpTooManyLiars
         expr: count(dwcp_group_convicted_voters{job="dwcp"} > dwcp_group_tolerated_liars{job="dwcp"})
         labels: { severity: critical }
         annotations:
-          summary: 'More voters are convicted than the group tolerates, so its log cannot be trusted.'
-          description: 'Run "dwcp evidence list". Move no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+          summary: 'More voters are convicted than the cluster tolerates, so its log cannot be trusted.'
+          description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
       - alert: DwcpHostSuspected
         expr: max by (host) (dwcp_host_suspicion{job="dwcp"}) >= 3
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.host }} is suspected again and again. Nothing is proven.'
+          summary: '{{ $labels.host }} is repeatedly suspected of lying, without proof.'
           description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
       - alert: DwcpGroupStuck
         expr: max(dwcp_group_stuck{job="dwcp"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Every voter was primary in turn, and no command ran.'
-          description: 'Run "dwcp status" to see how far the last view came. See "A group that is stuck" in docs/trust.md.'
+          summary: 'Every voter has been PBFT primary, and none made progress.'
+          description: 'Run "dwcp status" to see how far the last view change got. See "A group that is stuck" in docs/trust.md.'
       - alert: DwcpStateDiffers
         expr: max(dwcp_group_state_mismatches{job="dwcp"} + dwcp_group_outvoted{job="dwcp"}) > 0
         labels: { severity: critical }

@@ -265,7 +265,9 @@ function clientCredentials(options: AdminClientOptions): ChannelCredentials {
     checkServerIdentity: (_host, certificate) => {
       const name = nodeIdOf(new X509Certificate(certificate.raw));
       if (expectedNode === null || name === expectedNode) return undefined;
-      return new DwcpError('ERR_DWCP_IDENTITY', `the agent is "${name}", not "${expectedNode}"`);
+      return new DwcpError('ERR_DWCP_IDENTITY', `the agent is "${name}", not "${expectedNode}"`, {
+        hint: 'Check that --config and --agent refer to the same host.',
+      });
     },
   });
 }

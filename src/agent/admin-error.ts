@@ -64,6 +64,7 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
   }
   if (error.code === status.DEADLINE_EXCEEDED) {
     return new DwcpError('ERR_DWCP_TIMEOUT', `the agent at ${address} did not answer in time`, {
+      hint: 'The command may still take effect. Check "dwcp status" and the log of that agent before you repeat it.',
       cause: error,
     });
   }
@@ -73,7 +74,7 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
     return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint, cause: error });
   }
   return new DwcpError('ERR_DWCP_PROTOCOL', `the agent at ${address} failed: ${error.details}`, {
-    hint: "The agent's log says more.",
+    hint: "See that agent's log for the cause.",
     cause: error,
   });
 }

@@ -40,7 +40,7 @@ export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChan
   if (type === 'consensus') return { type, engine: engine as GroupConsensus['engine'], why };
   if (type === 'withdraw') return { type };
   if (type === 'vouch') return { type, vm, host };
-  throw new DwcpError('ERR_DWCP_USAGE', `a group knows no change "${type}"`, {
+  throw new DwcpError('ERR_DWCP_USAGE', `unknown cluster change "${type}"`, {
     hint: 'Use add, remove, replace, consensus, withdraw or vouch.',
   });
 }

@@ -145,7 +145,7 @@ function answersOf(options: AdminServiceOptions): Answers {
     },
     setMaxBandwidth: (request) => {
       if (!node.peers().some((peer) => peer.id === request.peer)) {
-        throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no peer "${request.peer}"`, {
+        throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${node.id} has no peer "${request.peer}"`, {
           hint: '"dwcp status" lists the peers of this agent.',
         });
       }
@@ -204,7 +204,9 @@ function answersOf(options: AdminServiceOptions): Answers {
     }),
     openPage: (_request, operator) => {
       if (options.openPage !== undefined) return { url: options.openPage(operator) };
-      throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} has no web page`);
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} serves no web UI`, {
+        hint: 'Start its agent with "dwcp agent", which serves the web UI on metrics.listen.',
+      });
     },
     rollout: ({ orderJson }, operator) => answerRollout(node.flags, orderJson, operator),
   };

@@ -88,7 +88,10 @@ function followIdentity(node: DwcpNode, credentials: Credentials, logger: Logger
       if (event.read === 'all') credentials.reload();
       else credentials.reloadRevoked();
     } catch (error) {
-      logger.error({ err: error }, 'the admin service goes on with the identity before');
+      logger.error(
+        { err: error },
+        'the admin service cannot reload its certificates; the previous ones stay in use',
+      );
     }
   });
 }
@@ -137,7 +140,7 @@ function makeDataDirectory(path: string): void {
     mkdirSync(path, { recursive: true, mode: 0o700 });
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
-    throw new DwcpError('ERR_DWCP_STORAGE', `cannot make the data directory ${path}: ${errno}`, {
+    throw new DwcpError('ERR_DWCP_STORAGE', `cannot create the data directory ${path}: ${errno}`, {
       hint: 'Choose a dataDir that this user may write.',
       errno,
       cause,

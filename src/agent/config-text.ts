@@ -26,7 +26,7 @@ function encodingOf([first, second, third, fourth]: Uint8Array): string {
 
 function whereItBreaks(bytes: Uint8Array): string {
   const valid = new TextDecoder('utf-8').decode(bytes).split('\uFFFD', 1)[0] ?? '';
-  return `line ${valid.split('\n').length} has a letter that is not UTF-8`;
+  return `line ${valid.split('\n').length} has a character that is not UTF-8`;
 }
 
 /** Drops null values. YAML yields null for a bare key, such as a section whose keys are all commented out. */

@@ -65,7 +65,7 @@ function readConfigFile(file: string): string {
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_CONFIG', `cannot read ${file}: ${errno}`, {
-      hint: 'Pass --config FILE; docs/agent.example.yaml is a complete example.',
+      hint: 'Pass --config FILE; docs/agent.example.yaml is an example.',
       errno,
       cause,
     });
@@ -78,7 +78,10 @@ function readYaml(text: string, source: string): unknown {
     return parseYaml(text);
   } catch (cause) {
     const [reason] = (cause as Error).message.split('\n');
-    throw new DwcpError('ERR_DWCP_CONFIG', `${source}: not YAML: ${reason}`, { cause });
+    throw new DwcpError('ERR_DWCP_CONFIG', `${source}: not YAML: ${reason}`, {
+      hint: 'Fix the syntax, then run "dwcp config check".',
+      cause,
+    });
   }
 }
 
@@ -86,7 +89,7 @@ function parseDocument(text: string, source: string): Record<string, unknown> {
   const document = readYaml(text, source) ?? {};
   if (typeof document !== 'object' || document === null || Array.isArray(document)) {
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: must be a map of keys`, {
-      hint: 'docs/agent.example.yaml is a complete example.',
+      hint: 'docs/agent.example.yaml is an example.',
     });
   }
   return withoutEmpty(document as Record<string, unknown>);
@@ -137,7 +140,7 @@ function refuseDuplicates(config: AgentConfig, source: string): void {
       throw new DwcpError(
         'ERR_DWCP_CONFIG',
         `${source}: peers.${index}.id: "${peer.id}" is named twice`,
-        { hint: 'Give every node its own id, and do not list this node among its peers.' },
+        { hint: 'Give every host its own id, and do not list this host among its peers.' },
       );
     }
     seen.add(peer.id);
@@ -152,7 +155,11 @@ function refuseStrangers(config: AgentConfig, source: string): void {
     return !hosts.includes(voter) || voters.indexOf(voter) !== index;
   });
   if (wrong === undefined) return;
-  throw new DwcpError('ERR_DWCP_CONFIG', `${source}: group.voters: "${wrong}" cannot be one`, {
-    hint: `Name this agent and peers of it, each once: ${hosts.join(', ')}.`,
-  });
+  throw new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `${source}: group.voters: "${wrong}" is unknown or listed twice`,
+    {
+      hint: `List only this host and its peers, each once: ${hosts.join(', ')}.`,
+    },
+  );
 }

@@ -37,21 +37,25 @@ export async function startMetricsServer(
     if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
     // Without `hosts` a foreign name only warns, so that scrapers set up before this check keep working.
-    if (!isWarned) logger?.warn({ host: headers.host }, 'metrics are read under a foreign name');
+    if (!isWarned)
+      logger?.warn(
+        { host: headers.host },
+        'metrics were requested under a host name that is not in metrics.hosts',
+      );
     isWarned = true;
     return false;
   };
   const server = createServer((request, response) => {
     if (page.answer(request, response)) return;
     const path = (request.url ?? '/').split('?')[0];
-    if (isRefused(request)) response.writeHead(400).end('name this host in metrics.hosts\n');
+    if (isRefused(request)) response.writeHead(400).end('add this host name to metrics.hosts\n');
     else if (path === '/health') answerHealth(node, response);
     else if (path === '/metrics') {
       metrics.registry.metrics().then(
         (text) => response.setHeader('content-type', metrics.registry.contentType).end(text),
         (error: unknown) => response.writeHead(500).end(String(error)),
       );
-    } else response.writeHead(404).end('only /metrics, /health and the page at /\n');
+    } else response.writeHead(404).end('only /metrics, /health and the web UI at /\n');
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_WITHIN_MS;

@@ -49,11 +49,17 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
 }
 
 function addGuestSeries(registry: Registry, node: DwcpNode): void {
-  gauge(registry, 'dwcp_guests', 'Guests on this host by state.', ['state'], (series) => {
-    for (const state of GUEST_STATES) {
-      series.set({ state }, node.guests().filter((guest) => guest.state === state).length);
-    }
-  });
+  gauge(
+    registry,
+    'dwcp_guests',
+    'VMs on this host by state; fenced means frozen for switchover.',
+    ['state'],
+    (series) => {
+      for (const state of GUEST_STATES) {
+        series.set({ state }, node.guests().filter((guest) => guest.state === state).length);
+      }
+    },
+  );
   const perGuest = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {
       for (const guest of node.guests()) {
@@ -61,21 +67,21 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
         if (measured !== null) series.set({ guest: guest.name }, measured);
       }
     });
-  perGuest('dwcp_guest_memory_bytes', "The guest's memory.", (guest) => guest.memoryBytes);
+  perGuest('dwcp_guest_memory_bytes', 'Memory size of the VM.', (guest) => guest.memoryBytes);
   perGuest(
     'dwcp_guest_epoch',
-    'Epoch under which this host owns the guest.',
+    'Ownership epoch; exported only where the VM is running or paused.',
     // The alert DwcpTwoOwners counts these series, and a frozen or incoming copy is no owner.
     ({ state, epoch }) => (state === 'running' || state === 'paused' ? epoch : null),
   );
   perGuest(
     'dwcp_guest_operations',
-    'Operations its workload counted, on whatever host.',
+    'Operations completed by a built-in test VM.',
     (guest) => guest.workload?.operations ?? null,
   );
   perGuest(
     'dwcp_guest_longest_gap_seconds',
-    'Longest stall its workload saw.',
+    'Longest pause that a built-in test VM observed.',
     (guest) => guest.workload && guest.workload.longestGapMs / 1000,
   );
 }
@@ -87,26 +93,26 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
     gauge(registry, name, help, ['peer'], (series) => {
       for (const peer of node.peers()) series.set({ peer: peer.id }, value(peer));
     });
-  perPeer('dwcp_link_connected', '1 while the link stands.', (peer) => (peer.connected ? 1 : 0));
+  perPeer('dwcp_link_connected', '1 while the link is up.', (peer) => (peer.connected ? 1 : 0));
   perPeer('dwcp_link_streams', 'Bulk streams of the link.', (peer) => peer.streams);
-  perPeer('dwcp_link_sent_bytes', 'Bytes put on the wire.', (peer) => peer.wireBytesSent);
-  perPeer('dwcp_link_received_bytes', 'Bytes off the wire.', (peer) => peer.wireBytesReceived);
+  perPeer('dwcp_link_sent_bytes', 'Bytes sent.', (peer) => peer.wireBytesSent);
+  perPeer('dwcp_link_received_bytes', 'Bytes received.', (peer) => peer.wireBytesReceived);
   perPeer('dwcp_link_reinjected_chunks', 'Chunks sent again.', (peer) => peer.chunksReinjected);
   perPeer('dwcp_link_corrupt_chunks', 'Chunks that arrived damaged.', (peer) => peer.chunksCorrupt);
   perPeer(
     'dwcp_link_forged_frames',
-    'Frames that the peer never sealed so.',
+    'Frames that failed authentication.',
     (peer) => peer.framesForged,
   );
   perPeer(
     'dwcp_link_replayed_frames',
-    'Frames sent a second time by somebody.',
+    'Frames rejected as replays.',
     (peer) => peer.framesReplayed,
   );
   gauge(
     registry,
     'dwcp_link_encryption',
-    '1 for what memory on the link travels under; off is the operator declaring its network trusted.',
+    '1 for the cipher in use; off on a trusted network.',
     ['peer', 'cipher'],
     (series) => {
       for (const { id, encryption } of node.peers()) {
@@ -114,64 +120,64 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
       }
     },
   );
-  perPeer(
-    'dwcp_link_rdma_streams',
-    'Bulk streams that queue pairs carry.',
-    (peer) => peer.rdma.streams,
-  );
-  perPeer(
-    'dwcp_link_rdma_fallbacks',
-    'How often TCP carried what RDMA was to carry.',
-    (peer) => peer.rdma.fallbacks,
-  );
+  perPeer('dwcp_link_rdma_streams', 'Bulk streams that use RDMA.', (peer) => peer.rdma.streams);
+  perPeer('dwcp_link_rdma_fallbacks', 'Fallbacks from RDMA to TCP.', (peer) => peer.rdma.fallbacks);
   perPeer(
     'dwcp_link_rdma_bytes',
-    'Bytes written into rings by RDMA.',
+    'Bytes written to RDMA ring buffers.',
     (peer) => peer.rdma.writtenBytes,
   );
   perPeer(
     'dwcp_link_rdma_direct_bytes',
-    'Bytes written by RDMA from region to region.',
+    'Bytes written by zero-copy RDMA.',
     (peer) => peer.rdma.directBytes,
   );
   perPeer(
     'dwcp_link_rdma_paths_held',
-    'Queue pairs that went down with pages under way between regions.',
+    'Queue pairs that failed during zero-copy writes.',
     (peer) => peer.rdma.pathsHeld,
   );
   perPeer(
     'dwcp_link_rdma_work_requests',
-    'Writes and credits given to the card.',
+    'RDMA work requests posted.',
     (peer) => peer.rdma.workRequests,
   );
-  perPeer(
-    'dwcp_link_rdma_doorbells',
-    'How often the card was told of them.',
-    (peer) => peer.rdma.doorbells,
-  );
+  perPeer('dwcp_link_rdma_doorbells', 'RDMA doorbells rung.', (peer) => peer.rdma.doorbells);
   perPeer(
     'dwcp_link_rdma_completions',
-    'How often the card told that it was done.',
+    'RDMA completions received.',
     (peer) => peer.rdma.completions,
   );
   perPeer(
     'dwcp_link_max_bandwidth_bytes_per_second',
-    'What the link lets through; 0 is unlimited.',
+    'Bandwidth limit; 0 is unlimited.',
     (peer) => peer.maxBandwidth,
   );
-  gauge(registry, 'dwcp_link_problem', 'Why a link is down.', ['peer', 'code'], (series) => {
-    for (const peer of node.peers()) {
-      if (peer.problem !== null) series.set({ peer: peer.id, code: peer.problem.code }, 1);
-    }
-  });
+  gauge(
+    registry,
+    'dwcp_link_problem',
+    '1 for the error code of a link that is down.',
+    ['peer', 'code'],
+    (series) => {
+      for (const peer of node.peers()) {
+        if (peer.problem !== null) series.set({ peer: peer.id, code: peer.problem.code }, 1);
+      }
+    },
+  );
   gauge(registry, 'dwcp_link_mode', '1 for the mode in use.', ['peer', 'mode'], (series) => {
     for (const peer of node.peers()) series.set({ peer: peer.id, mode: peer.mode }, 1);
   });
-  gauge(registry, 'dwcp_link_mode_pinned', '1 where an operator pinned it.', ['peer'], (series) => {
-    for (const { id, modePolicy } of node.peers()) {
-      series.set({ peer: id }, modePolicy === 'auto' ? 0 : 1);
-    }
-  });
+  gauge(
+    registry,
+    'dwcp_link_mode_pinned',
+    '1 if an operator pinned the mode.',
+    ['peer'],
+    (series) => {
+      for (const { id, modePolicy } of node.peers()) {
+        series.set({ peer: id }, modePolicy === 'auto' ? 0 : 1);
+      }
+    },
+  );
 }
 
 type Peer = ReturnType<DwcpNode['peers']>[number];
@@ -182,13 +188,21 @@ function addGroupSeries(registry: Registry, node: DwcpNode): void {
   ofGroup('dwcp_group_has_leader', '1 while this host knows a leader.', (group) =>
     group.leader === null ? 0 : 1,
   );
-  ofGroup('dwcp_group_is_leader', '1 while this host leads its group.', (group) =>
+  ofGroup('dwcp_group_is_leader', '1 while this host is the leader.', (group) =>
     group.leader === node.id ? 1 : 0,
   );
-  ofGroup('dwcp_group_term', 'Term of the log.', (group) => group.term);
-  ofGroup('dwcp_group_commit_index', 'Newest committed entry.', (group) => group.commitIndex);
-  ofGroup('dwcp_group_applied_index', 'Newest entry applied here.', (group) => group.appliedIndex);
-  gauge(registry, 'dwcp_vms_owned', 'VMs of the group by owner.', ['owner'], (series) => {
+  ofGroup('dwcp_group_term', 'Current election term.', (group) => group.term);
+  ofGroup(
+    'dwcp_group_commit_index',
+    'Index of the last committed log entry.',
+    (group) => group.commitIndex,
+  );
+  ofGroup(
+    'dwcp_group_applied_index',
+    'Index of the last log entry applied here.',
+    (group) => group.appliedIndex,
+  );
+  gauge(registry, 'dwcp_vms_owned', 'VMs of the cluster by owner.', ['owner'], (series) => {
     for (const { owner } of node.owners()) series.inc({ owner });
   });
 }
@@ -204,42 +218,34 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
       if (cache !== null) series.set(value(cache));
     });
   ofCache('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
-  ofCache('dwcp_content_cache_bytes', "The cache's files on disk.", (cache) => cache.bytes);
-  ofCache('dwcp_content_cache_max_bytes', 'The limit of the cache.', (cache) => cache.bytesMax);
-  ofCache(
-    'dwcp_content_cache_hits',
-    'Pages that peers named and that were here.',
-    (cache) => cache.hits,
-  );
-  ofCache(
-    'dwcp_content_cache_misses',
-    'Pages that peers named and that came whole.',
-    (cache) => cache.misses,
-  );
+  ofCache('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
+  ofCache('dwcp_content_cache_max_bytes', 'Size limit of the cache.', (cache) => cache.bytesMax);
+  ofCache('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
+  ofCache('dwcp_content_cache_misses', 'Pages not found in the cache.', (cache) => cache.misses);
   ofCache(
     'dwcp_content_cache_saved_bytes',
-    'Memory that was named and not sent to this host, before any codec.',
+    'Uncompressed bytes that cache hits saved.',
     (cache) => cache.savedBytes,
   );
   ofCache(
     'dwcp_content_cache_corrupt_pages',
-    'Pages that had rotted on disk; they came whole.',
+    'Cached pages found corrupt and sent again.',
     (cache) => cache.corruptPages,
   );
   ofCache(
     'dwcp_content_cache_evicted_pages',
-    'Pages that gave way to others.',
+    'Pages evicted from the cache.',
     (cache) => cache.evictedPages,
   );
   ofCache(
     'dwcp_content_cache_write_errors',
-    'Pages that the disk did not take.',
+    'Pages that could not be written to the cache.',
     (cache) => cache.writeErrors,
   );
 }
 
 function addFlagSeries(registry: Registry, node: DwcpNode): void {
-  const help = '1 while new moves from this host use the feature.';
+  const help = '1 while new migrations from this host use the feature.';
   gauge(registry, 'dwcp_flag_on', help, ['flag', 'rollout'], (series) => {
     for (const { flag, value, rollout } of node.flags.list()) {
       series.set({ flag, rollout: rollout?.phase ?? 'none' }, Number(value));
@@ -249,7 +255,7 @@ function addFlagSeries(registry: Registry, node: DwcpNode): void {
 
 function addRunningSeries(registry: Registry, node: DwcpNode): void {
   const running = () => node.migrations().filter((each) => !FINAL_PHASES.has(each.phase));
-  gauge(registry, 'dwcp_migrations_running', 'Migrations under way.', ['side'], (series) => {
+  gauge(registry, 'dwcp_migrations_running', 'Migrations in progress.', ['side'], (series) => {
     for (const side of ['source', 'destination']) {
       series.set({ side }, running().filter((each) => each.side === side).length);
     }
@@ -261,7 +267,11 @@ function addRunningSeries(registry: Registry, node: DwcpNode): void {
       }
     });
   perMigration('dwcp_migration_round', 'Pre-copy round.', (each) => each.round);
-  perMigration('dwcp_migration_remaining_bytes', 'Still to send.', (each) => each.remainingBytes);
+  perMigration(
+    'dwcp_migration_remaining_bytes',
+    'Bytes left to send.',
+    (each) => each.remainingBytes,
+  );
   perMigration(
     'dwcp_migration_dirty_bytes_per_second',
     'How fast the guest dirties its memory.',
@@ -269,7 +279,7 @@ function addRunningSeries(registry: Registry, node: DwcpNode): void {
   );
   perMigration(
     'dwcp_migration_goodput_bytes_per_second',
-    'Receiver-acknowledged memory per second.',
+    'Memory acknowledged by the destination per second.',
     (each) => each.goodputBytesPerSec,
   );
 }
@@ -284,13 +294,13 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
   });
   const stopped = new Histogram({
     name: 'dwcp_migration_stopped_seconds',
-    help: 'How long a migrated guest stood still, as its source saw it.',
+    help: 'Downtime of migrations, measured at the source.',
     buckets: STOPPED_BUCKETS_SEC,
     registers,
   });
   const modeChanges = new Counter({
     name: 'dwcp_link_mode_changes_total',
-    help: 'Changes of the mode of a link, by what became of them.',
+    help: 'Link mode changes by outcome.',
     labelNames: ['peer', 'to', 'outcome'],
     registers,
   });
@@ -302,7 +312,7 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
   });
   const faults = new Counter({
     name: 'dwcp_faults_total',
-    help: 'Coded errors that the node reported.',
+    help: 'Background errors by code.',
     labelNames: ['code'],
     registers,
   });

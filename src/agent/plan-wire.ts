@@ -59,7 +59,10 @@ function parsed<T>(json: string, what: string): T | null {
   try {
     return JSON.parse(json) as T;
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `the ${what} of a VM must be JSON`, { cause });
+    throw new DwcpError('ERR_DWCP_USAGE', `the ${what} of a VM must be JSON`, {
+      hint: 'Use the dwcp command of the same release as the agent.',
+      cause,
+    });
   }
 }
 

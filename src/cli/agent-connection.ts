@@ -17,11 +17,14 @@ export interface ConnectionOptions extends JsonOption {
 
 export function addConnectionOptions(command: Command): Command {
   return command
-    .option('--config <file>', "the agent's configuration: address and certificate come from it")
+    .option(
+      '--config <file>',
+      "the agent's configuration file, which supplies its address and certificate",
+    )
     .option('--agent <host:port>', "the agent's admin address (default 127.0.0.1:7002)")
     .option('--cert <file>', "the operator's certificate")
     .option('--key <file>', "the operator's private key")
-    .option('--ca <file>', "the authority's certificate");
+    .option('--ca <file>', 'the CA certificate');
 }
 
 /** The client is closed whatever happens, so that the command ends. */
@@ -45,9 +48,13 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
       ? { certFile: cert, keyFile: key, caFile: ca }
       : config?.identity;
   if (files === undefined) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'no certificate to show the agent', {
-      hint: 'Pass --config FILE of the agent, or --cert, --key and --ca together.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      'no client certificate was given for connecting to the agent',
+      {
+        hint: "Pass the agent's configuration with --config FILE, or --cert, --key and --ca together.",
+      },
+    );
   }
   const at =
     options.agent === undefined

@@ -13,7 +13,7 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
       const next =
         by.length < needed
           ? `${needed - by.length} more must consent`
-          : 'the voters sign the hand-over';
+          : 'the voters are signing the handover';
       return `  "${what}" has the consent of ${by.join(', ')}; ${next}`;
     }),
     ...reputes.map(describeRepute),
@@ -29,7 +29,7 @@ export function describeCluster(cluster: ClusterView | undefined): readonly stri
   const missing =
     upgradeWaitsFor.length === 0
       ? 'cluster identity not known yet'
-      : `cluster without an identity: the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: start each with this release, or remove it`;
+      : `cluster without an identity: the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: upgrade each of these hosts to this release, or remove it`;
   return [
     identity === null ? missing : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),

@@ -4,5 +4,8 @@ import type { GuestStatus } from '../api.ts';
 export function describeSlowDataPaths(guests: readonly GuestStatus[]): readonly string[] {
   return guests
     .filter(({ memory }) => memory === 'stream')
-    .map(({ name, memoryReason }) => `${name} moves within QEMU's own stream: ${memoryReason}`);
+    .map(
+      ({ name, memoryReason }) =>
+        `${name} will migrate through QEMU's migration stream: ${memoryReason}`,
+    );
 }

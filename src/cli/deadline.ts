@@ -12,9 +12,9 @@ const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
 export function msUntil(text: string, now: Date): number {
   const ms = momentOf(text, now) - now.getTime();
   if (ms > 0) return Math.ceil(ms);
-  const what = Number.isNaN(ms) ? 'is no time' : 'is not in the future';
+  const what = Number.isNaN(ms) ? 'is not a valid time' : 'is not in the future';
   throw new DwcpError('ERR_DWCP_USAGE', `--by "${text}" ${what}`, {
-    hint: 'Write a time of day (18:00), a span (90s, 1h30min) or a date and time (2027-03-01T18:00).',
+    hint: 'Write a time of day (18:00), a duration (90s, 1h30min) or a date and time (2027-03-01T18:00).',
   });
 }
 

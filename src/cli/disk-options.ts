@@ -14,13 +14,12 @@ export interface DiskOptions {
 
 export function addDiskOptions(command: Command): void {
   const policy =
-    'disks that are not declared shared: copy takes all along, auto those that are not on network storage';
-  const choice =
-    'one disk: copy, shared, or its file or device at the destination; may be repeated';
+    'for writable disks not declared shared: shared refuses to migrate, copy copies all, auto copies those not on network storage';
+  const choice = 'for one disk: copy, shared, or its path at the destination; may be repeated';
   command
     .addOption(new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared'))
     .option('--disk <name=choice>', choice, (word, before: string[] = []) => [...before, word])
-    .option('--overwrite', 'what is in the files and devices that --disk names may be lost');
+    .option('--overwrite', 'allow overwriting the destination paths given with --disk');
 }
 
 export function diskWishes({ disks, disk = [], overwrite = false }: DiskOptions): DiskWishes {
@@ -32,7 +31,7 @@ export function diskWishes({ disks, disk = [], overwrite = false }: DiskOptions)
     choices.set(name, choice);
   }
   if (overwrite && ![...choices.values()].some((choice) => choice.startsWith('/'))) {
-    throw wrong('--overwrite needs a target that --disk names');
+    throw wrong('--overwrite needs a destination path given with --disk');
   }
   return { disks, diskChoices: Object.fromEntries(choices), overwriteDisks: overwrite };
 }
@@ -45,6 +44,6 @@ export function describeDisk({ name, usedBytes, file, wireBytes, verified }: Mov
 
 function wrong(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', what, {
-    hint: 'Say --disk vda=copy, --disk vda=shared or --disk vda=/full/path, once for a disk.',
+    hint: 'Use --disk vda=copy, --disk vda=shared or --disk vda=/full/path, once per disk.',
   });
 }

@@ -6,7 +6,8 @@ export function readText(file: string): string {
   try {
     return readFileSync(file, 'utf8');
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause });
+    const hint = 'Check that the file exists and is readable by this user.';
+    throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause, hint });
   }
 }
 
@@ -15,7 +16,7 @@ export function writeText(file: string, text: string, flag: 'w' | 'a' = 'w'): vo
   try {
     writeFileSync(file, text, { flag });
   } catch (cause) {
-    const hint = 'Name a file in a folder that exists and that this user may write.';
+    const hint = 'Choose a directory that exists and is writable by this user.';
     throw new DwcpError('ERR_DWCP_USAGE', `cannot write ${file}: ${String(cause)}`, {
       cause,
       hint,

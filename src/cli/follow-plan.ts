@@ -29,15 +29,15 @@ export async function runAndFollow(
   const names = left.map(({ vm }) => vm).join(', ');
   const damaged = now.moves.filter(({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT');
   if (damaged.length > 0) {
-    const what = `arrived different: ${damaged.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
-    const rest = left.length === 0 ? '' : `; still where they were: ${names}`;
+    const what = `memory or disks differed after the switchover: ${damaged.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
+    const rest = left.length === 0 ? '' : `; not migrated: ${names}`;
     throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + rest, {
       hint: 'These VMs run at their destinations. Restart them and check their data.',
     });
   }
   if (left.length === 0) return;
-  throw new DwcpError('ERR_DWCP_PLACEMENT', `still where they were: ${names}`, {
-    hint: 'The lines above say why. Mend that and plan again.',
+  throw new DwcpError('ERR_DWCP_PLACEMENT', `not migrated: ${names}`, {
+    hint: 'The lines above say why. Fix the cause and run the command again.',
   });
 }
 
@@ -55,12 +55,16 @@ async function lookAt(client: AdminClient, id: string): Promise<Plan> {
   for (let looks = 0; performance.now() < endMs; looks += 1) {
     const plan = (await client.plans().catch(noneWhileAway)).find((each) => each.id === id);
     if (plan !== undefined) return plan;
-    if (looks === 0) process.stderr.write('the agent does not answer; waiting for its restart\n');
+    if (looks === 0) process.stderr.write('the agent is unreachable; waiting for it to restart\n');
     await delay(LOOK_EVERY_MS);
   }
-  throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the agent that runs plan ${id} is gone`, {
-    hint: 'The plan goes on when that agent starts again. Until then, ask another agent: dwcp moves',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_PEER_UNREACHABLE',
+    `the agent that runs plan ${id} is unreachable`,
+    {
+      hint: 'The plan continues when that agent restarts. Until then, follow it from another host: dwcp moves',
+    },
+  );
 }
 
 function noneWhileAway(error: unknown): readonly Plan[] {

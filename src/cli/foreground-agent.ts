@@ -39,7 +39,7 @@ export async function runInForeground(
     await agent.stop();
     throw end;
   }
-  logger.info({ signal: end }, 'stopping; guests live on');
+  logger.info({ signal: end }, 'stopping; VMs keep running');
   await agent.stop();
   process.exit(0);
 }
@@ -53,9 +53,9 @@ const people: DestinationStream = {
 function reloadIdentity(node: DwcpNode, logger: Logger): void {
   try {
     node.reloadIdentity();
-    logger.info('read the identity again');
+    logger.info('reloaded the certificates');
   } catch (error) {
-    logger.error({ err: error }, 'the new identity is no good; the one before stays in use');
+    logger.error({ err: error }, 'cannot reload the certificates; the previous ones stay in use');
   }
 }
 

@@ -45,7 +45,7 @@ export function makeGuest(
       return library.qemuGuest({ qemu, ...checked(qemuOptions, options, known), name });
     }
     default:
-      throw new DwcpError('ERR_DWCP_USAGE', `no guest of kind "${kind}"`, {
+      throw new DwcpError('ERR_DWCP_USAGE', `VM "${name}" has the unknown kind "${kind}"`, {
         hint: 'Use memory or qemu.',
       });
   }
@@ -57,25 +57,30 @@ function checked<T>(schema: z.ZodType<T>, options: object, known: string): T {
   const issue = result.error.issues[0];
   throw new DwcpError(
     'ERR_DWCP_USAGE',
-    `guest option ${issue?.path.join('.')}: ${issue?.message}`,
-    { hint: `Known are ${known}.` },
+    `invalid VM option ${issue?.path.join('.')}: ${issue?.message}`,
+    { hint: `The options are ${known}.` },
   );
 }
 
 function parseOptions(json: string): object {
   if (json.length > OPTIONS_BYTES_MAX) {
-    throw new DwcpError('ERR_DWCP_LIMIT', `guest options of ${json.length} characters`, {
-      hint: `At most ${OPTIONS_BYTES_MAX}.`,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `the VM options are too long: ${json.length} characters`,
+      {
+        hint: `Shorten them to at most ${OPTIONS_BYTES_MAX} characters.`,
+      },
+    );
   }
+  const hint = 'Send options such as {"qmpPath":"/run/vm1.qmp"}.';
   let options: unknown;
   try {
     options = JSON.parse(json);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'guest options are not JSON', { cause });
+    throw new DwcpError('ERR_DWCP_USAGE', 'the VM options are not JSON', { cause, hint });
   }
   if (typeof options !== 'object' || options === null || Array.isArray(options)) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'guest options must be a JSON object');
+    throw new DwcpError('ERR_DWCP_USAGE', 'the VM options must be a JSON object', { hint });
   }
   return options;
 }

@@ -1,7 +1,7 @@
 /** The `dwcp` command: parses, runs one command, and turns every failure into an exit code. */
 
 import { readFileSync } from 'node:fs';
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, Help } from 'commander';
 import { DwcpError } from '../util/errors.ts';
 import { addAgentCommand } from './commands/agent.ts';
 import { addBenchCommand } from './commands/bench.ts';
@@ -20,7 +20,7 @@ import { addModeCommand } from './commands/mode.ts';
 import { addExplainCommand } from './commands/placement/explain.ts';
 import { addForecastCommand } from './commands/placement/forecast.ts';
 import { addGoalCommands } from './commands/placement/goals.ts';
-import { addPlanCommands } from './commands/placement/plan.ts';
+import { addMovesCommand, addPlanCommands } from './commands/placement/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
@@ -49,39 +49,55 @@ function endWithReader(error: NodeJS.ErrnoException): void {
   process.exit(0);
 }
 
+/** The commands by task, in the order of `dwcp --help` and of the reference. */
+const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
+  'Try it:': [addDemoCommand],
+  'Set up a host:': [
+    addDoctorCommand,
+    addKeysCommands,
+    addConfigCommands,
+    addAgentCommand,
+    addServiceCommand,
+  ],
+  'Run and migrate VMs:': [
+    addVmCommands,
+    addMigrateCommand,
+    addLimitCommand,
+    addCancelCommand,
+    addRelayCommand,
+  ],
+  'Monitor:': [addStatusCommand, addUiCommand, addMigrationsCommand, addMovesCommand],
+  'Place VMs:': [addGoalCommands, addPlanCommands, addExplainCommand, addForecastCommand],
+  'Manage the cluster:': [
+    addHostCommands,
+    addGroupCommands,
+    addModeCommand,
+    addRolloutCommands,
+    addEvidenceCommands,
+  ],
+  'Develop dwcp:': [addSimCommands, addBenchCommand],
+};
+
 export function buildProgram(): Command {
   const program = new Command('dwcp')
-    .description('Moves running VMs between hosts and agrees on who owns them.')
-    .version(packageVersion(), '--version')
-    .helpOption('--help', 'how to use it, with an example')
+    .description('Live-migrates VMs between hosts, and makes sure that no VM ever runs twice.')
+    .version(packageVersion(), '--version', 'print the version')
+    .helpOption('-h, --help', 'show this help')
+    .addHelpText(
+      'after',
+      '\nRun "dwcp COMMAND --help" for the options of a command and an example.',
+    )
+    .configureHelp({
+      subcommandTerm: (command) => new Help().subcommandTerm(command).replace(' [options]', ''),
+    })
     .showHelpAfterError(false)
     .exitOverride()
     .configureOutput({ outputError: () => {} });
-  addDemoCommand(program);
-  addAgentCommand(program);
-  addConfigCommands(program);
-  addStatusCommand(program);
-  addUiCommand(program);
-  addRolloutCommands(program);
-  addVmCommands(program);
-  addMigrateCommand(program);
-  addLimitCommand(program);
-  addModeCommand(program);
-  addCancelCommand(program);
-  addMigrationsCommand(program);
-  addGoalCommands(program);
-  addForecastCommand(program);
-  addExplainCommand(program);
-  addPlanCommands(program);
-  addGroupCommands(program);
-  addHostCommands(program);
-  addDoctorCommand(program);
-  addSimCommands(program);
-  addBenchCommand(program);
-  addKeysCommands(program);
-  addEvidenceCommands(program);
-  addRelayCommand(program);
-  addServiceCommand(program);
+  for (const [heading, adders] of Object.entries(COMMAND_GROUPS)) {
+    program.commandsGroup(heading);
+    for (const add of adders) add(program);
+  }
+  program.commandsGroup('Help:').helpCommand('help [command]', 'show the help of a command');
   return program;
 }
 

@@ -3,6 +3,20 @@ import { Presets, SingleBar } from 'cli-progress';
 import type { MigrationProgress, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 
+/** The name that users see for each phase. The web UI has the same table in `views.js`. */
+export const STEP_NAMES: Readonly<Record<MigrationProgress['phase'], string>> = {
+  preflight: 'preparing',
+  precopy: 'precopy',
+  stopAndCopy: 'final copy',
+  committing: 'switchover',
+  postcopy: 'postcopy',
+  verifying: 'verifying',
+  completed: 'done',
+  failed: 'failed',
+  cancelled: 'cancelled',
+  outcomeUnknown: 'outcome unknown',
+};
+
 export interface MigrationDisplay {
   update(progress: MigrationProgress): void;
   stop(): void;
@@ -22,7 +36,7 @@ function showBar(): MigrationDisplay {
     },
     Presets.shades_classic,
   );
-  bar.start(100, 0, { facts: 'preflight' });
+  bar.start(100, 0, { facts: STEP_NAMES.preflight });
   return {
     update: (progress) =>
       bar.update(Math.floor(percentDone(progress)), { facts: describeProgress(progress) }),
@@ -51,17 +65,17 @@ function percentDone(progress: MigrationProgress): number {
 }
 
 export function describeProgress(progress: MigrationProgress): string {
-  const { etaMs, reason } = progress;
+  const { phase, round, etaMs, reason } = progress;
   if (progress.isWaiting) return `waiting: ${reason}`;
-  // Before anything arrived there are no figures.
-  if (progress.goodputBytesPerSec === 0) return `${progress.phase}: ${reason}`;
-  const eta = etaMs === null ? 'ETA none' : `ETA ${seconds(etaMs.low)}-${seconds(etaMs.high)} s`;
+  // Rates are shown only while memory is being copied, and only once some of it has arrived.
+  const isCopying = phase === 'precopy' || phase === 'postcopy';
+  if (!isCopying || progress.goodputBytesPerSec === 0) return `${STEP_NAMES[phase]}: ${reason}`;
   const facts = [
-    `${progress.phase} round ${progress.round}`,
-    `${formatRate(progress.goodputBytesPerSec)}`,
-    `dirty ${formatRate(progress.dirtyBytesPerSec)}`,
-    `left ${formatBytes(progress.remainingBytes)}`,
-    eta,
+    `${STEP_NAMES[phase]} at ${formatRate(progress.goodputBytesPerSec)}`,
+    ...(round > 0 ? [`round ${round}`] : []),
+    `guest writes ${formatRate(progress.dirtyBytesPerSec)}`,
+    `${formatBytes(progress.remainingBytes)} left`,
+    ...(etaMs === null ? [] : [`ETA ${seconds(etaMs.low)}-${seconds(etaMs.high)} s`]),
   ];
   return reason === '' ? facts.join(', ') : `${facts.join(', ')}: ${reason}`;
 }
@@ -75,10 +89,10 @@ export function describeCheck(check: MoveCheck): string {
   const writes =
     dirtyBytesPerSec === null ? '' : `; the guest writes ${formatRate(dirtyBytesPerSec)}`;
   return [
-    `${guest} can move ${from} -> ${to}${check.wouldWait ? ', after other moves have ended' : ''}`,
-    `memory  ${memoryReason === null ? 'direct' : `within QEMU's stream: ${memoryReason}`}`,
+    `${guest} can move ${from} -> ${to}${check.wouldWait ? ', after other migrations have finished' : ''}`,
+    `memory  ${memoryReason === null ? 'direct path (shared RAM)' : `QEMU's migration stream: ${memoryReason}`}`,
     ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
-    `size    ${formatBytes(check.totalBytes)} before zeros and encoding${writes}`,
+    `size    ${formatBytes(check.totalBytes)} before compression${writes}`,
     `time    ${describeTime(check)}`,
     ...(disks.length === 0 ? [] : [`not checked: the VM's devices on ${to}`]),
   ].join('\n');
@@ -86,8 +100,8 @@ export function describeCheck(check: MoveCheck): string {
 
 function describeTime({ bytesPerSec, totalMs }: MoveCheck): string {
   if (bytesPerSec === null)
-    return 'unknown: no move measured this link yet; name its rate with --max-bandwidth';
+    return 'unknown: no migration has measured this link yet; give its rate with --max-bandwidth';
   const rate = formatRate(bytesPerSec);
   if (totalMs !== null) return `about ${(totalMs / 1000).toFixed(1)} s at ${rate}`;
-  return `rounds at ${rate} may never catch up; see --throttle and --max-downtime-ceiling`;
+  return `may not converge at ${rate}; see --throttle and --max-downtime-ceiling`;
 }

@@ -16,7 +16,7 @@ export function addCommand(
   return parent
     .command(usage)
     .description(description)
-    .option('--json', 'print one JSON document, or one per line where it streams')
+    .option('--json', 'print JSON: one document, or one per line for streaming commands')
     .addHelpText('after', `\nExample:\n  ${example}`);
 }
 

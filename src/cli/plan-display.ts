@@ -6,7 +6,7 @@ import { formatTable } from './output.ts';
 
 const BASES: Readonly<Record<MoveEstimate['basis'], string>> = {
   forecast: 'forecast',
-  moves: 'earlier moves',
+  moves: 'earlier migrations',
   limit: 'configured limit',
   assumed: 'assumed',
   none: 'never measured',
@@ -23,15 +23,17 @@ export function describePlan(plan: Plan, now: Date): string {
     describeTime(estimate?.endMs),
     BASES[estimate?.basis ?? 'none'],
   ]);
-  const header = ['VM', 'MEMORY', 'MOVE', 'BEGINS', 'ENDS', 'RATE OF THE LINK'];
-  const count = moves.length === 1 ? '1 move' : `${moves.length} moves`;
-  const staying = stays.length === 0 ? '' : `, ${stays.length} cannot go`;
+  const header = ['VM', 'MEMORY', 'HOSTS', 'STARTS', 'ENDS', 'ESTIMATE BASED ON'];
+  const count = moves.length === 1 ? '1 migration' : `${moves.length} migrations`;
+  const staying = stays.length === 0 ? '' : `, ${stays.length} cannot migrate`;
   return [
     `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
     ...stays.flatMap(describeStay),
     ...describeProof(plan),
-    ...moves.filter(outrunsLink).map(({ vm }) => `${vm} writes faster than its link carries`),
+    ...moves
+      .filter(outrunsLink)
+      .map(({ vm }) => `${vm} writes memory faster than its link can copy it`),
     ...describeDeadline(plan, now),
   ].join('\n');
 }
@@ -44,7 +46,9 @@ export function lateMoves({ moves }: Plan): readonly PlannedMove[] {
 function describeProof({ isOptimal, goal, stays }: Plan): readonly string[] {
   if (!isOptimal) return [];
   if (goal.type === 'rebalance') return ['proven: no other plan costs less'];
-  return stays.length === 0 ? [] : ['proven: no more VMs can leave while other hosts keep theirs'];
+  return stays.length === 0
+    ? []
+    : ['proven: no plan evacuates more VMs without moving the VMs of other hosts'];
 }
 
 function describeDeadline(plan: Plan, now: Date): readonly string[] {
@@ -65,7 +69,7 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
     });
   const names = unknown.map(({ vm }) => vm).join(', ');
   if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
-  return lines.length > 0 ? lines : [`every move should end before ${deadline}`];
+  return lines.length > 0 ? lines : [`every migration should end before ${deadline}`];
 }
 
 function describeLength(moves: readonly PlannedMove[]): string {
@@ -95,7 +99,7 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
     reasons.set(key, [...(reasons.get(key) ?? []), host]);
   }
   const lines = [...reasons].map(([reason, hosts]) => `  ${hosts.join(', ')}: ${reason}`);
-  return [`${vm} stays: no host is left by ${conflict.join(' and ')}`, ...lines];
+  return [`${vm} stays: every host is ruled out by ${conflict.join(' and ')}`, ...lines];
 }
 
 /** The change in a move since `before`, or null without a change. */

@@ -33,22 +33,25 @@ export async function listDefined(options: ConnectionOptions): Promise<void> {
 function addDefineCommand(parent: Command): void {
   const memoryGuest = new Option(
     '--memory-guest <size>',
-    'the built-in test guest, in place of QEMU',
+    'define a built-in test VM of this size instead of a QEMU',
   );
   const command = addCommand(
     parent,
     'define <vm> [qemu-arguments...]',
-    'store what a VM is made of in the log of the group',
+    "store a VM's QEMU arguments in the cluster, so that it can be started by name",
     'dwcp vm define vm1 --shared-disk /san/vm1 --config agent.yaml -- -m 2G -display none -drive file=/san/vm1,format=raw',
   )
-    .option('--shared-disk <path...>', 'a writable disk that every host sees')
+    .option('--shared-disk <path...>', 'a writable disk on storage that every host sees')
     .option(
       '--local-disk <path...>',
-      "a writable disk of this agent's host: the VM starts only there",
+      'a writable disk on this host; the VM starts only where the disk is',
     )
-    .option('--disks-are-current', 'boot these files, even if the VM has written to others since')
+    .option(
+      '--disks-are-current',
+      'boot from these disks even if the cluster knows of newer copies',
+    )
     .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk', 'disksAreCurrent']))
-    .option('--dirty-rate <rate>', 'how fast the memory guest writes');
+    .option('--dirty-rate <rate>', 'rate at which the test VM writes memory');
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
       const spec = specOf(args, options);
@@ -72,13 +75,17 @@ function specOf(args: readonly string[], options: DefineOptions): VmSpec {
     const dirtyBytesPerSec = parseBytes(dirtyRate ?? '0');
     return { kind: 'memory', memoryBytes: parseBytes(memoryGuest), dirtyBytesPerSec };
   }
-  throw new DwcpError('ERR_DWCP_USAGE', 'a VM is either a QEMU or a memory guest', {
-    hint: 'Put the arguments of QEMU behind "--", or say --memory-guest SIZE.',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_USAGE',
+    'a VM definition needs either QEMU arguments or --memory-guest, but not both',
+    {
+      hint: 'Put the QEMU arguments after "--", or use --memory-guest SIZE. --dirty-rate needs --memory-guest.',
+    },
+  );
 }
 
 function addUndefineCommand(parent: Command): void {
-  const about = 'remove the definition of a VM; a running VM runs on';
+  const about = 'remove the definition of a VM; a running VM keeps running';
   const command = addCommand(
     parent,
     'undefine <vm>',
@@ -92,9 +99,9 @@ function addUndefineCommand(parent: Command): void {
 }
 
 function addStartCommand(parent: Command): void {
-  const about = 'start a defined VM on the host that suits it best';
+  const about = 'start a defined VM on the most suitable host';
   const command = addCommand(parent, 'start <vm>', about, 'dwcp vm start vm1 --config agent.yaml');
-  command.option('--on <host>', 'on this host, if the rules allow that');
+  command.option('--on <host>', 'start it on this host, if its placement rules allow');
   addConnectionOptions(command).action(
     async (vm: string, options: ConnectionOptions & { readonly on?: string }) => {
       const host = await withAgent(options, (client) => client.startVm(vm, options.on));
@@ -104,12 +111,12 @@ function addStartCommand(parent: Command): void {
 }
 
 function addStopCommand(parent: Command): void {
-  const about = 'power a VM off, wherever it runs';
+  const about = 'shut a VM down with its power button, wherever it runs';
   const command = addCommand(parent, 'stop <vm>', about, 'dwcp vm stop vm1 --config agent.yaml');
-  command.option('--force', 'end its process instead of pressing its power button');
+  command.option('--force', 'kill its process instead');
   const alreadyOff = new Option(
     '--already-off',
-    'your word that no process of it runs, where its agent has lost track: only frees its name',
+    'confirm that a VM its agent lost track of is not running; only clears its owner',
   );
   command.addOption(alreadyOff.conflicts('force'));
   addConnectionOptions(command).action(

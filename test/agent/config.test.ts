@@ -139,7 +139,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [MINIMAL.replace('127.0.0.1:7000', 'h:70000'), /listen/, /65535/],
     [MINIMAL.replace('dataDir: ./data', ''), /dataDir is missing/, /dataDir must be the path of a/],
     ['- a', /must be a map/, /agent\.example\.yaml/],
-    ['{', /not YAML/, /^$/],
+    ['{', /not YAML/, /Fix the syntax/],
   ] as const;
   for (const [text, message, hint] of cases) {
     const error = refusal(text);
@@ -196,8 +196,14 @@ test('voters are this host or peers of it, each once', () => {
   const config = parseAgentConfig(withVoters('host-a, b'), {}, 'agent.yaml');
   assert.deepEqual(config.group.voters, ['host-a', 'b']);
   assert.deepEqual(parseAgentConfig(MINIMAL, {}, 'agent.yaml').group.voters, []);
-  assert.match(refusal(withVoters('host-a, c')).message, /group\.voters: "c" cannot be one/);
-  assert.match(refusal(withVoters('host-a, b, b')).message, /group\.voters: "b" cannot be one/);
+  assert.match(
+    refusal(withVoters('host-a, c')).message,
+    /group\.voters: "c" is unknown or listed twice/,
+  );
+  assert.match(
+    refusal(withVoters('host-a, b, b')).message,
+    /group\.voters: "b" is unknown or listed twice/,
+  );
   assert.deepEqual(
     parseAgentConfig(withVoters('b'), {}, 'agent.yaml').group.voters,
     ['b'],

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import type { Command } from 'commander';
 import { buildProgram } from '../../src/cli/main.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
@@ -59,6 +60,55 @@ test('help exits 0 and every command has an example', () => {
   }
 });
 
+function commandPaths(command: Command): readonly (readonly string[])[] {
+  return [
+    [],
+    ...command.commands.flatMap((each) => commandPaths(each).map((rest) => [each.name(), ...rest])),
+  ];
+}
+
+function helpFor(args: readonly string[]): string {
+  let help = '';
+  const capture = (command: Command): Command => {
+    for (const each of command.commands) capture(each);
+    return command.configureOutput({
+      writeOut: (text) => {
+        help += text;
+      },
+    });
+  };
+  assert.throws(() => capture(buildProgram()).parse(args, { from: 'user' }), { exitCode: 0 });
+  return help;
+}
+
+test('-h prints the same as --help for every command', () => {
+  const paths = commandPaths(buildProgram());
+  assert.ok(paths.length > 60);
+  for (const path of paths) {
+    const help = helpFor([...path, '-h']);
+    assert.ok(help.startsWith(['Usage: dwcp', ...path].join(' ')), help);
+    assert.equal(help, helpFor([...path, '--help']));
+  }
+  assert.equal(dwcp('migrate', '-h').status, 0);
+});
+
+test('the help lists every command under a task', () => {
+  const help = helpFor(['--help']);
+  assert.doesNotMatch(help, /^Commands:/m);
+  assert.match(help, /^Set up a host:\n {2}doctor /m);
+  assert.match(help, /^Run and migrate VMs:\n(?: .*\n)* {2}migrate <vm> /m);
+  for (const command of buildProgram().commands) {
+    assert.match(help, new RegExp(`^ {2}${command.name()}\\b`, 'm'));
+  }
+});
+
+test('cluster is an alias of group', () => {
+  assert.equal(helpFor(['cluster', 'add', '-h']), helpFor(['group', 'add', '-h']));
+  const { status, stderr } = dwcp('cluster', 'list');
+  assert.equal(status, 2);
+  assert.match(stderr, /no client certificate/);
+});
+
 test('doctor looks at the data directory that it is told', () => {
   const result = dwcp('doctor', '--json', '--data-dir', tmpdir());
   assert.equal(result.status, 0, result.stderr);
@@ -81,7 +131,7 @@ test('doctor reports what it tried, each missing thing with what gets it', () =>
   }
 });
 
-test('keys are issued, taken back by name or by number, and the list is signed anew', () => {
+test('keys are issued, revoked by name or by serial number, and the CRL is renewed', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-keys-'));
   try {
     const answer = (...args: string[]): Record<string, unknown> => {

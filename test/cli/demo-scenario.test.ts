@@ -148,7 +148,7 @@ test('the guest is started once all agents know a leader, however late they answ
 test('a guest that runs on two hosts fails the demo', async () => {
   await assert.rejects(
     runDemo(clusterOf({ keep: true }), OPTIONS),
-    (error) => error instanceof DwcpError && /it runs on: a, b/.test(error.message),
+    (error) => error instanceof DwcpError && /but runs on: a, b/.test(error.message),
   );
 });
 

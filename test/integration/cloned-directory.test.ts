@@ -44,7 +44,7 @@ test('an agent on an old copy of its data directory ends, and the group goes on'
   // The log may refuse the copy before its agent is ready.
   await cluster
     .restart('c')
-    .catch((error: unknown) => assert.match(String(error), /agent c ended with 1:/));
+    .catch((error: unknown) => assert.match(String(error), /agent c exited with 1:/));
   const timeout = delay(ENDS_WITHIN_MS, 'it runs on', { ref: false });
   assert.equal(await Promise.race([cluster.exited('c').then(() => 'ended'), timeout]), 'ended');
   await client('a').migrate('vm', { to: 'b' }, () => {});

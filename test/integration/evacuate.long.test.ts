@@ -112,7 +112,7 @@ test('moves by plans and by hand stand in one list, with who asked', async () =>
 test('a plan that would miss its deadline is not begun', async () => {
   const before = (await clientOf('a').plans()).length;
   const refused = dwcp('a', 'evacuate', 'c', '--by', '0.1s');
-  await assert.rejects(refused, /may end after the deadline; nothing was moved/);
+  await assert.rejects(refused, /may miss the deadline \(.+\); nothing was migrated/);
   assert.equal((await clientOf('a').plans()).length, before);
 });
 

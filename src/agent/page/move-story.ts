@@ -49,13 +49,13 @@ export class MoveTeller {
       const unverified = receipt.unverifiedReason
         ? ` Not verified: ${receipt.unverifiedReason}.`
         : '';
-      return `Moved in ${seconds} s; the guest stood still for ${Math.round(receipt.stoppedMs)} ms.${unverified}`;
+      return `Migrated in ${seconds} s with ${Math.round(receipt.stoppedMs)} ms of downtime.${unverified}`;
     }
     const isArrival = move.side === 'destination';
     if (isArrival && move.phase === 'completed') return `Arrived from ${move.from}.`;
     if (!WAITS.has(move.phase)) return capital(move.reason);
     // A destination measures neither rates nor progress.
-    if (isArrival) return `${capital(move.reason)}. The page of ${move.from} tells when it ends.`;
+    if (isArrival) return `${capital(move.reason)}. The web UI of ${move.from} shows the progress.`;
     const stillMs = nowMs - this.#changedAtMs;
     if (stillMs >= STILL_MS) {
       return `No progress for ${Math.round(stillMs / 1000)} s: ${move.reason}`;

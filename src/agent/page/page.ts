@@ -118,12 +118,12 @@ export class Page {
       return refuse(
         response,
         400,
-        "Ask by the agent's address, or name this host in metrics.hosts.",
+        "Use the agent's IP address, or add this host name to metrics.hosts.",
       );
     }
     if (method !== route.method) return refuse(response, 405, `Only ${route.method} works here.`);
     if (method === 'POST' && isCrossOrigin(headers)) {
-      return refuse(response, 403, 'Another site asked for this.');
+      return refuse(response, 403, 'Cross-origin requests are refused.');
     }
     const operator = this.#access.operatorOf(cookieOf(request, this.#cookie));
     if (operator === null && !route.isPublic) {
@@ -134,7 +134,12 @@ export class Page {
 
   async #logIn({ request, response }: Exchange): Promise<void> {
     const session = this.#access.enter(await bodyOf(request));
-    if (session === null) return refuse(response, 401, 'This link was used, or is too old.');
+    if (session === null)
+      return refuse(
+        response,
+        401,
+        'This link was already used or has expired. Get a new one with "dwcp ui".',
+      );
     const lasts = `Max-Age=${SESSION_LASTS_MS / 1000}`;
     const value = `${this.#cookie}=${session}; HttpOnly; SameSite=Strict; Path=/; ${lasts}`;
     response.writeHead(204, { 'set-cookie': value }).end();
@@ -144,15 +149,19 @@ export class Page {
     const { actions = [], logger } = this.#options;
     const wish = parseWish(await bodyOf(request));
     if (!actions.includes(NEEDS[wish.type])) {
-      return refuse(response, 403, `page.actions of this agent lacks "${NEEDS[wish.type]}".`);
+      return refuse(
+        response,
+        403,
+        `To allow this, add "${NEEDS[wish.type]}" to page.actions on ${this.#node.id}.`,
+      );
     }
-    logger?.info({ audit: 'page', operator, wish }, 'an operator acts from the page');
+    logger?.info({ audit: 'page', operator, wish }, 'an operator used an action of the web UI');
     answerJson(response, 202, await perform(this.#node, wish, operator));
   }
 
   #stream({ request, response }: Exchange): void {
     if (this.#feed.connect(response, request.headers['last-event-id'] as string | undefined))
       return;
-    refuse(response, 503, `${READERS_MAX} pages are open already: close one.`);
+    refuse(response, 503, `${READERS_MAX} browser tabs are connected already. Close one.`);
   }
 }

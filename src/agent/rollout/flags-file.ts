@@ -27,7 +27,7 @@ export function followFlagsFile(
     } catch (cause) {
       const { message, hint } = cause as DwcpError;
       return new DwcpError('ERR_DWCP_CONFIG', `${file}: ${message.split('\n')[0]}`, {
-        hint: `${hint ?? 'See docs/rollout.md.'} A file without rules holds {}.`,
+        hint: `${hint ?? 'Check that the file is readable YAML.'} A file without rules must contain {}.`,
       });
     }
   };
@@ -36,7 +36,7 @@ export function followFlagsFile(
   const timer = setInterval(() => {
     const problem = read()?.message ?? '';
     if (problem !== '' && problem !== complaint)
-      logger.error({ problem }, 'the flags file is wrong; the rules before stay in use');
+      logger.error({ problem }, 'the flags file is invalid; the previous rules stay in use');
     complaint = problem;
   }, READ_EVERY_MS).unref();
   return () => clearInterval(timer);

@@ -16,6 +16,9 @@ function orderIn(json: string): RolloutOrder {
   try {
     return JSON.parse(json) as RolloutOrder;
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'the order is not JSON', { cause });
+    throw new DwcpError('ERR_DWCP_USAGE', 'the rollout request is not JSON', {
+      hint: 'Use the dwcp command of the same release as the agent.',
+      cause,
+    });
   }
 }

@@ -49,7 +49,7 @@ class PeerSignals {
 export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logger): Subscription {
   const anomalies = new Counter({
     name: 'dwcp_anomalies_total',
-    help: 'Moves and stretches of a link that were far from what is usual for the peer.',
+    help: 'Migration times, downtimes and link rates far from the usual for that peer.',
     labelNames: ['peer', 'signal', 'direction'],
     registers: [registry],
   });

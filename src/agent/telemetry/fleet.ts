@@ -6,7 +6,7 @@ export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMe
   const registers = [registry];
   new Gauge({
     name: 'dwcp_hosts',
-    help: 'Hosts of the group by their health, as this host hears.',
+    help: 'Hosts of the cluster by health, as seen from this host.',
     labelNames: ['health'],
     registers,
     collect() {
@@ -16,7 +16,7 @@ export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMe
   });
   new Gauge({
     name: 'dwcp_host_records',
-    help: 'Hosts of the group by the state of their record on this host.',
+    help: 'Hosts by the freshness of their resource report on this host.',
     labelNames: ['state'],
     registers,
     collect() {
@@ -27,7 +27,7 @@ export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMe
   });
   new Gauge({
     name: 'dwcp_host_record_staleness_seconds',
-    help: 'Age of the oldest record on this host, among hosts that are not dead.',
+    help: 'Age of the oldest resource report of a live host.',
     registers,
     collect() {
       const living = node.groupMembers().filter(({ health }) => health !== 'dead');

@@ -61,7 +61,7 @@ export class TraceExport {
     const { problem, isRetried } = await post(this.#url, requestOf(this.#host, batch));
     if (isRetried) this.#waiting = [...batch, ...this.#waiting].slice(-WAITING_MAX);
     if (problem !== null && !this.#isFailing) {
-      this.#logger?.warn({ problem }, 'the collector at traces.endpoint takes no spans');
+      this.#logger?.warn({ problem }, 'cannot send spans to the collector at traces.endpoint');
     }
     this.#isFailing = problem !== null;
   }

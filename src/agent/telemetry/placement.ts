@@ -12,7 +12,7 @@ export function addPlacementSeries(
   gauge(
     registry,
     'dwcp_link_forecast_bytes_per_second',
-    'Rate of a full link in the next 30 s; low and high bound the 80 % interval.',
+    'Expected link throughput over the next 30 s; low and high bound the 80 % interval.',
     ['peer', 'estimate'],
     (series) => {
       for (const { peer, forecast } of placement.forecasts()) {
@@ -22,16 +22,22 @@ export function addPlacementSeries(
       }
     },
   );
-  gauge(registry, 'dwcp_plan_moves', 'Moves of plans under way.', ['plan', 'state'], (series) => {
-    for (const { id, state, moves } of placement.plans()) {
-      if (state === 'proposed' || state === 'ended') continue;
-      for (const move of moves) series.inc({ plan: id, state: move.state });
-    }
-  });
+  gauge(
+    registry,
+    'dwcp_plan_moves',
+    'Migrations of running plans.',
+    ['plan', 'state'],
+    (series) => {
+      for (const { id, state, moves } of placement.plans()) {
+        if (state === 'proposed' || state === 'ended') continue;
+        for (const move of moves) series.inc({ plan: id, state: move.state });
+      }
+    },
+  );
   gauge(
     registry,
     'dwcp_plan_left_vms',
-    'VMs whose move failed or that no host may take, for the latest ended plans.',
+    'VMs that a recently finished plan could not migrate.',
     ['plan', 'goal'],
     (series) => {
       const ended = placement.plans().filter(({ state }) => state === 'ended');

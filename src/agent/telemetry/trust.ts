@@ -9,26 +9,34 @@ import { gauge } from './gauge.ts';
 export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
   const ofGroup = (name: string, help: string, value: (group: GroupView) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
-  ofGroup('dwcp_group_stuck', '1 while every voter was primary and nothing ran.', ({ problem }) =>
-    problem?.includes(GROUP_IS_STUCK) ? 1 : 0,
+  ofGroup(
+    'dwcp_group_stuck',
+    '1 if every voter has been PBFT primary and none made progress.',
+    ({ problem }) => (problem?.includes(GROUP_IS_STUCK) ? 1 : 0),
   );
-  ofGroup('dwcp_group_tolerated_liars', 'Voters that may lie; 0 under Raft.', (group) =>
-    group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0,
+  ofGroup(
+    'dwcp_group_tolerated_liars',
+    'Byzantine voters that the cluster tolerates; 0 under Raft.',
+    (group) => (group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0),
   );
   ofGroup('dwcp_group_convicted_voters', 'Voters that provably lied.', ({ voters, consensus }) => {
     const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
     return convicted.filter(({ host }) => voters.includes(host)).length;
   });
-  ofGroup('dwcp_group_upgraded', '1 once the cluster has its identity.', ({ cluster }) =>
-    Number(Boolean(cluster?.identity)),
+  ofGroup(
+    'dwcp_group_upgraded',
+    '1 once the cluster uses data format 3 and has an identity.',
+    ({ cluster }) => Number(Boolean(cluster?.identity)),
   );
   ofGroup(
     'dwcp_group_state_mismatches',
     'Hosts whose replicated state differs from that of this host.',
     ({ cluster }) => cluster?.disagreeing.length ?? 0,
   );
-  ofGroup('dwcp_group_outvoted', '1 while most voters hold another state.', ({ cluster }) =>
-    Number(cluster?.isOutvoted === true),
+  ofGroup(
+    'dwcp_group_outvoted',
+    "1 if this host's state differs from that of most voters.",
+    ({ cluster }) => Number(cluster?.isOutvoted === true),
   );
   const perHost = (name: string, help: string, value: (repute: HostRepute) => number) =>
     gauge(registry, name, help, ['host'], (series) => {
@@ -39,8 +47,14 @@ export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>
   perHost('dwcp_host_convicted', '1 for a host that provably lied.', ({ convictedOf }) =>
     Number(convictedOf !== null),
   );
-  perHost('dwcp_host_suspicion', 'Suspicions, halved every ten minutes.', (each) => each.suspicion);
-  perHost('dwcp_host_quarantined', '1 while this host moves no VM there.', ({ isQuarantined }) =>
-    Number(isQuarantined),
+  perHost(
+    'dwcp_host_suspicion',
+    'Suspicion score, halved every ten minutes.',
+    (each) => each.suspicion,
+  );
+  perHost(
+    'dwcp_host_quarantined',
+    '1 while this host refuses to migrate VMs to that host.',
+    ({ isQuarantined }) => Number(isQuarantined),
   );
 }

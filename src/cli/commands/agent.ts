@@ -11,8 +11,13 @@ export function addAgentCommand(
   program: Command,
   load: () => Promise<Library> = loadLibrary,
 ): void {
-  addCommand(program, 'agent', 'a host agent, until a signal', 'dwcp agent --config agent.yaml')
-    .requiredOption('--config <file>', 'YAML; docs/agent.example.yaml is a complete example')
+  addCommand(
+    program,
+    'agent',
+    'run the agent of this host in the foreground; VMs keep running when it exits',
+    'dwcp agent --config agent.yaml',
+  )
+    .requiredOption('--config <file>', 'YAML configuration; see docs/reference/configuration.md')
     .action(async (options: AgentOptions) => {
       const { runInForeground } = await import('../foreground-agent.ts');
       await runInForeground(options, load);

@@ -14,18 +14,18 @@ export function addBenchCommand(program: Command): void {
   addCommand(
     program,
     'bench <name>',
-    'run a benchmark, list them all ("bench list"), or run every group ("bench report")',
+    'run one benchmark; "bench list" lists them and "bench report" runs them all',
     'dwcp bench actors --quick --json',
   )
     .option('--quick', 'small sizes and few repetitions')
-    .option('--set <key=value...>', 'what a benchmark lets you choose, such as size=1GiB')
-    .option('--only <names>', 'report: these groups or benchmarks, with commas')
+    .option('--set <key=value...>', 'set a parameter of the benchmark, such as size=1GiB')
+    .option('--only <names>', 'report: only these groups or benchmarks, comma-separated')
     .option('--html <file>', 'report: write a page with plots')
-    .option('--compare <file>', 'report: mark what became worse since this --json document')
+    .option('--compare <file>', 'report: mark regressions against this earlier --json output')
     .addOption(
       new Option(
         '--from <file>',
-        'report: show this --json document, and measure nothing',
+        'report: show this earlier --json output instead of measuring',
       ).conflicts(['only', 'quick']),
     )
     .action(async (name: string, options: BenchCommandOptions) => {
@@ -72,7 +72,7 @@ function refuseForeignOptions(name: string, options: BenchCommandOptions): void 
   const given = foreign.find((option) => option in options);
   if (given === undefined) return;
   throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${given}`, {
-    hint: '--set belongs to a single benchmark. A report of one is: dwcp bench report --only NAME',
+    hint: '--set is for a single benchmark, and the other options are for a report: dwcp bench report --only NAME',
   });
 }
 

@@ -6,11 +6,11 @@ export function addCancelCommand(program: Command): void {
   const command = addCommand(
     program,
     'cancel <id>',
-    'cancel a migration before its commit; its VM goes on at the source',
+    'cancel a migration that is not committed yet; the VM stays on its source',
     'dwcp cancel 7f3a --config agent.yaml',
   );
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     await withAgent(options, (client) => client.cancel(id));
-    printResult(options, { migrationId: id, cancelled: true }, `${id} is cancelled`);
+    printResult(options, { migrationId: id, cancelled: true }, `migration ${id} is cancelled`);
   });
 }

@@ -8,13 +8,13 @@ export function addConfigCommands(program: Command): void {
   addCommand(
     config,
     'check <file>',
-    'check the keys, the certificates and the flags file',
+    'validate the keys, certificates and flags file; safe while the agent runs',
     'dwcp config check agent.yaml',
   ).action(check);
   addCommand(
     config,
     'show <file>',
-    'print the values in effect, with defaults and DWCP_ variables',
+    'print the effective configuration, including defaults and DWCP_ variables',
     'dwcp config show agent.yaml',
   ).action(show);
 }

@@ -25,47 +25,54 @@ export function addDemoCommand(program: Command): void {
   addCommand(
     program,
     'demo',
-    'three agents on this machine, and a live guest moved from a to b',
+    'start three agents on this machine and live-migrate a VM between two of them',
     'dwcp demo --size 512MiB --dirty-rate 200MiB/s',
   )
-    .option('--guest <kind>', 'memory (embedded) or qemu (a Linux VM)', 'memory')
+    .option(
+      '--guest <kind>',
+      'memory (the built-in test VM) or qemu (Linux; downloads QEMU and a kernel)',
+      'memory',
+    )
     .addOption(
       new Option(
         '--accel <kind>',
-        'qemu: the accelerator; the default, auto, takes KVM where it works',
+        'qemu: the accelerator; the default, auto, uses KVM where it works',
       ).choices(['kvm', 'tcg', 'auto']),
     )
-    .option('--size <bytes>', "the guest's memory; default 128MiB, qemu or internet 256MiB")
+    .option('--size <bytes>', 'memory of the VM (default: 128MiB; 256MiB with qemu or internet)')
     .option(
       '--dirty-rate <rate>',
-      'how fast the guest writes to distinct pages; default 100MiB/s, qemu 16MiB/s, internet 512KiB/s',
+      'rate of memory writes (default: 100MiB/s; qemu 16MiB/s; internet 512KiB/s)',
     )
     .option(
       '--mode <mode>',
-      'of the links: datacenter, hybrid, or internet: as root over a WAN of 100 Mbit/s between network namespaces',
+      'link mode: datacenter, hybrid or internet (as root, over an emulated 100 Mbit/s WAN)',
       'datacenter',
     )
     .addOption(profileOption())
     .addOption(postcopyOption())
-    .option('--disk', 'qemu: the VM has a disk on its host, which moves along')
+    .option('--disk', 'qemu: give the VM a local disk and migrate that too')
     .addOption(
-      new Option('--transport <kind>', 'what carries the memory')
+      new Option('--transport <kind>', 'transport for memory')
         .choices(['auto', 'tcp', 'rdma'])
         .default('auto'),
     )
     .option('--require-transport', 'with --transport rdma: fail instead of falling back to TCP')
     .option(
       '--election-ms <ms>',
-      'how long an agent hears nothing of its leader before it stands; more on a slow machine',
+      'election timeout in milliseconds; raise it on a slow machine',
       `${NODE_DEFAULTS.electionMs}`,
     )
     .addOption(
-      new Option('--trust <whom>', 'none: four hosts, one of which lies and is found out')
+      new Option(
+        '--trust <whom>',
+        'none: run four hosts under PBFT, one of which lies and is detected',
+      )
         .choices(['all', 'none'])
         .default('all'),
     )
     .addOption(
-      new Option('--page [seconds]', 'move guests for a while, and print a link to the web page')
+      new Option('--page [seconds]', 'keep migrating VMs, and print a link to the web UI')
         .preset('300')
         .conflicts([
           'guest',
@@ -79,7 +86,9 @@ export function addDemoCommand(program: Command): void {
           'trust',
         ]),
     )
-    .addOption(new Option('--inside <wan>', 'on which hosts to run').hideHelp())
+    .addOption(
+      new Option('--inside <wan>', 'internal: the network namespaces to run in').hideHelp(),
+    )
     .action(async (options: DemoCommandOptions) => {
       if (options.page) return (await import('../demo/page-demo.ts')).pageDemo(options);
       const { demo } = await import('../demo/command.ts');

@@ -11,11 +11,11 @@ export function addDoctorCommand(program: Command): void {
   addCommand(
     program,
     'doctor',
-    'what this machine can do, and what is missing with the command that gets it',
+    'check this host for what dwcp needs, and print a fix for each problem',
     'dwcp doctor --json',
   )
-    .option('--data-dir <dir>', "where this host's agent keeps its data", '/var/lib/dwcp')
-    .option('--libvirt', "instead: what libvirt's migrations need to ride on a relay")
+    .option('--data-dir <dir>', "the agent's data directory", '/var/lib/dwcp')
+    .option('--libvirt', 'check instead what libvirt needs to migrate through a relay')
     .action(async (options: DoctorOptions) => {
       const { thisHost } = await import('../doctor/host.ts');
       const { examine, examineLibvirt, formatReport } = await import('../doctor/report.ts');

@@ -1,11 +1,12 @@
 /** `dwcp evidence`: the hosts that were proven to have lied, and whether a proof holds. */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { loadConfig } from '../agent-connection.ts';
+import { readText } from '../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
 
 interface PlaceOptions extends JsonOption {
@@ -20,10 +21,15 @@ interface CheckOptions extends JsonOption {
 export function addEvidenceCommands(program: Command): void {
   const evidence = program
     .command('evidence')
-    .description('proof against hosts that lied to their group')
+    .description('inspect signed proof that a host lied to a PBFT cluster')
     .addHelpText('after', '\nExample:\n  dwcp evidence list --config agent.yaml');
   addPlace(
-    addCommand(evidence, 'list', 'what this host has', 'dwcp evidence list --config agent.yaml'),
+    addCommand(
+      evidence,
+      'list',
+      'list the evidence stored on this host',
+      'dwcp evidence list --config agent.yaml',
+    ),
   ).action(async (options: PlaceOptions) => {
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
     const list = (await recordsIn(options)).map(({ name, text }) => {
@@ -31,21 +37,25 @@ export function addEvidenceCommands(program: Command): void {
       return { name, accused, offence, group: genesis.group };
     });
     const rows = list.map(({ name, accused, offence, group }) => [name, accused, offence, group]);
-    const table = formatTable(['NAME', 'ACCUSED', 'OFFENCE', 'GROUP'], rows);
-    printResult(options, list, list.length === 0 ? 'nobody was proven to have lied' : table);
+    const table = formatTable(['NAME', 'ACCUSED', 'OFFENCE', 'CLUSTER'], rows);
+    printResult(
+      options,
+      list,
+      list.length === 0 ? 'this host has no evidence against any host' : table,
+    );
   });
   addPlace(
     addCommand(
       evidence,
       'show <name>',
-      'print one as a document that anybody can check',
+      'print one piece of evidence as JSON',
       'dwcp evidence show host-c.two-proposals --config agent.yaml > proof.json',
     ),
   ).action(async (name: string, options: PlaceOptions) => {
     const found = (await recordsIn(options)).find((record) => record.name === name);
     if (found === undefined) {
-      throw new DwcpError('ERR_DWCP_USAGE', `no evidence "${name}" here`, {
-        hint: 'Take a name that "dwcp evidence list" prints.',
+      throw new DwcpError('ERR_DWCP_USAGE', `this host has no evidence named "${name}"`, {
+        hint: 'Use a name that "dwcp evidence list" prints.',
       });
     }
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
@@ -55,15 +65,19 @@ export function addEvidenceCommands(program: Command): void {
   addCommand(
     evidence,
     'check <file>',
-    'whether a document proves what it says; exits 1 when not',
+    'verify an evidence file; exits 1 if it proves nothing',
     'dwcp evidence check proof.json --ca ca.pem',
   )
-    .requiredOption('--ca <file>', "the authority's certificate: nothing else is trusted")
+    .requiredOption('--ca <file>', 'the CA certificate, which is all that the check trusts')
     .action(async (file: string, options: CheckOptions) => {
       const { checkEvidence } = await import('../../actors/pbft/evidence.ts');
-      const verdict = checkEvidence(textOf(file), textOf(options.ca));
+      const verdict = checkEvidence(readText(file), readText(options.ca));
       const { accused, offence, group } = verdict;
-      printResult(options, verdict, `proven: ${accused} is guilty of ${offence} in group ${group}`);
+      printResult(
+        options,
+        verdict,
+        `proven: ${accused} is guilty of ${offence} in cluster ${group}`,
+      );
     });
 }
 
@@ -83,7 +97,7 @@ async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly Na
   const directory = dataDir ?? (config === undefined ? null : (await loadConfig(config)).dataDir);
   if (directory === null || !existsSync(directory)) {
     throw new DwcpError('ERR_DWCP_USAGE', `no data directory ${directory ?? 'was named'}`, {
-      hint: 'Pass --config FILE of the agent, or --data-dir DIRECTORY.',
+      hint: "Pass the agent's configuration with --config FILE, or --data-dir DIRECTORY.",
     });
   }
   const { EVIDENCE_FOLDER } = await import('../../actors/pbft/evidence.ts');
@@ -99,13 +113,5 @@ async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly Na
     });
   } finally {
     await promised<void>((done) => disk.close(done));
-  }
-}
-
-function textOf(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause });
   }
 }

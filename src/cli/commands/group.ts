@@ -9,10 +9,13 @@ interface RemovalOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
 }
 
-const FENCED = 'your word that no VM of the host that goes runs any more';
+const FENCED = 'confirm that the removed host is powered off and runs no VM';
 
 export function addGroupCommands(program: Command): void {
-  const group = program.command('group').description('the hosts that decide who runs which VM');
+  const group = program
+    .command('group')
+    .alias('cluster')
+    .description('manage the voters and the consensus protocol of the cluster');
   group.addHelpText('after', '\nExample:\n  dwcp group list --config agent.yaml');
   addListCommand(group);
   addChangeCommands(group);
@@ -24,7 +27,7 @@ function addListCommand(group: Command): void {
   const command = addCommand(
     group,
     'list',
-    'its hosts, and which of them vote',
+    'list the hosts of the cluster, and which of them vote',
     'dwcp group list --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
@@ -37,7 +40,7 @@ function addChangeCommands(group: Command): void {
   const add = addCommand(
     group,
     'add <host>',
-    'give a vote to a host that has joined',
+    'make a host that has joined a voter',
     'dwcp group add host-d --config agent.yaml',
   );
   addConnectionOptions(add).action((host: string, options: ConnectionOptions) =>
@@ -46,7 +49,7 @@ function addChangeCommands(group: Command): void {
   const remove = addCommand(
     group,
     'remove <host>',
-    'take a host out of the group; its VMs are moved away first',
+    'remove a host from the cluster; evacuate it first',
     'dwcp group remove host-c --config agent.yaml',
   ).option('--host-is-fenced', FENCED);
   addConnectionOptions(remove).action((host: string, options: RemovalOptions) =>
@@ -55,7 +58,7 @@ function addChangeCommands(group: Command): void {
   const replace = addCommand(
     group,
     'replace <old> <new>',
-    'give the vote of one host to another, and take the first out of the group',
+    'make the new host a voter and remove the old one',
     'dwcp group replace host-c host-d --config agent.yaml',
   ).option('--host-is-fenced', FENCED);
   addConnectionOptions(replace).action((host: string, by: string, options: RemovalOptions) =>
@@ -67,13 +70,16 @@ function addConsensusCommands(group: Command): void {
   const consensus = addCommand(
     group,
     'consensus',
-    'show how the group agrees, or change it while VMs run',
+    'show the consensus protocol, or change it while VMs run',
     'dwcp group consensus pbft --why "a partner joins" --config agent.yaml',
   )
     .addArgument(
-      new Argument('[engine]', 'raft believes every host, pbft none').choices(['raft', 'pbft']),
+      new Argument('[engine]', 'raft trusts every host; pbft tolerates hosts that lie').choices([
+        'raft',
+        'pbft',
+      ]),
     )
-    .option('--why <text>', 'the reason, for the status of all hosts');
+    .option('--why <text>', 'a reason, shown by "dwcp status" on every host');
   addConnectionOptions(consensus).action(
     (engine: 'raft' | 'pbft' | undefined, options: ConnectionOptions & { readonly why?: string }) =>
       showConsensusAfter(
@@ -84,7 +90,7 @@ function addConsensusCommands(group: Command): void {
   const withdraw = addCommand(
     group,
     'withdraw',
-    "under pbft: take back this host's consent to a change that still waits",
+    "PBFT: withdraw this host's consent to a pending change",
     'dwcp group withdraw --config agent.yaml',
   );
   addConnectionOptions(withdraw).action((options: ConnectionOptions) =>
@@ -96,11 +102,11 @@ function addVouchCommand(group: Command): void {
   const vouch = addCommand(
     group,
     'vouch <vm>',
-    'under pbft: let another host claim a VM whose owner is dead',
+    'PBFT: allow another host to claim a VM whose owner is dead',
     'dwcp group vouch vm1 --for host-b --host-is-fenced --config agent.yaml',
   )
-    .requiredOption('--for <host>', 'the host that is to claim the VM')
-    .requiredOption('--host-is-fenced', 'your word that the owner cannot run the VM any more');
+    .requiredOption('--for <host>', 'the host that will claim the VM')
+    .requiredOption('--host-is-fenced', 'confirm that the owner is powered off');
   addConnectionOptions(vouch).action(
     async (vm: string, options: ConnectionOptions & { readonly for: string }) => {
       const host = options.for;
@@ -108,7 +114,7 @@ function addVouchCommand(group: Command): void {
       printResult(
         options,
         { vm, for: host },
-        `noted; on ${host} run: dwcp vm claim ${vm} --host-is-fenced`,
+        `consent recorded; on ${host} run: dwcp vm claim ${vm} --host-is-fenced`,
       );
     },
   );

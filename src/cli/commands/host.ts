@@ -14,7 +14,7 @@ const COLUMNS = [
   'HEALTH',
   'ADDRESS',
   'VMS',
-  'ROOM',
+  'FREE MEMORY',
   'LOAD',
   'DWCP',
   'AGE',
@@ -22,12 +22,12 @@ const COLUMNS = [
 ];
 
 export function addHostCommands(program: Command): void {
-  const host = program.command('host').description('the hosts of the group come and go');
+  const host = program.command('host').description('join or leave a cluster, or list its hosts');
   host.addHelpText('after', '\nExample:\n  dwcp host join 10.0.0.1:7000 --config agent.yaml');
   const join = addCommand(
     host,
     'join <address>',
-    'take the host of this agent into the group of the host that listens there',
+    'join the cluster of the host at this address; needs group.join in the configuration',
     'dwcp host join 10.0.0.1:7000 --config agent.yaml',
   );
   addConnectionOptions(join).action(async (text: string, options: ConnectionOptions) => {
@@ -38,7 +38,7 @@ export function addHostCommands(program: Command): void {
   const leave = addCommand(
     host,
     'leave',
-    'take the host of this agent out of its group; its VMs are moved away first',
+    'remove this host from its cluster; evacuate it first',
     'dwcp host leave --config agent.yaml',
   );
   addConnectionOptions(leave).action(async (options: ConnectionOptions) => {
@@ -47,12 +47,12 @@ export function addHostCommands(program: Command): void {
       await client.changeGroup({ type: 'remove', host: status.node });
       return status;
     });
-    printResult(options, { host: node, left: true }, `${node} left its group; its agent ends`);
+    printResult(options, { host: node, left: true }, `${node} left the cluster; its agent exits`);
   });
   const list = addCommand(
     host,
     'list',
-    'the hosts of the group, how they are, what they have and what they run',
+    'list the hosts with their health, free memory, load and labels',
     'dwcp host list --config agent.yaml',
   );
   addConnectionOptions(list).action(async (options: ConnectionOptions) => {

@@ -23,10 +23,17 @@ interface RevokeOptions extends JsonOption {
 const DIRECTORY = './dwcp-keys';
 
 export function addKeysCommands(program: Command): void {
-  const keys = program.command('keys').description('certificates of the cluster');
+  const keys = program
+    .command('keys')
+    .description("create the cluster's CA, and issue and revoke certificates");
   keys.addHelpText('after', '\nExample:\n  dwcp keys init && dwcp keys issue host-a');
-  addCommand(keys, 'init', 'make the certificate authority', 'dwcp keys init --dir ./dwcp-keys')
-    .option('--dir <directory>', 'where the authority lives', DIRECTORY)
+  addCommand(
+    keys,
+    'init',
+    'create the certificate authority (CA)',
+    'dwcp keys init --dir ./dwcp-keys',
+  )
+    .option('--dir <directory>', 'the CA directory', DIRECTORY)
     .action(async (options: KeysOptions) => {
       const { createAuthority } = await import('../../identity/authority.ts');
       const { signList } = await import('../../identity/revocation-signing.ts');
@@ -37,17 +44,17 @@ export function addKeysCommands(program: Command): void {
       printResult(
         options,
         { caFile: certificate, caKeyFile: key, crlFile },
-        `${certificate}: give it to every node\n${crlFile}: whom they refuse; give them every new one\n${key}: keep it away from them`,
+        `${certificate}: CA certificate; copy it to every host\n${crlFile}: revocation list (CRL); copy it to every host whenever it changes\n${key}: CA private key; keep it off the hosts`,
       );
     });
   addCommand(
     keys,
     'issue <node>',
-    'make the key and certificate of a node, or of an operator',
+    'issue a key and certificate for a host or an operator',
     'dwcp keys issue host-a --dir ./dwcp-keys --out ./host-a',
   )
-    .option('--dir <directory>', 'where the authority lives', DIRECTORY)
-    .option('--out <directory>', 'where to write; default is NODE inside the authority')
+    .option('--dir <directory>', 'the CA directory', DIRECTORY)
+    .option('--out <directory>', 'output directory (default: NODE inside the CA directory)')
     .action(async (node: string, options: KeysOptions) => {
       const { issueNode } = await import('../../identity/authority.ts');
       const { recordIssued } = await import('../../identity/revocation-signing.ts');
@@ -60,15 +67,15 @@ export function addKeysCommands(program: Command): void {
 }
 
 function addRevocationCommands(keys: Command): void {
-  const days = `for how many days the list is good, 1 to ${LIST_DAYS_MAX}`;
+  const days = `days for which the CRL is valid, 1 to ${LIST_DAYS_MAX}`;
   addCommand(
     keys,
     'revoke <node>',
-    'take back the certificates of a node, or of an operator; then issue new ones, or leave it out',
+    'revoke the certificates of a host or an operator, and sign a new CRL',
     'dwcp keys revoke host-a --dir ./dwcp-keys',
   )
-    .option('--dir <directory>', 'where the authority lives', DIRECTORY)
-    .option('--serial <number>', 'only the one with this serial number, as openssl prints it')
+    .option('--dir <directory>', 'the CA directory', DIRECTORY)
+    .option('--serial <number>', 'revoke only this serial number, as openssl prints it')
     .option('--days <days>', days, `${LIST_DAYS}`)
     .action(async (node: string, options: RevokeOptions) => {
       const { signList } = await import('../../identity/revocation-signing.ts');
@@ -76,17 +83,17 @@ function addRevocationCommands(keys: Command): void {
       const list = await signList(options.dir, serials, daysOf(options));
       const what =
         list.added.length === 0
-          ? `nothing new: ${node} was on the list already`
-          : `revoked of ${node}: ${list.added.join(', ')}`;
+          ? `the certificates of ${node} were already revoked`
+          : `revoked certificates of ${node}: ${list.added.join(', ')}`;
       printResult(options, list, `${what}\n${told(list)}`);
     });
   addCommand(
     keys,
     'crl',
-    'sign the list of what was revoked anew, before it is out of date',
+    'renew the certificate revocation list (CRL) before it expires',
     'dwcp keys crl --dir ./dwcp-keys',
   )
-    .option('--dir <directory>', 'where the authority lives', DIRECTORY)
+    .option('--dir <directory>', 'the CA directory', DIRECTORY)
     .option('--days <days>', days, `${LIST_DAYS}`)
     .action(async (options: RevokeOptions) => {
       const { signList } = await import('../../identity/revocation-signing.ts');
@@ -99,16 +106,20 @@ async function serialsOf(node: string, { dir, serial }: RevokeOptions): Promise<
   checkNodeId(node);
   if (serial !== undefined) {
     if (serial.length <= 64 && /^[0-9a-f:]*[1-9a-f][0-9a-f:]*$/i.test(serial)) return [serial];
-    throw new DwcpError('ERR_DWCP_USAGE', `"${serial}" is no serial number`, {
-      hint: 'Take the hexadecimal digits that "openssl x509 -noout -serial" prints.',
+    throw new DwcpError('ERR_DWCP_USAGE', `"${serial}" is not a certificate serial number`, {
+      hint: 'Use the hexadecimal digits that "openssl x509 -noout -serial" prints.',
     });
   }
   const { issuedTo } = await import('../../identity/revocation-signing.ts');
   const serials = issuedTo(dir, node);
   if (serials.length > 0) return serials;
-  throw new DwcpError('ERR_DWCP_IDENTITY', `${dir} has issued nothing to "${node}" that is good`, {
-    hint: 'Check the name, or give the number of the certificate with --serial.',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_IDENTITY',
+    `the CA in ${dir} has no record of a valid certificate for "${node}"`,
+    {
+      hint: 'Check the name, or give the serial number of the certificate with --serial.',
+    },
+  );
 }
 
 function daysOf({ days }: RevokeOptions): number {
@@ -120,6 +131,6 @@ function daysOf({ days }: RevokeOptions): number {
 }
 
 function told({ crlFile, number, revoked, goodUntil }: ListReceipt): string {
-  const what = `list ${number} with ${revoked} revoked, good until ${goodUntil.slice(0, 10)}`;
-  return `${crlFile}: ${what}; give it to every node`;
+  const what = `CRL ${number} with ${revoked} revoked, valid until ${goodUntil.slice(0, 10)}`;
+  return `${crlFile}: ${what}; copy it to every host`;
 }

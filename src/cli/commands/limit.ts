@@ -14,11 +14,11 @@ export function addLimitCommand(program: Command): void {
   const command = addCommand(
     program,
     'limit [id]',
-    'change the bandwidth of a running migration, or of a link, at once',
+    'change the bandwidth limit of a running migration or of a link; run it at the source',
     'dwcp limit 7f3a --max-bandwidth 200MiB/s --config agent.yaml\n  dwcp limit --peer host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   )
-    .requiredOption('--max-bandwidth <rate>', 'such as 200MiB/s; 0 lifts the limit')
-    .option('--peer <node>', 'instead of a migration: all that is sent to this node');
+    .requiredOption('--max-bandwidth <rate>', 'such as 200MiB/s; 0 removes the limit')
+    .option('--peer <node>', 'limit all traffic to this host instead of one migration');
   addConnectionOptions(command).action(async (id: string | undefined, options: LimitOptions) => {
     const { peer } = options;
     const maxBandwidth = parseBytes(options.maxBandwidth);
@@ -31,8 +31,12 @@ export function addLimitCommand(program: Command): void {
       await withAgent(options, (client) => client.setMaxBandwidth(peer, maxBandwidth));
       return printResult(options, { peer, maxBandwidth }, `the link to ${peer} is ${rate}`);
     }
-    throw new DwcpError('ERR_DWCP_USAGE', 'limit needs the id of a migration, or --peer', {
-      hint: 'See the ids with: dwcp migrations',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      'limit needs either a migration id or --peer, but not both',
+      {
+        hint: 'See the ids with: dwcp migrations',
+      },
+    );
   });
 }

@@ -25,17 +25,26 @@ export function addMigrateCommand(program: Command): void {
   const command = addCommand(
     program,
     'migrate <vm>',
-    'move a running VM to another node',
+    'live-migrate a running VM to another host',
     'dwcp migrate vm1 --to host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   )
-    .requiredOption('--to <node>', 'where to')
-    .option('--check', 'move nothing: say whether it would work, and how long it would take')
-    .option('--max-downtime <ms>', 'how long it may stand still, in milliseconds')
-    .option('--max-downtime-ceiling <ms>', 'what that may be raised to if nothing else helps')
-    .option('--throttle <percent>', 'slow the VM down by at most so much if it must be (QEMU)')
+    .requiredOption('--to <node>', 'the destination host')
+    .option('--check', 'dry run: check both hosts and estimate the duration')
+    .option('--max-downtime <ms>', 'downtime limit in milliseconds (default: 300)')
+    .option(
+      '--max-downtime-ceiling <ms>',
+      'raise the downtime limit up to this if the migration does not converge',
+    )
+    .option(
+      '--throttle <percent>',
+      'QEMU: slow the VM by up to this much if the migration does not converge',
+    )
     .addOption(postcopyOption())
     .option('--max-bandwidth <rate>', 'such as 100MiB/s; "dwcp limit" changes it while it runs')
-    .option('--verify <mode>', 'after, strict or off')
+    .option(
+      '--verify <mode>',
+      'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
+    )
     .addOption(profileOption());
   addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
@@ -72,20 +81,20 @@ function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
 }
 
 export function profileOption(): Option {
-  const text = 'v3, or the baseline v1: one stream, whole pages, zstd level 3';
+  const text = 'v1 is a benchmark baseline: one stream, whole pages, zstd level 3';
   return new Option('--profile <name>', text).choices([...TRANSFER_PROFILES]);
 }
 
 export function postcopyOption(): Option {
   const text =
-    'QEMU, as the last step: run it at the destination before its memory came; losing either host then loses the VM';
+    'QEMU: as a last resort, switch over before all memory is copied; losing either host then loses the VM';
   return new Option('--allow-postcopy', text);
 }
 
 export function warnOfPostcopy({ allowPostcopy }: { readonly allowPostcopy?: boolean }): void {
   if (allowPostcopy !== true) return;
   process.stderr.write(
-    'warning: post-copy is allowed. If it comes to that, losing either host before the last page arrived loses the VM, and nothing is compared.\n',
+    'warning: post-copy is allowed. If it is used, losing either host before the last page arrives loses the VM, and memory is not verified.\n',
   );
 }
 
@@ -100,7 +109,7 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
   const ms = 'Give whole milliseconds, such as 300.';
   const maxDowntimeMs = whole('--max-downtime', maxDowntime, ms);
   const maxDowntimeCeilingMs = whole('--max-downtime-ceiling', maxDowntimeCeiling, ms);
-  const percent = 'Give whole per cent, such as 60.';
+  const percent = 'Give a whole percentage, such as 60.';
   const throttlePercentMax = whole('--throttle', throttle, percent);
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
   return {
@@ -118,8 +127,8 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
 
 function survived({ cuts, restarts, heldPages }: MigrationReceipt): string[] {
   if (cuts + restarts === 0) return [];
-  const held = restarts === 0 ? '' : `, found ${heldPages} pages there already`;
-  return [`went on after ${cuts} cuts of the link and ${restarts} deaths of an agent${held}`];
+  const held = restarts === 0 ? '' : `; ${heldPages} pages were already at the destination`;
+  return [`resumed after ${cuts} link failures and ${restarts} agent restarts${held}`];
 }
 
 function whole(option: string, text: string | undefined, hint: string): number {
@@ -129,13 +138,14 @@ function whole(option: string, text: string | undefined, hint: string): number {
 }
 
 function describeDataPath({ memory, memoryReason }: MigrationReceipt): readonly string[] {
-  if (memory === 'stream') return [`memory went within QEMU's stream: ${memoryReason}`];
-  return memory === 'direct' ? ['memory went by the direct road'] : [];
+  if (memory === 'stream')
+    return [`memory was sent through QEMU's migration stream: ${memoryReason}`];
+  return memory === 'direct' ? ['memory was sent over the direct path (shared RAM)'] : [];
 }
 
 function fallback({ transport, transportFallback }: MigrationReceipt): readonly string[] {
-  if (transportFallback !== null) return [`carried by TCP: ${transportFallback}`];
-  return transport === 'rdma' ? ['carried by RDMA'] : [];
+  if (transportFallback !== null) return [`transport fell back to TCP: ${transportFallback}`];
+  return transport === 'rdma' ? ['transport: RDMA'] : [];
 }
 
 function describeComparison(receipt: MigrationReceipt): readonly string[] {
@@ -152,7 +162,7 @@ function describeComparison(receipt: MigrationReceipt): readonly string[] {
 function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
-    `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, stopped ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
     ...describeDataPath(receipt),
     ...fallback(receipt),
     ...survived(receipt),

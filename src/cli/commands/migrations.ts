@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { STEP_NAMES } from '../migration-display.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -8,7 +9,7 @@ export function addMigrationsCommand(program: Command): void {
   const command = addCommand(
     program,
     'migrations',
-    'migrations of an agent, running and finished',
+    'list the queued, running and finished migrations of this host',
     'dwcp migrations --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
@@ -17,13 +18,13 @@ export function addMigrationsCommand(program: Command): void {
       each.migrationId,
       each.guest,
       `${each.from} -> ${each.to}`,
-      each.isWaiting ? 'waiting' : each.phase,
+      each.isWaiting ? 'waiting' : STEP_NAMES[each.phase],
       String(each.round),
       formatBytes(each.remainingBytes),
       each.maxBandwidth === 0 ? '-' : formatRate(each.maxBandwidth),
       each.error === null ? '-' : each.error.code,
     ]);
-    const header = ['ID', 'GUEST', 'MOVE', 'PHASE', 'ROUND', 'REMAINING', 'LIMIT', 'ERROR'];
+    const header = ['ID', 'VM', 'HOSTS', 'STEP', 'ROUND', 'REMAINING', 'LIMIT', 'ERROR'];
     printResult(options, migrations, withFaults(formatTable(header, rows), migrations));
   });
 }

@@ -14,15 +14,15 @@ export function addModeCommand(program: Command): void {
   const command = addCommand(
     program,
     'mode <peer>',
-    'pin the mode of a link, or let it follow what is measured; kept over restarts',
+    'pin the tuning mode of the link to a host, or make it automatic; persists across restarts',
     'dwcp mode host-b --force internet --config agent.yaml\n  dwcp mode host-b --auto --config agent.yaml',
   )
     .option('--force <mode>', LINK_MODES.join(', '))
-    .option('--auto', 'follow what is measured');
+    .option('--auto', 'choose the mode from measured latency and bandwidth');
   addConnectionOptions(command).action(async (peer: string, options: ModeOptions) => {
     const policy = policyOf(options);
     await withAgent(options, (client) => client.setLinkMode(peer, policy));
-    const text = policy === 'auto' ? 'follows what is measured' : `is pinned to ${policy}`;
+    const text = policy === 'auto' ? 'is chosen automatically' : `is pinned to ${policy}`;
     printResult(options, { peer, policy }, `the mode of the link to ${peer} ${text}`);
   });
 }

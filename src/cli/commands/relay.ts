@@ -37,35 +37,49 @@ const EXAMPLE =
   'dwcp relay --identity ./dwcp-keys/h1/h1.pem --listen 10.9.0.1:7100 --peer h2=10.9.0.2:7100 --forward /run/dwcp/ram=h2';
 
 export function addRelayCommand(program: Command): void {
-  addCommand(program, 'relay', "carries libvirt's migrations to a relay on another host", EXAMPLE)
+  addCommand(
+    program,
+    'relay',
+    "tunnel libvirt's migrations to a relay on another host; needs no cluster",
+    EXAMPLE,
+  )
     .requiredOption(
       '--identity <file>',
-      'the certificate that "dwcp keys issue" made; its key lies beside it',
+      'certificate from "dwcp keys issue", with its key and ca.pem in the same directory',
     )
-    .requiredOption('--listen <address>', 'HOST:PORT for the relays of peers')
+    .requiredOption('--listen <address>', 'HOST:PORT on which other relays connect')
     .option('--peer <peer>', 'NAME=HOST:PORT of another relay; may be repeated', collect, [])
-    .option('--forward <forward>', 'PLACE=PEER[=PLACE THERE]; may be repeated', collect, [])
+    .option(
+      '--forward <forward>',
+      'LOCAL=PEER[=REMOTE], each end a socket path, HOST:PORT or HOST:PORT-PORT; may be repeated',
+      collect,
+      [],
+    )
     .option(
       '--accept <place>',
-      'where peers may connect to on this host; may be repeated',
+      'a local address that other relays may connect to; may be repeated',
       collect,
       [],
     )
     .addOption(
-      new Option('--encode <when>', 'compress, leave out known pages, answer writes early')
+      new Option('--encode <when>', 'compress, skip known pages and acknowledge disk writes early')
         .choices(ENCODE_CHOICES)
         .default(RELAY_DEFAULTS.encode),
     )
-    .option('--cache <dir>', 'keep arriving pages here, so that no peer sends them again')
-    .option('--cache-size <size>', 'the most that the cache takes on disk', '8GiB')
-    .option('--max-bandwidth <rate>', 'to each peer, such as 50MiB/s; 0 for no limit', '0')
+    .option('--cache <dir>', 'cache received pages here, so that they need not be sent again')
+    .option('--cache-size <size>', 'size limit of the cache', '8GiB')
+    .option(
+      '--max-bandwidth <rate>',
+      'limit per peer after encoding, such as 50MiB/s; 0 for no limit',
+      '0',
+    )
     .option(
       '--user <user>',
-      'whom QEMU runs as (default: libvirt-qemu or qemu, for a relay of root)',
+      'the user that QEMU runs as (default for a root relay: libvirt-qemu or qemu)',
     )
     .option(
       '--handshake-timeout <seconds>',
-      "how long a guest may wait for a disk's server; auto: 2.5 s and 15 round trips",
+      'timeout for a silent connection or an NBD handshake; auto is 2.5 s plus 15 round trips, at most 5 s',
       'auto',
     )
     .option(
@@ -75,7 +89,7 @@ export function addRelayCommand(program: Command): void {
     )
     .option(
       '--gate <file>',
-      "this host's agent.yaml: refuse VMs that its group gives to another host",
+      "this host's agent.yaml: refuse VMs that another host of the cluster owns",
     )
     .action(run);
 }
@@ -99,7 +113,7 @@ async function run(options: RelayCommandOptions): Promise<void> {
   });
   const { controlPort } = relay.ports;
   const says = wishes.forwards.map(({ from, peer, to }) => {
-    return `${placeName(from)} leads to ${placeName(to)} on ${peer}`;
+    return `${placeName(from)} is forwarded to ${placeName(to)} on ${peer}`;
   });
   printResult(
     options,
@@ -169,14 +183,14 @@ function forwardsOf(text: string): readonly Forward[] {
   const [here = '', peer = '', there = here] = split(text, 'forward');
   const [sources, targets] = [placesOf(here, 'forward'), placesOf(there, 'forward')];
   if (sources.length !== targets.length)
-    throw usage('forward', text, 'as many ports here as there');
+    throw usage('forward', text, 'a pair of port ranges of equal length');
   return sources.map((from, index) => ({ from, peer, to: targets[index] ?? from }));
 }
 
 function split(text: string, option: string): readonly string[] {
   const parts = text.split('=');
   if (parts.length >= 2 && parts.every((part) => part !== '')) return parts;
-  throw usage(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'PLACE=PEER');
+  throw usage(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'LOCAL=PEER');
 }
 
 function placesOf(text: string, option: string): readonly Place[] {

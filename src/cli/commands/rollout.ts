@@ -11,11 +11,11 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 const HELP = {
-  pause: 'stay at this step',
-  resume: 'soak a paused step again, with the moves seen so far',
-  promote: 'take the next step without a verdict',
-  abort: 'turn the flag off for new moves',
-  clear: "forget an ended roll-out: each host's flags file counts again",
+  pause: 'hold the rollout at its current step',
+  resume: 'resume a paused step, keeping the measurements so far',
+  promote: 'advance to the next step without waiting for measurements',
+  abort: 'turn the flag off for new migrations',
+  clear: "delete a finished rollout, so that each host's flags file applies again",
 } as const;
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };
 
@@ -29,27 +29,31 @@ interface StartOptions extends ConnectionOptions {
 export function addRolloutCommands(program: Command): void {
   const rollout = program
     .command('rollout')
-    .description('turn a feature on host by host, and back when moves get worse')
+    .description('enable a feature flag host by host, and roll back if migrations get worse')
     .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
   const add = (name: string, help: string, argument = '<flag>'): Command => {
     const example = `dwcp rollout ${name} encoding-v3 --config agent.yaml`;
-    const flag = new Argument(argument, 'the feature').choices(FLAGS);
+    const flag = new Argument(argument, 'the feature flag').choices(FLAGS);
     return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
   };
-  add('start', 'begin at the first step; all other hosts turn the flag off')
+  add('start', 'start a rollout; hosts outside the first step turn the flag off')
     .option('--steps <list>', 'percentages of hosts (default: 10,50,100)', (list) =>
       list.split(',').map(whole),
     )
-    .option('--soak <time>', 'how long a step gathers moves (default: 1h)', milliseconds)
-    .option('--min-moves <n>', 'moves needed with the flag, and without (default: 20)', whole)
-    .option('--tolerance <percent>', 'how much longer moves may take (default: 10)', whole)
+    .option('--soak <time>', 'how long each step is observed (default: 1h)', milliseconds)
+    .option(
+      '--min-moves <n>',
+      'migrations needed both with and without the flag (default: 20)',
+      whole,
+    )
+    .option('--tolerance <percent>', 'how much slower migrations may get (default: 10)', whole)
     .action((flag: Flag, options: StartOptions) => {
       const { steps, soak: soakMs, minMoves, tolerance: tolerancePercent } = options;
       const given = Object.entries({ steps, soakMs, minMoves, tolerancePercent });
       const terms = Object.fromEntries(given.filter(([, value]) => value !== undefined));
       return ask(flag, options, { type: 'start', flag, terms });
     });
-  add('status', 'the flags of this host, their roll-outs and the evidence', '[flag]').action(
+  add('status', "show this host's flags, their rollouts and the measurements", '[flag]').action(
     (flag: Flag | undefined, options: ConnectionOptions) => ask(flag, options),
   );
   for (const type of ROLLOUT_ORDERS) {
@@ -71,7 +75,7 @@ async function ask(
 
 function describe({ flag, value, reason, rollout }: FlagStatus): string {
   const head = `${flag}: ${value ? 'on' : 'off'} here (${reason})`;
-  if (rollout === null) return `${head}, no roll-out`;
+  if (rollout === null) return `${head}, no rollout`;
   const { phase, percent, hosts, evidence, decisions } = rollout;
   const rows = decisions.map((each) => [`${each.percent} %`, each.phase, each.by, each.reason]);
   return [
@@ -83,11 +87,11 @@ function describe({ flag, value, reason, rollout }: FlagStatus): string {
 
 function whole(text: string): number {
   if (/^\s*\d+%?$/.test(text)) return Number.parseInt(text, 10);
-  throw new InvalidArgumentError('It takes whole numbers.');
+  throw new InvalidArgumentError('Use whole numbers.');
 }
 
 function milliseconds(text: string): number {
   const unitMs = UNIT_MS[/^\d+(?:\.\d+)?([smhd])$/.exec(text)?.[1] ?? ''];
   if (unitMs !== undefined) return Math.round(Number.parseFloat(text) * unitMs);
-  throw new InvalidArgumentError('It takes a time such as 90s, 30m, 2h or 1d.');
+  throw new InvalidArgumentError('Use a duration such as 90s, 30m, 2h or 1d.');
 }

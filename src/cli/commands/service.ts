@@ -17,7 +17,7 @@ export function addServiceCommand(program: Command): void {
     'print a systemd unit for the agent of this host',
     'dwcp service --config /etc/dwcp/agent.yaml > /etc/systemd/system/dwcp.service',
   )
-    .requiredOption('--config <file>', 'configuration of the agent, checked first')
+    .requiredOption('--config <file>', "the agent's configuration file")
     .action(async (options: JsonOption & { readonly config: string }) => {
       const config = resolve(options.config);
       await loadConfig(config);

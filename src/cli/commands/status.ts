@@ -10,7 +10,7 @@ export function addStatusCommand(program: Command): void {
   const command = addCommand(
     program,
     'status',
-    'the agent, its VMs, its peers and its group',
+    'show the state of this host, its cluster and its links',
     'dwcp status --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
@@ -42,12 +42,12 @@ export function addStatusCommand(program: Command): void {
       ],
     ];
     const text = [
-      `${status.node}: control port ${status.controlPort}, bulk port ${status.bulkPort}, up ${Math.round(status.uptimeMs / 1000)} s, ${status.guests.length} guests`,
+      `${status.node}: control port ${status.controlPort}, bulk port ${status.bulkPort}, up ${Math.round(status.uptimeMs / 1000)} s, ${status.guests.length === 1 ? '1 VM' : `${status.guests.length} VMs`}`,
       ...status.warnings.map((warning) => `warning: ${warning}`),
       ...describeWaiting(status.waitingMoves),
       ...describeGroup(status.group),
       ...describeCache(status.contentCache),
-      `dirty tracking of memory guests: ${status.dirtyTracking}`,
+      `dirty tracking of built-in test VMs: ${status.dirtyTracking}`,
       ...describeSlowDataPaths(status.guests),
       formatTable(header, peers),
       ...status.peers.flatMap(describeFallback),
@@ -59,12 +59,14 @@ export function addStatusCommand(program: Command): void {
 
 function describeWaiting(moves: number): readonly string[] {
   if (moves === 0) return [];
-  return [`${moves === 1 ? '1 move waits' : `${moves} moves wait`} for a turn: dwcp migrations`];
+  return [
+    `${moves === 1 ? '1 migration is' : `${moves} migrations are`} queued; see: dwcp migrations`,
+  ];
 }
 
 function describeGroup(group: GroupView): readonly string[] {
   const { voters, leader, term, commitIndex, appliedIndex, problem } = group;
-  const line = `group ${voters.join(', ')}: leader ${leader ?? '-'}, term ${term}, commit ${commitIndex}, applied ${appliedIndex}`;
+  const line = `voters ${voters.join(', ')}: leader ${leader ?? '-'}, term ${term}, commit ${commitIndex}, applied ${appliedIndex}`;
   const lines = problem === null ? [line] : [line, `  ${problem}`];
   return [...lines, ...describeConsensus(group.consensus), ...describeCluster(group.cluster)];
 }
@@ -73,7 +75,9 @@ function describeFallback({ id, transportFallback, rdma }: PeerStatus): readonly
   const { directFallback } = rdma;
   return [
     ...(transportFallback === null ? [] : [`${id}: no RDMA: ${transportFallback}`]),
-    ...(directFallback === '' ? [] : [`${id}: pages went through rings: ${directFallback}`]),
+    ...(directFallback === ''
+      ? []
+      : [`${id}: RDMA used ring buffers instead of zero-copy: ${directFallback}`]),
   ];
 }
 
@@ -82,8 +86,12 @@ function describeCache(cache: ContentCacheCounters | null): readonly string[] {
   const { pages, bytes, bytesMax, hits, misses, savedBytes, corruptPages, writeErrors } = cache;
   const line = `content cache: ${pages} pages, ${formatBytes(bytes)} of ${formatBytes(bytesMax)}, ${hits} hits, ${misses} misses, ${formatBytes(savedBytes)} not sent to this host`;
   const troubles = [
-    ...(corruptPages === 0 ? [] : [`${corruptPages} pages had rotted on disk and came whole`]),
-    ...(writeErrors === 0 ? [] : [`${writeErrors} writes failed: is its disk full?`]),
+    ...(corruptPages === 0
+      ? []
+      : [`${corruptPages} cached pages were corrupt and were sent again`]),
+    ...(writeErrors === 0
+      ? []
+      : [`${writeErrors} writes failed: check whether the cache's disk is full`]),
   ];
   return [line, ...troubles.map((each) => `  ${each}`)];
 }

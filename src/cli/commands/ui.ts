@@ -7,7 +7,7 @@ export function addUiCommand(program: Command): void {
   const command = addCommand(
     program,
     'ui',
-    'print a link to the web page of an agent; it works once, within a minute',
+    'print a login link to the web UI, valid once and for one minute',
     'dwcp ui --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {

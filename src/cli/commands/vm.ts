@@ -19,7 +19,7 @@ interface ListOptions extends ConnectionOptions {
 }
 
 export function addVmCommands(program: Command): void {
-  const vm = program.command('vm').description('the VMs of an agent');
+  const vm = program.command('vm').description('define, start, stop, adopt and list VMs');
   vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
   addListCommand(vm);
   addLifeCommands(vm);
@@ -33,9 +33,9 @@ function addListCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'list',
-    'guests and their state',
+    'list the VMs on this host',
     'dwcp vm list --config agent.yaml',
-  ).option('--defined', 'the defined VMs of the whole group instead, running or not');
+  ).option('--defined', 'list all VM definitions of the cluster instead');
   addConnectionOptions(command).action(async (options: ListOptions) => {
     if (options.defined) return listDefined(options);
     const { status, migrations } = await withAgent(options, async (client) => ({
@@ -70,11 +70,14 @@ function addAdoptCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'adopt <vm>',
-    'take over a QEMU that runs on the host of the agent',
+    'start managing a QEMU that is already running on this host',
     'dwcp vm adopt vm1 --qmp /run/vm1.qmp --shared-disk /dev/mapper/san-vm1 --config agent.yaml',
   )
-    .requiredOption('--qmp <path>', 'its QMP unix socket, which nobody else may be using')
-    .option('--shared-disk <path...>', 'a disk that every host sees; others may not be writable');
+    .requiredOption('--qmp <path>', 'its QMP Unix socket; no other client may be connected')
+    .option(
+      '--shared-disk <path...>',
+      'a writable disk on storage that every host sees; migrations do not copy it',
+    );
   addConnectionOptions(command).action(
     async (
       name: string,
@@ -82,7 +85,7 @@ function addAdoptCommand(vm: Command): void {
     ) => {
       const guest = { qmpPath: resolve(options.qmp), sharedDisks: options.sharedDisk ?? [] };
       const adopted = await withAgent(options, (client) => client.startGuest('qemu', name, guest));
-      printResult(options, adopted, `${name} is managed here, ${adopted.state}`);
+      printResult(options, adopted, `${name} is now managed by dwcp, state ${adopted.state}`);
     },
   );
 }
@@ -91,7 +94,7 @@ function addReleaseCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'release <vm>',
-    'let a QEMU go: it runs on, and the agent forgets it',
+    'stop managing a QEMU and leave it running',
     'dwcp vm release vm1 --config agent.yaml',
   );
   addConnectionOptions(command).action(async (name: string, options: ConnectionOptions) => {
@@ -100,7 +103,7 @@ function addReleaseCommand(vm: Command): void {
       await client.releaseGuest(name);
       return guest?.pid ?? null;
     });
-    const text = `${name} runs on as process ${pid}, and nobody here looks after it`;
+    const text = `${name} keeps running as process ${pid}, and dwcp no longer manages it`;
     printResult(options, { guest: name, released: true, pid }, text);
   });
 }
@@ -109,18 +112,21 @@ function addClaimCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'claim <vm>',
-    'take a VM over for this host: you state that its owner is dead or fenced',
+    'make this host the owner of a VM whose host is powered off',
     'dwcp vm claim vm1 --host-is-fenced --config agent.yaml',
   )
-    .option('--host-is-fenced', 'your word that the VM cannot run on the other host any more')
+    .option('--host-is-fenced', 'required: confirm that the VM cannot run on its old host any more')
     .option(
       '--from <host>',
-      'the host that is off: the claim is refused if another owns the VM by now',
+      'the powered-off host; refuse the claim if another host owns the VM by now',
     )
-    .option('--discard-copy', 'destroy a frozen copy here instead of resuming it')
+    .option(
+      '--discard-copy',
+      'destroy a copy that is frozen for switchover here, instead of resuming it',
+    )
     .option(
       '--resume-copy',
-      'your word that the VM never ran on the other host: resume the copy here',
+      'confirm that the VM never ran on the other host, and resume the frozen copy',
     );
   addConnectionOptions(command).action(
     async (
@@ -128,8 +134,8 @@ function addClaimCommand(vm: Command): void {
       options: ConnectionOptions & ClaimTerms & { readonly hostIsFenced?: true },
     ) => {
       if (!options.hostIsFenced) {
-        throw new DwcpError('ERR_DWCP_USAGE', 'vm claim needs --host-is-fenced', {
-          hint: 'Make sure first that the other host is off or fenced: two running copies destroy the guest.',
+        throw new DwcpError('ERR_DWCP_USAGE', `claiming ${name} needs --host-is-fenced`, {
+          hint: "Power off the VM's current host first, then add the option. Two running copies would corrupt the VM.",
         });
       }
       if (options.from !== undefined) accept(nodeId, '--from', options.from);
@@ -141,8 +147,8 @@ function addClaimCommand(vm: Command): void {
 }
 
 function fateOfCopy({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
-  if (resumed) return 'its frozen copy runs again';
-  if (!isCopyUndecided) return 'no copy of it is here: start it again';
+  if (resumed) return 'its frozen copy was resumed';
+  if (!isCopyUndecided) return 'this host has no copy of it, so start it again';
   const { message, hint } = undecidedCopy(guest);
   return `${message}\n${hint}`;
 }

@@ -59,7 +59,7 @@ async function firstEvidence(dataDir: string): Promise<string> {
   } finally {
     await promised<void>((done) => disk.close(done));
   }
-  throw new DwcpError('ERR_DWCP_TIMEOUT', 'nobody was convicted, although a host lied', {
+  throw new DwcpError('ERR_DWCP_TIMEOUT', 'host d lied, but no host produced evidence in time', {
     hint: 'The log of the agents above says what happened.',
   });
 }

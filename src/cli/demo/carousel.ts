@@ -42,6 +42,8 @@ export class Carousel {
       const to = hosts[(at + 1) % hosts.length] ?? host;
       return this.client(host).migrate(vm, { ...options, to }, () => {});
     }
-    throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on no host right now`);
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is not running on any host`, {
+      hint: 'It may be migrating. Try again in a moment.',
+    });
   }
 }

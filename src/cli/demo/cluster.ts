@@ -169,7 +169,7 @@ function aborted(signal: AbortSignal | undefined): Promise<never> {
 }
 
 function stopped(): DwcpError {
-  return new DwcpError('ERR_DWCP_CANCELLED', 'the cluster was stopped while it started');
+  return new DwcpError('ERR_DWCP_CANCELLED', 'the demo cluster was stopped during startup');
 }
 
 async function writeConfig(
@@ -236,10 +236,10 @@ function agentReady(id: string, agent: Agent): Promise<void> {
           hint: '"dwcp doctor" says what this machine lacks.',
         }),
       );
-    const timer = setTimeout(() => refuse('did not get ready'), READY_WITHIN_MS);
+    const timer = setTimeout(() => refuse('did not become ready in time'), READY_WITHIN_MS);
     agent.process.once('exit', (code, signal) => {
       clearTimeout(timer);
-      refuse(`ended with ${signal ?? code}`);
+      refuse(`exited with ${signal ?? code}`);
     });
     // A failed start prints a JSON document too, and is handled by the exit listener.
     createInterface({ input: agent.process.stdout ?? process.stdin }).on('line', (line) => {

@@ -34,8 +34,8 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
   if (wanted.mode === 'internet' && options.inside === undefined) {
     const { size, dirtyRate } = defaultsOf(wanted);
     if (options.size === undefined)
-      say(`internet mode: a guest of ${size}, unless --size says else`);
-    if (options.dirtyRate === undefined) say(`internet mode: it writes ${dirtyRate}`);
+      say(`internet mode: the VM has ${size}; change that with --size`);
+    if (options.dirtyRate === undefined) say(`internet mode: the guest writes ${dirtyRate}`);
     const ran = await demoOnWan(wordsOf(wanted, options));
     if ('exitCode' in ran) {
       process.exitCode = ran.exitCode;
@@ -217,7 +217,7 @@ function demoOptions(options: DemoCommandOptions): Wanted {
     throw wrong(
       '--size',
       size,
-      `${formatBytes(mostBytes)} or less, with the memory that is free now`,
+      `${formatBytes(mostBytes)} or less, given the free memory of this machine`,
     );
   }
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile) ?? 'v3';
@@ -255,7 +255,7 @@ function wrong(option: string, value: string, allowed: string): DwcpError {
 }
 
 function verdictOf({ verified, unverifiedReason, postcopy }: DemoDocument): string {
-  if (postcopy) return 'no: it ran before its memory came (post-copy)';
+  if (postcopy) return 'no: post-copy cannot be verified';
   if (unverifiedReason !== null) return `unknown: ${unverifiedReason}`;
   return verified ? 'yes, page by page' : 'NO';
 }
@@ -291,7 +291,7 @@ function describeDemo(
     `${workload.invariantHeld}` as 'true' | 'false' | 'null'
   ];
   return [
-    `moved      ${document.guest} guest of ${formatBytes(document.memoryBytes)}, ${owner.before} -> ${owner.after} (epoch ${owner.epoch})`,
+    `migrated   ${document.guest} VM of ${formatBytes(document.memoryBytes)}, ${owner.before} -> ${owner.after} (epoch ${owner.epoch})`,
     ...(choice === null ? [] : [`accel      ${describeAccelerator(choice)}`]),
     `over       ${document.path}, by ${describeTransport(document)}; the link is in mode ${document.mode}`,
     `total      ${(document.totalMs / 1000).toFixed(2)} s, ${document.rounds} rounds, ${formatRate(document.goodputBytesPerSec)}`,

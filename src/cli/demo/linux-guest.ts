@@ -91,6 +91,9 @@ export async function runScript(name: string, ...words: readonly string[]): Prom
     return stdout;
   } catch (cause) {
     const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
-    throw new DwcpError('ERR_DWCP_QEMU_MISSING', `scripts/${name}: ${said}`, { cause });
+    throw new DwcpError('ERR_DWCP_QEMU_MISSING', `scripts/${name}: ${said}`, {
+      hint: 'The first run needs network access to download QEMU and a kernel. "dwcp demo" without --guest qemu needs neither.',
+      cause,
+    });
   }
 }

@@ -38,7 +38,9 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
     for (const [vm, host] of Object.entries(HOMES)) await carousel.board(vm, host, GUEST);
     const url = await carousel.client('a').openPage();
     const config = join(cluster.directory, 'a.yaml');
-    say(`guests move for ${seconds} s, or until Ctrl-C; mail and wiki are yours to move`);
+    say(
+      `web and db keep migrating for ${seconds} s, or until Ctrl-C; migrate mail and wiki from the web UI`,
+    );
     say(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
     printResult(options, { url, config }, url);
     const endMs = performance.now() + seconds * 1000;
@@ -57,7 +59,7 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
 async function turnOf(carousel: Carousel, vm: string): Promise<string> {
   try {
     const { from, to, stoppedMs } = await carousel.turn(vm);
-    return `moved from ${from} to ${to}, stood still for ${Math.round(stoppedMs)} ms`;
+    return `migrated from ${from} to ${to}, downtime ${Math.round(stoppedMs)} ms`;
   } catch (error) {
     if (error instanceof DwcpError) return error.message;
     throw error;

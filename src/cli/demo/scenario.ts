@@ -20,6 +20,7 @@ interface DemoClients {
 }
 
 const GUEST = 'demo';
+const SEE_LOG = 'See the log of the agents above, and run "dwcp doctor" to check this machine.';
 const LINK_WITHIN_MS = 120_000;
 const POLL_MS = 50;
 /** A follower learns of a commit with the next heartbeat, or much later on a busy emulated machine. */
@@ -104,13 +105,13 @@ export interface DemoDocument {
 
 export async function runDemo(cluster: DemoClients, options: DemoOptions): Promise<DemoDocument> {
   const source = clientOf(cluster, 'a');
-  options.say(`agents run: ${[...cluster.clients.keys()].join(', ')}`);
+  options.say(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
   const { watch } = options;
   await grouped(cluster);
   await started(source, options);
   const { mode } = await linkTo(cluster, 'a', 'b');
   await watch?.ready();
-  options.say(`guest "${GUEST}" works on a; moving it to b`);
+  options.say(`VM "${GUEST}" is running on a; migrating it to b`);
   await delay(WORK_MS);
   watch?.reset();
   const before = await theOwner(cluster, watch);
@@ -138,7 +139,7 @@ async function withWayBack(
   options: DemoOptions,
   document: DemoDocument,
 ): Promise<DemoDocument> {
-  options.say('and back, with what it wrote since');
+  options.say('migrating it back, copying only the disk blocks written since');
   const wishes = { to: 'a', profile: options.profile, ...COPY_DISKS } as const;
   const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
     GUEST,
@@ -210,7 +211,8 @@ async function ownerInLog(
   const said = seen.map((each) => (each ? `${each.owner} (epoch ${each.epoch})` : 'nobody'));
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `the guest runs on ${runsOn}, but its owner in the log is ${said.join(' at a, ')} at b`,
+    `VM "${GUEST}" runs on ${runsOn}, but its owner in the log is ${said.join(' at a, ')} at b`,
+    { hint: SEE_LOG },
   );
 }
 
@@ -234,7 +236,8 @@ async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Prom
   const where = owners.map((each) => each.node).join(', ') || 'nowhere';
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `the guest must run on one host, it runs on: ${where}`,
+    `VM "${GUEST}" should run on exactly one host, but runs on: ${where}`,
+    { hint: SEE_LOG },
   );
 }
 
@@ -249,7 +252,8 @@ async function ownerAtWork(cluster: DemoClients, watch: DemoOptions['watch']): P
   }
   throw new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
-    `the guest stands still after its move at ${workload?.operations} operations`,
+    `VM "${GUEST}" has made no progress since its migration, at ${workload?.operations} operations`,
+    { hint: SEE_LOG },
   );
 }
 
@@ -310,13 +314,18 @@ async function linkTo(cluster: DemoClients, from: string, to: string): Promise<P
     if (peer !== undefined) return peer;
     await delay(POLL_MS);
   }
-  throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${from} and ${to} did not find each other`, {
-    hint: "The agents' log above says why.",
-  });
+  throw new DwcpError(
+    'ERR_DWCP_PEER_UNREACHABLE',
+    `${from} and ${to} could not connect to each other`,
+    {
+      hint: SEE_LOG,
+    },
+  );
 }
 
 function clientOf(cluster: DemoClients, node: string): DemoClient {
   const client = cluster.clients.get(node);
-  if (client === undefined) throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no agent ${node}`);
+  if (client === undefined)
+    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `the demo has no host ${node}`);
   return client;
 }

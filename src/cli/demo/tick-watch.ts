@@ -46,9 +46,13 @@ export class TickWatch {
     const deadlineMs = performance.now() + READY_WITHIN_MS;
     while (this.#count === null) {
       if (performance.now() > deadlineMs) {
-        throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the guest does not count', {
-          hint: `The last that it said: ${this.#lastWords}`,
-        });
+        throw new DwcpError(
+          'ERR_DWCP_GUEST_FAILED',
+          'the guest did not boot: its counter never appeared on the serial port',
+          {
+            hint: `Try --accel tcg, or run "dwcp doctor". The last serial output was: ${this.#lastWords}`,
+          },
+        );
       }
       this.#findSerials();
       await delay(SEARCH_INTERVAL_MS);

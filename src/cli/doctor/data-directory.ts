@@ -17,7 +17,7 @@ export function probeDataDirectory(host: DoctorHost, dataDir: string): Finding {
   if (system === null || host.access(place) !== 'usable') {
     return missing(
       name,
-      `${value}: not ours to write`,
+      `${value}: not writable by this user`,
       `install -d -m 700 -o "$USER" ${dataDir} (as root), or name another with --data-dir`,
     );
   }
@@ -25,8 +25,8 @@ export function probeDataDirectory(host: DoctorHost, dataDir: string): Finding {
   if (FORGETFUL.has(system.type)) {
     return warning(
       name,
-      `${free}, in memory: a reboot forgets who owns which guest`,
-      'Use a disk: name a directory on one with dataDir.',
+      `${free}, in memory: a reboot would lose the record of who owns each VM`,
+      'Set dataDir to a directory on a disk.',
     );
   }
   return system.freeBytes >= FREE_WANTED_BYTES

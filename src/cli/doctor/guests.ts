@@ -40,11 +40,12 @@ function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
   if (access === 'denied') {
     return missing(
       'kvm',
-      '/dev/kvm is not ours to open',
+      '/dev/kvm is not accessible to this user',
       'usermod -aG kvm "$USER" (then log in again)',
     );
   }
-  if (qemu === null) return warning('kvm', '/dev/kvm opens; untried, for want of QEMU', FETCH);
+  if (qemu === null)
+    return warning('kvm', '/dev/kvm opens; not tested, because QEMU is missing', FETCH);
   const trial = ['-M', 'q35', '-accel', 'kvm', '-cpu', 'host', '-m', '16', '-nodefaults', '-S'];
   const { succeeded, output, errors } = host.run({
     command: qemu.binary,
@@ -53,18 +54,18 @@ function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
     environment: qemu.env,
   });
   if (succeeded && /"enabled": (?:true|"kvm")/.test(output))
-    return fine('kvm', 'QEMU made a virtual CPU');
+    return fine('kvm', 'QEMU created a virtual CPU');
   const why = errors.split('\n')[0] || 'QEMU did not say why';
   return warning(
     'kvm',
-    `/dev/kvm opens, but QEMU makes no virtual CPU: ${why}`,
+    `/dev/kvm opens, but QEMU cannot create a virtual CPU: ${why}`,
     'Use emulation (TCG) here; if this is a VM, enable nested virtualization on its host.',
   );
 }
 
 function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
   if (qemu === null) {
-    return missing('qemu', 'none on this machine; the memory guest needs none', FETCH);
+    return missing('qemu', 'not installed; only the built-in test VM works without it', FETCH);
   }
   // A QEMU unpacked outside the system needs its paths set in the agent's configuration.
   const how =
@@ -76,5 +77,5 @@ function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
   const major = Number.parseInt(qemu.version, 10);
   return major >= TCG_MAJOR_MIN
     ? fine('qemu', `${value}, under emulation`)
-    : warning('qemu', `${value} loses the guests it migrates under emulation (TCG)`, FETCH);
+    : warning('qemu', `${value} can lose the VMs it migrates under emulation (TCG)`, FETCH);
 }

@@ -19,7 +19,11 @@ export function probeLibvirt(host: DoctorHost): readonly Finding[] {
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
       ...found,
-      warning('qemu.conf', `${QEMU_CONF} is not ours to read`, 'sudo dwcp doctor --libvirt'),
+      warning(
+        'qemu.conf',
+        `${QEMU_CONF} is not readable by this user`,
+        'sudo dwcp doctor --libvirt',
+      ),
     ];
   }
   const qemu = confOf(host, QEMU_CONF);
@@ -62,7 +66,7 @@ function probeAddress(qemu: Conf, relayWords: readonly string[]): Finding {
   if (!told.startsWith('127.') || !address.startsWith('127.')) {
     return warning(
       name,
-      'a migration to this host takes the relay only with --migrateuri and --listen-address',
+      'a migration to this host uses the relay only with --migrateuri and --listen-address',
       `Set migration_host and migration_address in ${QEMU_CONF} to an address such as 127.0.1.2.`,
     );
   }
@@ -73,7 +77,7 @@ function probeAddress(qemu: Conf, relayWords: readonly string[]): Finding {
       .map(placeName),
   );
   return parsePlaces(range)?.every((place) => accepted.has(placeName(place)))
-    ? fine(name, `sources dial ${told}, and the relay accepts ${range}`)
+    ? fine(name, `sources connect to ${told}, and the relay accepts ${range}`)
     : missing(
         name,
         `QEMUs listen on ${range}, which no relay accepts`,
@@ -86,20 +90,20 @@ function probeTls(qemu: Conf): Finding {
   return qemu.get('migrate_tls_force') === '1'
     ? warning(
         'migration tls',
-        'forced: the relay can neither compress nor leave out pages',
-        `Set migrate_tls_force = 0 in ${QEMU_CONF} if all migrations take the relay, which encrypts.`,
+        'forced: the relay can neither compress nor skip known pages',
+        `Set migrate_tls_force = 0 in ${QEMU_CONF} if all migrations use the relay, which encrypts.`,
       )
     : fine('migration tls', 'not forced; the relay encrypts');
 }
 
 function probeKeepalive(daemon: Conf): Finding {
   const seconds = Number(daemon.get('keepalive_interval') ?? KEEPALIVE_SECONDS);
-  if (seconds <= 0) return fine('keepalive', 'off: libvirtd outlasts a cut');
+  if (seconds <= 0) return fine('keepalive', 'off: libvirtd survives a network outage');
   const count = Number(daemon.get('keepalive_count') ?? KEEPALIVE_COUNT);
   return warning(
     'keepalive',
-    `libvirtd gives up its own connection after a cut of ${seconds * (count + 1)} s`,
-    `Set keepalive_interval = -1 in ${DAEMON_CONF}, and say virsh --keepalive-interval 0.`,
+    `libvirtd drops its own connection after an outage of ${seconds * (count + 1)} s`,
+    `Set keepalive_interval = -1 in ${DAEMON_CONF}, and use virsh --keepalive-interval 0.`,
   );
 }
 

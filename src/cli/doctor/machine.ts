@@ -48,7 +48,7 @@ function probeFlags(host: DoctorHost): Finding {
   const line = /^flags\s*:\s*(.*)$/m.exec(host.readText('/proc/cpuinfo') ?? '')?.[1] ?? '';
   const flags = new Set(line.split(' '));
   const has = WANTED_FLAGS.filter((flag) => flags.has(flag));
-  const value = has.length === 0 ? 'none of those used' : has.join(' ');
+  const value = has.length === 0 ? 'none that dwcp uses' : has.join(' ');
   return has.includes('sse4_2')
     ? fine('cpu flags', value)
     : warning(
@@ -89,14 +89,14 @@ function probeFreezer(host: DoctorHost): Finding {
     'Run as root in a writable cgroup v2, or: systemd-run --scope -p Delegate=yes dwcp agent ...';
   const own = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
   if (own === undefined)
-    return warning(name, 'no cgroup v2; guests stay in the group of the agent', fix);
+    return warning(name, 'no cgroup v2; VMs stay in the cgroup of the agent', fix);
   const mount = /^\S+ (\S+) cgroup2 /m.exec(host.readText('/proc/mounts') ?? '')?.[1];
   if (mount === undefined)
-    return warning(name, 'cgroup v2 not mounted; guests stay in the group of the agent', fix);
+    return warning(name, 'cgroup v2 not mounted; VMs stay in the cgroup of the agent', fix);
   const refused = host.tryFreezer(`${mount}${own === '/' ? '' : own}`);
   return refused === null
-    ? fine(name, 'a group was made and frozen')
-    : warning(name, `refused (${refused}); guests stay in the group of the agent`, fix);
+    ? fine(name, 'a test cgroup was created and frozen')
+    : warning(name, `refused (${refused}); VMs stay in the cgroup of the agent`, fix);
 }
 
 /** Under systemd a guest gets a transient scope over D-Bus, and dwcp creates no cgroup itself. */
@@ -108,11 +108,11 @@ function probeScope(host: DoctorHost, name: string): Finding {
   ]
     .map((program) => host.run(program))
     .find(({ succeeded }) => !succeeded);
-  if (failure === undefined) return fine(name, 'systemd made a transient scope');
+  if (failure === undefined) return fine(name, 'systemd created a transient scope');
   const why = failure.errors.split('\n')[0] || 'no reason given';
   return warning(
     name,
-    `systemd makes no scope (${why}); guests stay in the group of the agent`,
+    `systemd cannot create a scope (${why}); VMs stay in the cgroup of the agent`,
     'Run the agent as root on a host with D-Bus, or set KillMode=process in its unit.',
   );
 }

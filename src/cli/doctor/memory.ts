@@ -23,18 +23,18 @@ function probeDirtyTracking(host: DoctorHost): Finding {
   const name = 'dirty tracking';
   const best = refusalOf(host, 'pagemap-scan');
   if (best === null) {
-    return fine(name, 'pagemap-scan: tracked, wrote and found exactly what was written');
+    return fine(name, 'pagemap-scan: found exactly the pages that a test wrote');
   }
   const second = refusalOf(host, 'soft-dirty');
   return second === null
     ? warning(
         name,
-        `soft-dirty, holds a guest for an instant every round: ${best.message}`,
+        `soft-dirty, pauses a VM briefly every round: ${best.message}`,
         trackingFix(best, host.kernelRelease),
       )
     : warning(
         name,
-        `rehash, all memory every round: ${best.message}; ${second.message}`,
+        `rehash, reads all memory every round: ${best.message}; ${second.message}`,
         trackingFix(best, host.kernelRelease),
       );
 }
@@ -43,10 +43,10 @@ function probeDirectPath(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const problem = trackingProblem(host);
   return problem === null
-    ? fine(name, `moves directly where it is a shared file: ${SHARED_RAM}`)
+    ? fine(name, `uses the direct path if the RAM is shared: ${SHARED_RAM}`)
     : warning(
         name,
-        `moves within QEMU's own stream, which is slower: ${problem.reason}`,
+        `uses QEMU's migration stream, which is slower: ${problem.reason}`,
         problem.fix,
       );
 }
@@ -79,7 +79,7 @@ function probeHugePages(host: DoctorHost): Finding {
     ? fine('huge pages', value)
     : warning(
         'huge pages',
-        `${value}: guests get 4 KiB pages, which work and fault more often`,
+        `${value}: VMs get 4 KiB pages, which work but cause more page faults`,
         `echo advise > ${SHMEM_PAGES}`,
       );
 }

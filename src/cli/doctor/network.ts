@@ -107,7 +107,7 @@ function probeIperf(host: DoctorHost): Finding {
   const { succeeded, output } = host.run({ command: 'iperf3', args: ['--version'] });
   return succeeded
     ? fine('iperf3', output.split('\n')[0] ?? output)
-    : missing('iperf3', 'not installed; only benchmarks want it', 'apt-get install -y iperf3');
+    : missing('iperf3', 'not installed; only benchmarks need it', 'apt-get install -y iperf3');
 }
 
 function words(text: string | null): readonly string[] {

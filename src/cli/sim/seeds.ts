@@ -9,7 +9,7 @@ export function parseSeeds(text: string): readonly number[] {
   const last = Number(match?.[2] ?? match?.[1]);
   const count = last - first + 1;
   if (!Number.isSafeInteger(last) || !(count >= 1 && count <= SEEDS_MAX)) {
-    throw new DwcpError('ERR_DWCP_USAGE', `"${text}" is no seed and no range of seeds`, {
+    throw new DwcpError('ERR_DWCP_USAGE', `"${text}" is not a seed or a range of seeds`, {
       hint: `Give a number, or two such as 1..200, at most ${SEEDS_MAX} seeds.`,
     });
   }
@@ -23,9 +23,13 @@ export function parseShard(text: string | undefined, seeds: readonly number[]): 
   const [shard, of] = [Number(match?.[1]), Number(match?.[2])];
   const part = seeds.filter((_, index) => index % of === shard - 1);
   if (match === null || !(shard >= 1 && shard <= of) || part.length === 0) {
-    throw new DwcpError('ERR_DWCP_USAGE', `"${text}" is no part of ${seeds.length} seeds`, {
-      hint: 'Give the part and their number, such as 1/4, and no more parts than seeds.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `"${text}" is not a valid shard of ${seeds.length} seeds`,
+      {
+        hint: 'Use I/N, such as 1/4, with no more shards than seeds.',
+      },
+    );
   }
   return part;
 }

@@ -22,8 +22,8 @@ interface ViewOptions extends JsonOption {
 export function addViewCommand(sim: Command): void {
   const example = 'dwcp sim view dwcp-replay-register-7.json';
   addCommand(sim, 'view <file>', 'draw a run as one HTML file; writes FILE.html', example)
-    .option('--out <file>', 'where the page goes')
-    .option('--seed <n>', 'draw this seed of the scenario that stands in place of the file')
+    .option('--out <file>', 'output file')
+    .option('--seed <n>', 'run this seed; the argument then names a scenario')
     .option('--last <n>', `events to keep, counted from the end (default: ${EVENTS_DEFAULT})`)
     .action(view);
 }
@@ -56,7 +56,9 @@ async function view(file: string, options: ViewOptions): Promise<void> {
 async function openSeed(name: string, word: string): Promise<OpenReplay> {
   const [seed, ...others] = parseSeeds(word);
   if (seed === undefined || others.length > 0) {
-    throw new DwcpError('ERR_DWCP_USAGE', `a page shows one seed, not ${word}`);
+    throw new DwcpError('ERR_DWCP_USAGE', `sim view shows one seed, not ${word}`, {
+      hint: 'Give one number, such as --seed 7.',
+    });
   }
   const tools = await loadTools();
   const scenario = await tools.loadScenario(name);

@@ -102,7 +102,7 @@ test('a link opens the page, is gone from the address, and names stay text', { s
   assert.match(text, /Does not converge/);
   assert.ok(text.includes(HOSTILE));
   assert.equal(await browser.evaluate('location.hash + document.images.length'), '0');
-  assert.equal(await browser.evaluate('document.title'), 'a Moves');
+  assert.equal(await browser.evaluate('document.title'), 'a Migrations');
 });
 
 test('what happens is on the page without another load', { skip }, async () => {
@@ -117,15 +117,15 @@ test('what happens is on the page without another load', { skip }, async () => {
 
 test('every view has an address, and shows what the agent knows', { skip }, async () => {
   await look('moves', 'web-1');
-  assert.match(await look('vms', 'vm9'), /on its way to b/);
+  assert.match(await look('vms', 'vm9'), /migrating to b/);
   const hosts = await look('hosts', 'no bulk stream');
   assert.match(hosts, /^d\tdead, record stale\t.*20.0 GiB of 64.0 GiB.*rack=r7\na\talive/m);
   assert.match(hosts, /^c\tconnected/m);
   assert.match(await look('group', 'the certificate ends'), /a, b, c.*Convicted\tc: /s);
-  assert.match(await look('plans', 'Plan to empty d'), /failed: full.*vm3 stays/s);
+  assert.match(await look('plans', 'Plan to evacuate d'), /failed: full.*vm3 stays/s);
   await look('flags', 'encoding-v3: on here');
   await look('why?vm=vm1', 'Verdict');
-  await look('history', 'Moves at a time');
+  await look('history', 'Concurrent migrations');
   const curves = 'document.querySelectorAll("canvas").length';
   assert.equal(await browser.evaluate(curves), 2);
 });

@@ -50,7 +50,7 @@ test('the end is told: what it cost, or what went wrong and what to do', () => {
   const moved: MigrationStatus = { ...running, phase: 'completed', receipt: RECEIPT };
   assert.equal(
     new MoveTeller().tell(moved, 0).sentence,
-    'Moved in 1.2 s; the guest stood still for 42 ms.',
+    'Migrated in 1.2 s with 42 ms of downtime.',
   );
   const error = { code: 'ERR_DWCP_NO_ROOM', message: 'host b is full', hint: 'Free some.' };
   const failed: MigrationStatus = { ...running, phase: 'failed', error };

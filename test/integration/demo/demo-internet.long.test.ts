@@ -30,7 +30,7 @@ async function startDemo(sizeBytes: number): Promise<InternetDemo> {
   const document = once(createInterface({ input: demo.stdout }), 'line').then(String);
   const exited = once(demo, 'exit').then(([code]: unknown[]) => code);
   for await (const line of createInterface({ input: demo.stderr })) {
-    if (line.startsWith('guest "demo" works on a')) break;
+    if (line.startsWith('VM "demo" is running on a')) break;
   }
   demo.stderr.resume();
   const inside = processesWith('--inside').map((pid) => textOf(`/proc/${pid}/cmdline`));

@@ -40,14 +40,20 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     const [listed] = JSON.parse(await dwcp(hosts, 'a', 'vm', 'list', '--json')) as GuestStatus[];
     assert.match(`${listed?.memory} ${listed?.memoryReason}`, new RegExp(`^stream ${CAUSE}`));
     for (const words of [['vm', 'list'], ['status']]) {
-      const line = new RegExp(`^vm moves within QEMU's own stream: ${CAUSE}`, 'm');
+      const line = new RegExp(`^vm will migrate through QEMU's migration stream: ${CAUSE}`, 'm');
       assert.match(await dwcp(hosts, 'a', ...words), line);
     }
     await a.setMaxBandwidth('b', 0);
-    assert.match(await moving, new RegExp(`^memory went within QEMU's stream: ${CAUSE}`, 'm'));
+    assert.match(
+      await moving,
+      new RegExp(`^memory was sent through QEMU's migration stream: ${CAUSE}`, 'm'),
+    );
     assert.match(await moving, /^16384 pages compared, 0 differ$/m);
     await countsOn(watch, 10);
 
-    assert.match(await dwcp(hosts, 'b', ...move, 'a'), /^memory went by the direct road$/m);
+    assert.match(
+      await dwcp(hosts, 'b', ...move, 'a'),
+      /^memory was sent over the direct path \(shared RAM\)$/m,
+    );
     await countsOn(watch, 10);
   }));

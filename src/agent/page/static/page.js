@@ -106,7 +106,7 @@ function draw() {
     const current = name === at.view ? 'page' : null;
     return html`<a href=${`/${name}`} aria-current=${current}>${title}</a>`;
   });
-  const heard = heardAt === 0 ? 'not connected' : `no news for ${Math.round(ageMs / 1000)} s`;
+  const heard = heardAt === 0 ? 'not connected' : `no update for ${Math.round(ageMs / 1000)} s`;
   render(
     html`<header><b>${node}</b>${tabs}<output>${isStale ? heard : 'live'}</output></header>
       ${notice && html`<p class="bad" role="alert">${notice}</p>`}
@@ -140,7 +140,7 @@ function listen() {
     if (stream.readyState !== EventSource.CLOSED) return;
     const answer = await fetch('/group.json');
     refusal = answer.ok
-      ? 'Too many pages are open already: close one, and load this one again.'
+      ? 'Too many browser tabs are connected. Close one, and reload this one.'
       : await answer.text();
     draw();
   });

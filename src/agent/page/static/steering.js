@@ -6,7 +6,8 @@ import { html, table } from '/page/table.js';
 export function drawPlans(plans, { button, hosts, proposal }) {
   const begun = plans.filter(({ state }) => state !== 'proposed').reverse();
   const shown = proposal === null ? begun : [proposal, ...begun];
-  const offer = (host) => button('evacuate', `Plan to empty ${host}`, { type: 'evacuate', host });
+  const offer = (host) =>
+    button('evacuate', `Plan to evacuate ${host}`, { type: 'evacuate', host });
   return html`<p class="offers">${hosts.toSorted().map(offer)}</p>
     ${shown.length === 0 ? html`<p class="quiet">This host has run no plan.</p>` : ''}
     ${shown.map((plan) => drawPlan(plan, button))}`;
@@ -16,7 +17,7 @@ function drawPlan({ id, goal, state, operator, moves, stays }, button) {
   const mayRun = state === 'proposed' && moves.length > 0;
   const columns = [
     ['VM', ({ vm }) => html`<b>${vm}</b>`],
-    ['Way', ({ from, to }) => `${from} → ${to}`],
+    ['Hosts', ({ from, to }) => `${from} → ${to}`],
     ['State', (move) => `${move.state}${move.problem ? `: ${move.problem.message}` : ''}`],
     ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
   ];
@@ -25,7 +26,7 @@ function drawPlan({ id, goal, state, operator, moves, stays }, button) {
     return html`<p><b class="bad">${vm} stays.</b> ${reasons.join('; ')}</p>`;
   };
   return html`<h2>${goal.type} ${goal.subject}: ${state}${operator && `, run by ${operator}`}</h2>
-    ${table(moves, columns, 'Nothing moves.')}${stays.map(staying)}
+    ${table(moves, columns, 'No migrations.')}${stays.map(staying)}
     <p>
       ${mayRun && button('evacuate', 'Run this plan', { type: 'runPlan', id })}
       ${state === 'running' && button('evacuate', 'Stop this plan', { type: 'stopPlan', id })}
@@ -41,7 +42,7 @@ export function drawFlags(flags) {
   ];
   return flags.map(
     ({ flag, value, rollout }) => html`<h2>${flag}: ${value ? 'on' : 'off'} here</h2>
-      ${table(rollout?.decisions ?? [], columns, 'No roll-out.')}
+      ${table(rollout?.decisions ?? [], columns, 'No rollout.')}
       ${rollout?.evidence && html`<p>On at ${rollout.hosts.join(', ')}. So far: ${rollout.evidence}</p>`}`,
   );
 }

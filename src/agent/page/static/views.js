@@ -7,28 +7,42 @@ import { html, table } from '/page/table.js';
 
 const ENDED = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 
+/** The same names as the command line prints: see `STEP_NAMES` in src/cli/migration-display.ts. */
+const STEP_NAMES = {
+  preflight: 'preparing',
+  precopy: 'precopy',
+  stopAndCopy: 'final copy',
+  committing: 'switchover',
+  postcopy: 'postcopy',
+  verifying: 'verifying',
+  completed: 'done',
+  failed: 'failed',
+  cancelled: 'cancelled',
+  outcomeUnknown: 'outcome unknown',
+};
+
 export const VIEWS = {
-  moves: { title: 'Moves', draw: drawMoves },
+  moves: { title: 'Migrations', draw: drawMoves },
   vms: { title: 'VMs', draw: drawVms },
   hosts: { title: 'Hosts and links', draw: drawHosts },
-  group: { title: 'Group', draw: drawGroup },
+  group: { title: 'Cluster', draw: drawGroup },
   plans: { title: 'Plans', draw: drawPlans, isAsked: true },
   flags: { title: 'Flags', draw: drawFlags, isAsked: true },
   history: { title: 'Last hour', draw: drawHistory, isAsked: true },
-  why: { title: 'Why not?', draw: drawWhy, isAsked: true },
+  why: { title: 'Placement', draw: drawWhy, isAsked: true },
 };
 
 function drawMoves(moves, { button }) {
   const cancel = ({ migrationId: id, vm }) =>
-    button('cancel', 'Cancel', { type: 'cancel', id }, `Cancel the move of ${vm}?`);
+    button('cancel', 'Cancel', { type: 'cancel', id }, `Cancel the migration of ${vm}?`);
   const isEnded = ({ phase }) => ENDED.has(phase);
   const ordered = [...moves.filter((move) => !isEnded(move)), ...moves.filter(isEnded)];
   const phase = (move) => {
     const kind = { completed: 'good', failed: 'bad', outcomeUnknown: 'bad' }[move.phase] ?? '';
-    return html`<span class=${kind}>${move.phase}</span>${isEnded(move) ? '' : ` round ${move.round}`}`;
+    return html`<span class=${kind}>${STEP_NAMES[move.phase]}</span>${move.phase === 'precopy' && move.round > 0 ? `, round ${move.round}` : ''}`;
   };
   const bar = ({ share }) =>
-    html`<progress max="1" value=${share} aria-label="memory that is there"></progress>`;
+    html`<progress max="1" value=${share} aria-label="memory copied"></progress>`;
   const story = (move) => html`${move.sentence}${isEnded(move) ? '' : bar(move)}`;
   const ifRunning = (fill) => (move) => (isEnded(move) ? '' : fill(move));
   const ifMeasured = (bytesPerSec) => (bytesPerSec > 0 ? rate(bytesPerSec) : '-');
@@ -36,22 +50,22 @@ function drawMoves(moves, { button }) {
     ordered,
     [
       ['VM', ({ vm }) => html`<b>${vm}</b>`],
-      ['Way', ({ from, to }) => `${from} → ${to}`, 'way'],
-      ['Phase', phase],
-      ['What happens', story, 'sentence'],
+      ['Hosts', ({ from, to }) => `${from} → ${to}`, 'way'],
+      ['Step', phase],
+      ['Progress', story, 'sentence'],
       ['Guest writes#', ifRunning((move) => ifMeasured(move.dirtyBytesPerSec))],
-      ['Link carries#', ifRunning((move) => ifMeasured(move.goodputBytesPerSec))],
+      ['Throughput#', ifRunning((move) => ifMeasured(move.goodputBytesPerSec))],
       ['Left#', ifRunning((move) => bytes(move.remainingBytes))],
       ['', ifRunning(cancel)],
     ],
-    'No VM moves from or to this host, and none did since its agent started.',
+    'No migrations from or to this host since its agent started.',
   );
 }
 
 function drawVms(vms) {
   const state = ({ state, owner, movingTo }) => {
-    if (movingTo !== null) return `on its way to ${movingTo}`;
-    return state ?? html`<span class="quiet">known to ${owner}</span>`;
+    if (movingTo !== null) return `migrating to ${movingTo}`;
+    return state ?? html`<span class="quiet">see ${owner}</span>`;
   };
   const name = ({ vm }) => html`<b>${vm}</b>`;
   const why = ({ vm }) =>
@@ -64,10 +78,10 @@ function drawVms(vms) {
       ['State', state],
       ['Epoch#', ({ epoch }) => epoch],
       ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
-      ['Longest stall#', ({ longestGapMs: gap }) => (gap === null ? '-' : `${gap.toFixed(0)} ms`)],
+      ['Longest pause#', ({ longestGapMs: gap }) => (gap === null ? '-' : `${gap.toFixed(0)} ms`)],
       ['', why],
     ],
-    'The group knows no VM.',
+    'The cluster has no VMs.',
   );
 }
 
@@ -80,7 +94,7 @@ function drawGroup([group]) {
     ...(group.consensus === undefined ? [] : consensusFacts(group.consensus)),
     ['Term', term],
     ['Log', `${commitIndex} entries, ${commitIndex - appliedIndex} of them not yet applied here`],
-    ['To do soon', warnings.length === 0 ? 'nothing' : warnings.join('; ')],
+    ['Warnings', warnings.length === 0 ? 'none' : warnings.join('; ')],
   ];
   return table(
     facts,
@@ -102,13 +116,13 @@ function consensusFacts({ engine, era, why, reputes }) {
 }
 
 function drawHistory({ at, sentBytesPerSec, receivedBytesPerSec, dirtyBytesPerSec, moves }) {
-  if (at.length < 2) return html`<p class="quiet">The first curve comes after some seconds.</p>`;
+  if (at.length < 2) return html`<p class="quiet">The charts appear after a few seconds.</p>`;
   const rates = [at, sentBytesPerSec, receivedBytesPerSec, dirtyBytesPerSec];
-  const names = ['sent', 'received', 'written by guests that leave'];
+  const names = ['sent', 'received', 'written by outgoing VMs'];
   return html`<h2>Traffic to and from other hosts</h2>
     <${Chart} key="rates" columns=${rates} names=${names} format=${rate} />
-    <h2>Moves at a time</h2>
-    <${Chart} key="moves" columns=${[at, moves]} names=${['moves']} format=${String} />`;
+    <h2>Concurrent migrations</h2>
+    <${Chart} key="moves" columns=${[at, moves]} names=${['migrations']} format=${String} />`;
 }
 
 function drawWhy(verdicts, { button, node, vm }) {
@@ -116,7 +130,7 @@ function drawWhy(verdicts, { button, node, vm }) {
   const isHere = verdicts.some(({ host, isThere }) => isThere && host === node);
   const move = ({ host: to, isThere, refusals }) => {
     if (!isHere || isThere || refusals.length > 0) return '';
-    return button('move', 'Move here', { type: 'move', vm, to }, `Move ${vm} to ${to}?`);
+    return button('move', 'Migrate here', { type: 'move', vm, to }, `Migrate ${vm} to ${to}?`);
   };
   const word = ({ isThere, refusals }) => {
     if (isThere) return html`<span class="good">runs here</span>`;
@@ -130,9 +144,9 @@ function drawWhy(verdicts, { button, node, vm }) {
     [
       ['Host', ({ host }) => html`<b>${host}</b>`],
       ['Verdict', word, 'sentence'],
-      ['Memory in use then#', ({ loadShare }) => `${Math.round(100 * loadShare)} %`],
+      ['Memory use with this VM#', ({ loadShare }) => `${Math.round(100 * loadShare)} %`],
       ['', move],
     ],
-    'Choose a VM among the VMs.',
+    'Choose a VM on the VMs tab.',
   );
 }

@@ -7,7 +7,7 @@ import { addCommand, formatTable, printResult } from '../../output.ts';
 import { describeRules } from '../../vm-rules.ts';
 
 export function addExplainCommand(program: Command): void {
-  const about = 'which hosts could have a VM, and which rule forbids the others';
+  const about = 'show which hosts can run a VM, and which rule excludes the others';
   const command = addCommand(
     program,
     'explain <vm>',
@@ -21,7 +21,7 @@ export function addExplainCommand(program: Command): void {
     }));
     const isHomeless = hosts.every(({ refusals }) => refusals.length > 0);
     const names = isHomeless ? conflict(hosts.flatMap(({ refusals }) => refusals)) : [];
-    const last = isHomeless ? `\nno host is left by ${names.join(' and ')}` : '';
+    const last = isHomeless ? `\nevery host is ruled out by ${names.join(' and ')}` : '';
     printResult(options, { vm, rules, hosts, conflict: names }, describe(vm, rules, hosts) + last);
   });
 }
@@ -35,6 +35,6 @@ function describe(vm: string, rules: VmRules | null, hosts: readonly HostVerdict
     refusals.map(({ rule, reason }) => `${rule}: ${reason}`).join('; ') || '-',
   ]);
   const said = rules === null ? 'no rules' : describeRules(rules);
-  const header = ['HOST', 'MAY HAVE IT', 'MEMORY THEN', 'COST', 'WHY NOT'];
+  const header = ['HOST', 'ELIGIBLE', 'MEMORY USE WITH VM', 'COST', 'WHY NOT'];
   return `${vm}: ${said}\n${formatTable(header, rows)}`;
 }

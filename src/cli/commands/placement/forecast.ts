@@ -7,7 +7,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../a
 import { addCommand, formatTable, printResult } from '../../output.ts';
 
 export function addForecastCommand(program: Command): void {
-  const about = 'what links will carry on average over the next 30 s';
+  const about = 'show the expected throughput of each link over the next 30 s';
   const example = 'dwcp forecast host-b --config agent.yaml';
   const command = addCommand(program, 'forecast [peer]', about, example);
   addConnectionOptions(command).action(
@@ -15,9 +15,13 @@ export function addForecastCommand(program: Command): void {
       const all = await withAgent(options, (client) => client.forecasts());
       const forecasts = all.filter((each) => peer === undefined || each.peer === peer);
       if (peer !== undefined && forecasts.length === 0) {
-        throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `no link to "${peer}" stands`, {
-          hint: '"dwcp status" lists the peers of this agent, and why one is not there.',
-        });
+        throw new DwcpError(
+          'ERR_DWCP_PEER_UNREACHABLE',
+          `this host has no working link to "${peer}"`,
+          {
+            hint: '"dwcp status" lists the links of this host, and why one is down.',
+          },
+        );
       }
       const header = ['PEER', 'NEXT 30 S', '80 % INTERVAL', '90 % INTERVAL', 'BY', 'SAMPLES'];
       printResult(options, forecasts, formatTable(header, forecasts.map(row)));

@@ -20,16 +20,19 @@ export function addGoalCommands(program: Command): void {
   const evacuate = addGoalCommand(
     program,
     'evacuate <host>',
-    'move all VMs of a host to others, one at a time on each link',
+    'migrate all VMs off a host; the plan continues if the command is interrupted',
     'dwcp evacuate host-b --by 18:00 --dry-run --config agent.yaml',
-  ).option('--by <time>', 'start only if every move should end by then: 18:00, 45min, a date');
+  ).option(
+    '--by <time>',
+    'start only if every migration is expected to end by then: 18:00, 45min, a date',
+  );
   evacuate.action((subject: string, options: GoalOptions) =>
     showAndRun({ type: 'evacuate', subject }, options),
   );
   const place = addGoalCommand(
     program,
     'place <vm>',
-    'move a VM to the host that suits it best, if that is another one',
+    'migrate a VM to the most suitable host, unless it is already there',
     'dwcp place vm1 --dry-run --config agent.yaml',
   );
   place.action((subject: string, options: GoalOptions) =>
@@ -38,7 +41,7 @@ export function addGoalCommands(program: Command): void {
   const rebalance = addGoalCommand(
     program,
     'rebalance',
-    'move VMs away from hosts that are fuller than most, where that is worth it',
+    'even out memory use by migrating VMs off the fullest hosts',
     'dwcp rebalance --dry-run --config agent.yaml',
   );
   rebalance.action((options: GoalOptions) =>
@@ -52,11 +55,11 @@ function addGoalCommand(
   description: string,
   example: string,
 ): Command {
-  const about = 'only show the plan; "dwcp plan run" runs it within ten minutes';
+  const about = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
   const command = addCommand(program, usage, description, example)
     .option('--dry-run', about)
-    .option('--assume-rate <rate>', 'of links that were never measured, such as 1Gbit/s')
-    .option('--use-reserve', "use up the room that is kept for a host's failure");
+    .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
+    .option('--use-reserve', 'allow the plan to use failover capacity');
   return addConnectionOptions(command);
 }
 
@@ -81,9 +84,11 @@ function refuseLate(plan: Plan): void {
   const late = lateMoves(plan);
   if (late.length === 0) return;
   const isUnmeasured = late.some(({ estimate }) => estimate?.basis === 'none');
-  const remedy = isUnmeasured ? 'Say what the links carry with --assume-rate' : 'Allow more time';
-  const what = `${late.length} of ${plan.moves.length} moves may end after the deadline; nothing was moved`;
+  const remedy = isUnmeasured
+    ? 'Give the throughput of the links with --assume-rate'
+    : 'Allow more time';
+  const what = `${late.length} of ${plan.moves.length} migrations may miss the deadline (${late.map(({ vm }) => vm).join(', ')}); nothing was migrated`;
   throw new DwcpError('ERR_DWCP_PLACEMENT', what, {
-    hint: `${remedy}, or run the plan all the same: dwcp plan run ${plan.id}`,
+    hint: `${remedy}, or run the plan anyway: dwcp plan run ${plan.id}`,
   });
 }

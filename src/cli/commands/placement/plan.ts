@@ -8,21 +8,24 @@ import { addCommand, formatTable, printResult } from '../../output.ts';
 import { describeGoal } from '../../plan-display.ts';
 
 export function addPlanCommands(program: Command): void {
-  const plan = program.command('plan').description('plans of moves');
+  const plan = program
+    .command('plan')
+    .description('list, run or stop the plans made by evacuate, place and rebalance');
   plan.addHelpText('after', '\nExample:\n  dwcp plan list --config agent.yaml');
   addListCommand(plan);
   addRunCommand(plan);
   addStopCommand(plan);
-  addMovesCommand(program);
 }
 
-function addMovesCommand(program: Command): void {
-  const about = 'the moves of all hosts, by hand and by plans, with who asked';
+export function addMovesCommand(program: Command): void {
+  const about = 'list recent migrations of the whole cluster, and who started them';
   const command = addCommand(program, 'moves', about, 'dwcp moves --config agent.yaml');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const { moves, silent } = await withAgent(options, (client) => client.moves());
-    const header = ['VM', 'MOVE', 'STATE', 'ASKED', 'BY', 'PLAN', 'MIGRATION'];
-    const missing = silent.map((host) => `${host} does not answer: its moves are missing`);
+    const header = ['VM', 'HOSTS', 'STATE', 'REQUESTED', 'BY', 'PLAN', 'MIGRATION'];
+    const missing = silent.map(
+      (host) => `${host} is unreachable, so its migrations are not listed`,
+    );
     const text = [formatTable(header, moves.map(moveRow)), ...missing].join('\n');
     printResult(options, { moves, silent }, text);
   });
@@ -36,11 +39,11 @@ function moveRow(move: GroupMove): readonly string[] {
 }
 
 function addListCommand(parent: Command): void {
-  const about = 'plans of an agent, running and ended';
+  const about = 'list the running and finished plans of this host';
   const command = addCommand(parent, 'list', about, 'dwcp plan list --config agent.yaml');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const plans = await withAgent(options, (client) => client.plans());
-    const header = ['ID', 'GOAL', 'STATE', 'MOVED', 'OPERATOR'];
+    const header = ['ID', 'GOAL', 'STATE', 'MIGRATED', 'OPERATOR'];
     printResult(options, plans, formatTable(header, plans.map(row)));
   });
 }
@@ -59,12 +62,12 @@ function addRunCommand(parent: Command): void {
 }
 
 function addStopCommand(parent: Command): void {
-  const about = 'begin no further move of a plan; those that run go on';
+  const about = 'start no more migrations of a plan; running ones continue';
   const command = addCommand(parent, 'stop <id>', about, 'dwcp plan stop 7f3a --config agent.yaml');
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
     const left = plan.moves.filter(({ state }) => state === 'moving').length;
-    const text = `plan ${id} begins nothing more; ${left} of its moves go on to their end`;
+    const text = `plan ${id} is stopped; ${left} running migrations continue`;
     printResult(options, plan, text);
   });
 }

@@ -9,19 +9,34 @@ export function addSetCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'set <vm>',
-    'say where a VM may run; without options, show what was said',
+    'show or set the placement rules of a VM; plans obey them, "dwcp migrate" does not',
     'dwcp vm set vm1 --require region=de,fr --apart web@rack --config agent.yaml',
   )
-    .option('--require <label=values...>', 'its host has one of these values, such as region=de,fr')
-    .option('--near <host=ms...>', 'its host is so near to that one, such as host-c=5ms')
-    .option('--apart <group...>', 'VMs that say so of a group share no host, or no ZONE: web@rack')
-    .option('--together <group...>', 'VMs that say so of a group share a host, or a ZONE: db@site')
-    .option('--spread <group...>', 'VMs that say so of a group use several zones: web@site=2')
-    .option('--pinned', 'plans leave it where it is')
-    .option('--no-pinned', 'plans may move it again')
-    .option('--max-downtime <ms>', 'how long it may stand still when a plan moves it')
-    .option('--priority <class>', 'urgent, normal or background: which VMs a plan moves first')
-    .option('--clear', 'take back all that was said before');
+    .option(
+      '--require <label=values...>',
+      'its host must have one of these label values, such as region=de,fr',
+    )
+    .option('--near <host=ms...>', 'maximum round-trip time to a host, such as host-c=5ms')
+    .option(
+      '--apart <group...>',
+      'anti-affinity group, GROUP[@LABEL][=N]: at most N (1) of its VMs per host or label value',
+    )
+    .option(
+      '--together <group...>',
+      'affinity group, GROUP[@LABEL]: its VMs share one host or label value',
+    )
+    .option(
+      '--spread <group...>',
+      'GROUP[@LABEL][=N]: its VMs span at least N (2) hosts or label values',
+    )
+    .option('--pinned', 'plans never migrate it')
+    .option('--no-pinned', 'plans may migrate it again')
+    .option('--max-downtime <ms>', 'downtime limit when a plan migrates it')
+    .option('--priority <class>', 'urgent, normal or background: the order within a plan')
+    .option(
+      '--clear',
+      'remove all earlier rules; otherwise an option replaces only rules of its kind',
+    );
   addConnectionOptions(command).action(
     async (name: string, options: ConnectionOptions & RuleOptions) => {
       const rules = await withAgent(options, async (client) => {

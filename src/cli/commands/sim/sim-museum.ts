@@ -28,18 +28,18 @@ interface MuseumOptions extends JsonOption {
 
 export function addMuseumCommand(sim: Command): void {
   const example = 'dwcp sim museum --only read-before-applied --shrink';
-  const what = 'plant historical bugs into copies and count the seeds until they are found';
+  const what = 'inject known bugs and count the seeds needed to find each';
   addCommand(sim, 'museum', `${what}; exits 1 when one is missed`, example)
     .option('--only <id,...>', 'these bugs only')
-    .option('--mistakes', 'plant the one-line mistakes instead of the historical bugs')
-    .option('--ranges <n>', 'disjoint ranges of seeds, of which the median counts (default: 5)')
-    .option('--range <n>', 'only the n-th of them, such as to run them one by one')
-    .option('--max-seeds <n>', 'seeds of a range (default: 2000)')
-    .option('--bug-seconds <n>', 'time to search for one bug, over all ranges (default: no end)')
-    .option('--workers <n>', 'threads (default: the cores of this machine)')
-    .option('--shrink', 'shrink every find, and tell how small it became')
-    .option('--shrink-ms <n>', 'time to shrink one find (default: 60000)')
-    .option('--out <dir>', 'write the replay file of every find there')
+    .option('--mistakes', 'inject one-line mistakes instead of the historical bugs')
+    .option('--ranges <n>', 'number of seed ranges; the median is reported (default: 5)')
+    .option('--range <n>', 'run only the n-th range')
+    .option('--max-seeds <n>', 'seeds per range (default: 2000)')
+    .option('--bug-seconds <n>', 'time to search for one bug, over all ranges (default: unlimited)')
+    .option('--workers <n>', 'threads (default: one per core)')
+    .option('--shrink', 'shrink every failing run')
+    .option('--shrink-ms <n>', 'time limit for shrinking one run (default: 60000)')
+    .option('--out <dir>', 'directory for replay files')
     .action(async (options: MuseumOptions) => {
       const { bugs, mistakes, runMuseum } = await loadTools();
       const chosen = choose(options.mistakes ? mistakes : bugs, options.only);

@@ -12,9 +12,9 @@ interface TwinsCommandOptions extends JsonOption {
 }
 
 export function addTwinsCommand(sim: Command): void {
-  const what = 'try all cases in which one of four hosts runs twice; exits 1 when one fails';
+  const what = 'run the Twins test of PBFT, in which one of four hosts is duplicated';
   addCommand(sim, 'twins', what, 'dwcp sim twins --shard 1/10')
-    .option('--workers <n>', 'threads (default: the cores of this machine)')
+    .option('--workers <n>', 'threads (default: one per core)')
     .option('--shard <i/n>', 'only the i-th of n parts of the cases')
     .action(async (options: TwinsCommandOptions) => {
       const { runTwins, TWINS_PARTS } = await loadTools();

@@ -23,7 +23,7 @@ import { addTwinsCommand } from './sim-twins.ts';
 export function addSimCommands(program: Command): void {
   const sim = program
     .command('sim')
-    .description('simulate clusters deterministically: run, replay, shrink, view, check')
+    .description('run the deterministic cluster simulator')
     .addHelpText('after', '\nExample:\n  dwcp sim run register --seeds 1..200');
   addListCommand(sim);
   addRunCommand(sim);
@@ -37,19 +37,17 @@ export function addSimCommands(program: Command): void {
 
 function addListCommand(sim: Command): void {
   const example = 'dwcp sim list --json';
-  addCommand(sim, 'list', 'the scenarios there are', example).action(
-    async (options: JsonOption) => {
-      const { loadScenarios } = await loadTools();
-      const list = (await loadScenarios()).map(({ name, describe, depth, hosts, faults }) => {
-        const what = { describe: describe ?? '', depth: depth ?? '' };
-        return { name, ...what, hosts, faults: faults ?? [] };
-      });
-      const rows = list.map(({ name, depth, hosts, describe }) => {
-        return [name, depth, String(hosts), describe];
-      });
-      printResult(options, list, formatTable(['SCENARIO', 'DEPTH', 'HOSTS', 'WHAT'], rows));
-    },
-  );
+  addCommand(sim, 'list', 'list the scenarios', example).action(async (options: JsonOption) => {
+    const { loadScenarios } = await loadTools();
+    const list = (await loadScenarios()).map(({ name, describe, depth, hosts, faults }) => {
+      const what = { describe: describe ?? '', depth: depth ?? '' };
+      return { name, ...what, hosts, faults: faults ?? [] };
+    });
+    const rows = list.map(({ name, depth, hosts, describe }) => {
+      return [name, depth, String(hosts), describe];
+    });
+    printResult(options, list, formatTable(['SCENARIO', 'DEPTH', 'HOSTS', 'WHAT'], rows));
+  });
 }
 
 interface RunOptions extends JsonOption {
@@ -69,11 +67,11 @@ function addRunCommand(sim: Command): void {
     .option('--seed <n>', 'one seed')
     .option('--seeds <a..b>', 'a range of seeds, both ends included')
     .option('--shard <i/n>', 'only the i-th of n parts of the range')
-    .option('--workers <n>', 'threads (default: the cores of this machine)')
+    .option('--workers <n>', 'threads (default: one per core)')
     .option('--check-determinism', 'run every seed twice and compare every event')
-    .option('--chaos-ms <n>', 'simulated time with faults (default: the scenario says, else 60000)')
-    .option('--operations <n>', 'what clients ask in all (default: the scenario says, else 1000)')
-    .option('--out <dir>', 'where replay files of failing seeds go', '.')
+    .option('--chaos-ms <n>', 'simulated time with faults (default: per scenario, else 60000)')
+    .option('--operations <n>', 'total client operations (default: per scenario, else 1000)')
+    .option('--out <dir>', 'directory for replay files of failing seeds', '.')
     .action(async (name: string, options: RunOptions) => {
       const { runCampaign } = await loadTools();
       const seeds = seedsOf(options);
@@ -142,9 +140,9 @@ interface ShrinkOptions extends JsonOption {
 
 function addShrinkCommand(sim: Command): void {
   const example = 'dwcp sim shrink dwcp-replay-register-7.json';
-  addCommand(sim, 'shrink <file>', 'make a failing run small; writes FILE.small.json', example)
-    .option('--out <file>', 'where the smaller run goes')
-    .option('--max-ms <n>', 'time to try (default: 60000)')
+  addCommand(sim, 'shrink <file>', 'minimize a failing run; writes FILE.small.json', example)
+    .option('--out <file>', 'output file')
+    .option('--max-ms <n>', 'time limit (default: 60000)')
     .action(async (file: string, options: ShrinkOptions) => {
       using opened = await openReplay(file);
       const { tools, replay, scenario } = opened;
@@ -157,7 +155,7 @@ function addShrinkCommand(sim: Command): void {
       });
       if (shrunk === null) {
         throw new DwcpError('ERR_DWCP_USAGE', `${file} does not fail on this commit`, {
-          hint: `It was recorded at commit ${replay.commit}.`,
+          hint: `It was recorded at commit ${replay.commit}. Check that commit out to shrink it.`,
         });
       }
       const { scenario: name, bug } = replay;
@@ -183,9 +181,9 @@ function addShrinkCommand(sim: Command): void {
 
 function addCheckCommand(sim: Command): void {
   const example = 'dwcp sim check kv history.ndjson';
-  const what = 'judge a history (NDJSON): register, cas-register, kv or ownership';
+  const what = 'check an NDJSON history with a checker: register, cas-register, kv or ownership';
   addCommand(sim, 'check <checker> <file>', what, example)
-    .option('--max-ms <n>', 'time to search (default: 10000)')
+    .option('--max-ms <n>', 'time limit (default: 10000)')
     .action(async (checker: string, file: string, options: JsonOption & { maxMs?: string }) => {
       const { checkHistory } = await loadTools();
       const maxMs = parseCount(options.maxMs, 10_000, '--max-ms');
@@ -202,13 +200,13 @@ function misfit(fit: ReplayFit | null): readonly string[] {
   if (fit === null || fit.missing + fit.unused + fit.newLabels.length === 0) return [];
   const { missing, unused, newLabels } = fit;
   return [
-    `${missing} draws were not recorded, of ${newLabels.length} labels nothing was; ${unused} were not asked for`,
+    `${missing} random draws were not recorded, ${newLabels.length} labels are new, and ${unused} recorded draws were not used`,
   ];
 }
 
 function seedsOf({ seed, seeds, shard }: RunOptions): readonly number[] {
   if ((seed === undefined) === (seeds === undefined)) {
-    throw new DwcpError('ERR_DWCP_USAGE', 'which seeds? Give either --seed or --seeds', {
+    throw new DwcpError('ERR_DWCP_USAGE', 'sim run needs either --seed or --seeds, but not both', {
       hint: 'For example --seed 7, or --seeds 1..200.',
     });
   }

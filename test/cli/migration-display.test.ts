@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { MigrationProgress } from '../../src/api.ts';
+import { describeProgress } from '../../src/cli/migration-display.ts';
+import { STATUS } from '../agent/samples.ts';
+
+const MIB = 2 ** 20;
+const copying: MigrationProgress = {
+  ...STATUS,
+  isWaiting: false,
+  phase: 'precopy',
+  round: 2,
+  goodputBytesPerSec: 100 * MIB,
+  dirtyBytesPerSec: 2 * MIB,
+  remainingBytes: 50 * MIB,
+  etaMs: { low: 500, high: 900 },
+  reason: 'why',
+};
+
+test('progress shows rates while memory is being copied', () => {
+  assert.equal(
+    describeProgress(copying),
+    'precopy at 100 MiB/s, round 2, guest writes 2.0 MiB/s, 50.0 MiB left, ETA 0.5-0.9 s: why',
+  );
+});
+
+test('later steps have plain names and no stale rates', () => {
+  const phases = ['stopAndCopy', 'committing', 'completed'] as const;
+  assert.deepEqual(
+    phases.map((phase) => describeProgress({ ...copying, phase })),
+    ['final copy: why', 'switchover: why', 'done: why'],
+  );
+});
