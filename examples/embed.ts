@@ -1,10 +1,10 @@
 /**
- * A host agent that embeds dwcp, and a guest that moves.
+ * A host agent that embeds dwcp, and migrates a VM.
  *
  *   npx dwcp keys init && npx dwcp keys issue host-a && npx dwcp keys issue host-b
  *   node embed.js ./dwcp-keys
  *
- * Two hosts share this process so that the example fits on a page. In life each host starts one node, with its
+ * Two hosts share this process so that the example fits on a page. In production each host starts one node, with its
  * own data directory on a disk, a certificate of its own and the other's address.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -19,7 +19,7 @@ await moveGuest();
 rmSync(data, { recursive: true });
 
 async function moveGuest(): Promise<void> {
-  // Stopped in reverse order when this function ends, however it ends. Guests live on: they are the host's.
+  // The nodes stop in reverse order when this function ends, even on an error. VMs keep running.
   await using hostB = await start('host-b', { id: 'host-a', host: '127.0.0.1', port: 1 });
   const { controlPort } = hostB.address;
   await using hostA = await start('host-a', { id: 'host-b', host: '127.0.0.1', port: controlPort });
@@ -48,7 +48,7 @@ function start(id: string, peer: { id: string; host: string; port: number }): Pr
   return startNode({ id, listen, peers: [peer], dataDir: join(data, id), identity });
 }
 
-/** Links come up by themselves and come back after a fault. */
+/** Waits until all peers are connected. Links connect and reconnect automatically. */
 function linked(node: DwcpNode): Promise<void> {
   const isUp = (peer: PeerStatus) => peer.connected;
   return new Promise((resolve) => {

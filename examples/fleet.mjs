@@ -1,7 +1,8 @@
 #!/usr/bin/env node
 /**
- * A group that changes while a VM runs, on this machine: three hosts found it, two join without a vote, a VM moves to
- * one of them, a voter is killed and replaced, and a host leaves. Prints each command and its output.
+ * Changes a cluster on this machine while a VM runs: three hosts bootstrap it, two join as non-voters,
+ * the VM migrates to one of them, a voter is killed and replaced, and a host leaves. Prints each command
+ * and its output.
  *
  *   node examples/fleet.mjs [FOLDER] [PORT]
  */
@@ -21,7 +22,7 @@ process.on('SIGINT', stop).on('SIGTERM', stop);
 try {
   playground.startVm();
   await playground.start([...hosts, ...joining]);
-  await until('the group has a leader', () => status().group.leader !== null);
+  await until('the cluster has a leader', () => status().group.leader !== null);
   for (const host of joining) run(host, 'host', 'join', playground.addressOf('host-a'));
   run('host-a', 'vm', 'adopt', 'vm1', '--qmp', playground.qmp);
   await until('host-d is connected', () => isConnected('host-d'));

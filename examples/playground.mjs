@@ -1,4 +1,7 @@
-/** Agents and a Linux VM on this machine, in a folder of their own; `three-hosts.mjs` and `fleet.mjs` play on it. */
+/**
+ * Runs agents and a Linux VM on this machine, in one directory. Shared by `three-hosts.mjs` and
+ * `fleet.mjs`.
+ */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,7 +20,10 @@ export class Playground {
   #agents = new Map();
   #qemu = findQemu();
 
-  /** `hosts` found a group, `joining` come later. Three ports a host are taken, from `port` on. */
+  /**
+   * `hosts` bootstrap the cluster, and `joining` join it later. Each host uses three ports, counted
+   * from `port`.
+   */
   constructor({ folder, port, hosts: founders, joining = [] }) {
     const hosts = [...founders, ...joining];
     this.folder = resolve(folder);
@@ -25,7 +31,7 @@ export class Playground {
     this.#hosts = hosts;
     this.#joining = joining;
     if (existsSync(this.folder)) {
-      throw new Error(`${this.folder} exists; name another folder, or remove it`);
+      throw new Error(`${this.folder} exists; name another directory, or remove it`);
     }
     mkdirSync(this.folder);
     const keys = join(this.folder, 'keys');
@@ -48,12 +54,15 @@ export class Playground {
     return join(this.folder, `${host}.yaml`);
   }
 
-  /** Where it listens for other hosts. */
+  /**
+   * The address on which `host` listens: service 0 is for peers, 1 for the admin API, 2 for
+   * metrics.
+   */
   addressOf(host, service = 0) {
     return `127.0.0.1:${this.#port + 3 * this.#hosts.indexOf(host) + service}`;
   }
 
-  /** JSON is YAML; docs/agent.example.yaml explains every key. */
+  /** The agent's configuration. It is written as JSON, which is valid YAML. */
   #configuration(host) {
     const keys = join(this.folder, 'keys');
     const joins = this.#joining.includes(host);
@@ -67,7 +76,8 @@ export class Playground {
         .filter((peer) => peer !== host)
         .map((id) => ({ id, address: this.addressOf(id) })),
       group: { join: joins },
-      // The hosts share this machine's memory, and would all look empty to a plan.
+      // The hosts share this machine's memory, so without a limit they would all look empty to a
+      // plan.
       placement: { memoryBytes: '1GiB' },
       dataDir: join(this.folder, host),
       identity: {
@@ -81,7 +91,10 @@ export class Playground {
     };
   }
 
-  /** False when one of them ended before it was ready, and said why. */
+  /**
+   * Starts the agents. Returns false if one of them exited before it was ready; it has then printed
+   * why.
+   */
   async start(hosts) {
     const ready = hosts.map((host) => {
       const agent = spawn(dwcp, ['agent', '--config', this.configOf(host)], {
@@ -95,19 +108,22 @@ export class Playground {
     return hosts.every((host) => this.#agents.get(host).agent.exitCode === null);
   }
 
-  /** As if its host lost power; a VM that runs there runs on. */
+  /** Kills the host's agent, as a power loss would. A VM on that host keeps running, though. */
   kill(host) {
     this.#agents.get(host).agent.kill('SIGKILL');
     return this.ended(host);
   }
 
-  /** Its agent ends by itself, or did. */
+  /** Waits until the host's agent has exited. */
   async ended(host) {
     await this.#agents.get(host).ended;
     this.#agents.delete(host);
   }
 
-  /** As an operator would start one: dwcp adopts it by its QMP socket. Its memory is a shared memfd. */
+  /**
+   * Starts a QEMU as an operator would, for dwcp to adopt through its QMP socket. Its memory is a
+   * shared memfd.
+   */
   startVm() {
     const { kernel, initrd } = buildLinuxGuest('counter');
     const memory = 'memory-backend-memfd,id=ram0,size=256M,share=on';
@@ -123,7 +139,10 @@ export class Playground {
     spawn(this.#qemu.binary, words, { env, stdio: 'ignore', detached: true }).unref();
   }
 
-  /** Guests outlive their agents, so the guests that name our folder are ended by themselves. True when all ended well. */
+  /**
+   * Stops the agents, and kills the VMs of this directory, which would outlive them. Returns true
+   * if all agents exited with 0.
+   */
   async stop() {
     const agents = [...this.#agents.values()];
     for (const { agent } of agents) agent.kill();

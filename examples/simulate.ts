@@ -1,4 +1,4 @@
-/** A counter kept in memory, as a stranger would write it: the simulator finds what that forgets. */
+/** A register that is kept only in memory. The simulator finds that it loses writes in a crash. */
 import { checkers, models, type RegisterInput, type Request, type Scenario } from 'dwcp/sim';
 
 export const scenario: Scenario<RegisterInput> = {

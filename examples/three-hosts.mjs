@@ -4,8 +4,8 @@
  *
  *   node examples/three-hosts.mjs [FOLDER] [PORT]
  *
- * Keys, configurations and data are in FOLDER (./three-hosts); ports are the nine from PORT (7100) on. Ctrl-C ends
- * the agents and the VM, wherever it runs by then, and removes FOLDER.
+ * Keys, configurations and data go into FOLDER (default ./three-hosts). Nine ports are used, starting at
+ * PORT (default 7100). Ctrl-C stops the agents and the VM, wherever it runs by then, and removes FOLDER.
  */
 import { Playground } from './playground.mjs';
 

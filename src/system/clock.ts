@@ -5,7 +5,10 @@ import { countingSleep } from './sleep-time.ts';
 /** `setTimeout` fires at once for anything longer. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-/** Like CLOCK_BOOTTIME, `nowUs` goes on while the host sleeps, so that no lease holds over a sleep. */
+/**
+ * Like CLOCK_BOOTTIME, `nowUs` keeps counting while the host is suspended, so that leases expire
+ * during a suspend.
+ */
 export function systemClock(): Clock {
   const originNs = process.hrtime.bigint();
   const nowUs = countingSleep({
@@ -24,7 +27,8 @@ function armTimer(nowUs: () => number, atUs: number, fire: () => void): Timer {
   let handle: NodeJS.Timeout;
   const arm = (): void => {
     const delayMs = Math.min(MAX_DELAY_MS, Math.max(0, Math.ceil((atUs - nowUs()) / 1000)));
-    // Node rounds its loop time, so a timer may come up to a millisecond early: look again.
+    // Node rounds its loop time, so a timer may fire up to a millisecond early. Rearm it in that
+    // case.
     handle = setTimeout(() => (nowUs() < atUs ? arm() : fire()), delayMs);
   };
   arm();

@@ -1,4 +1,6 @@
-/** Ed25519 on the threads of libuv, so that a host with much to check still answers. */
+/**
+ * Ed25519 on libuv's thread pool, so that verifying many signatures does not block the event loop.
+ */
 import { createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import type { SignatureCheck, Signatures } from '../ports/group/signatures.ts';
 import { DwcpError, failed, succeeded } from '../util/errors.ts';

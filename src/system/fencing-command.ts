@@ -4,7 +4,10 @@ import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts
 
 const COMPLAINT_MAX = 500;
 
-/** Succeeds once the command has exited with 0. The returned function kills the command, which has failed then. */
+/**
+ * Succeeds once the command has exited with 0. The returned function kills the command, which then
+ * counts as failed.
+ */
 export function runFencingCommand(
   command: readonly string[],
   host: string,
@@ -37,7 +40,7 @@ export function runFencingCommand(
   }
   return () => {
     if (hasEnded) return;
-    end(`${program} did not end in time`);
+    end(`${program} timed out`);
     try {
       if (pid !== undefined) process.kill(-pid, 'SIGKILL');
     } catch {

@@ -1,11 +1,11 @@
-/** The thread of one solve. */
+/** The worker thread that solves one model. */
 import { createRequire } from 'node:module';
 import { parentPort, workerData } from 'node:worker_threads';
 import type { Highs } from 'highs';
 import type { Solution } from '../ports/solver.ts';
 
 const { model, seconds } = workerData as { readonly model: string; readonly seconds: number };
-// The types of the package describe its loader wrongly for an import.
+// Loaded with `require` because the package's type declarations are wrong for an `import`.
 const load = createRequire(import.meta.url)('highs') as () => Promise<Highs>;
 const options = { mip_rel_gap: 0, mip_abs_gap: 0.49, time_limit: seconds, output_flag: false };
 const { Status, ObjectiveValue: cost, Columns } = (await load()).solve(model, options);

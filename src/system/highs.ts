@@ -1,9 +1,12 @@
-/** HiGHS in a worker: a solve blocks its thread, and the solver's memory goes when the worker ends. */
+/**
+ * Runs the HiGHS solver in a worker thread, because a solve blocks its thread, and ending the
+ * worker frees the solver's memory.
+ */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import type { Solution } from '../ports/solver.ts';
 
-/** For loading, and because HiGHS looks at its own limit only now and then. */
+/** Extra time for loading HiGHS, and because it checks its own time limit only occasionally. */
 const GRACE_SECONDS = 15;
 
 /** Resolves with null where no solution was found within `seconds`, and rejects when the worker fails or hangs. */

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
 import type { HostFigures } from '../ports/group/host-record.ts';
 
-/** Room is counted over all processes of the host, which is too dear for every round. */
+/** Free memory is cached, because computing it scans all processes of the host. */
 const ROOM_LASTS_MS = 10_000;
 
 /** Versions are read once: an upgrade replaces the files under a running agent. */
@@ -21,7 +21,7 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
     processors: availableParallelism(),
     load: loadavg()[0] ?? 0,
     memoryBytes: totalmem(),
-    // Huge pages on demand are counted in the pool and in free memory alike.
+    // Capped, because on-demand huge pages are counted twice: in their pool and in free memory.
     roomBytes: Math.min(recentRoomBytes(), totalmem()),
     versions,
   });

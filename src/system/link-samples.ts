@@ -18,7 +18,7 @@ const FILE_BYTES_MAX = 50 * 2 ** 20;
 /** The tail of the newer file that is used: enough for an hour of samples. */
 const READ_BYTES_MAX = 40_000;
 
-/** File errors are ignored, because samples are worth less than a running agent. */
+/** File errors are ignored, because losing samples is no reason to stop the agent. */
 export function linkSamples(folder: string): LinkSamples {
   return {
     read: (peer) => {

@@ -17,22 +17,25 @@ export interface NodeActorOptions {
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;
   readonly maxConcurrentMigrations: number;
-  /** How long a move from here waits for a broken link while its guest runs. */
+  /** How long an outgoing migration waits for a broken link while its VM runs. */
   readonly resumeGraceMs: number;
   /** The default for migrations that do not set `allowPostcopy`. */
   readonly allowPostcopy?: boolean;
   /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;
   readonly migrationBandwidth?: number;
-  /** Absent is unlimited. */
+  /** The CPU limit for sending; unlimited if absent. */
   readonly cpu?: CpuBudget;
-  /** Asks for a link to `peer`. True while that link is being opened, as happens in large groups. */
+  /**
+   * Requests a link to `peer`, and returns true while it is being opened. Large clusters open links
+   * on demand.
+   */
   readonly awaitsLink?: (peer: string) => boolean;
   readonly view: NodeView;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** Reports an error that has no caller to answer, through the log and the event stream. */
+/** Logs and emits an error that has no caller to return it to. */
 export function reportFault(options: NodeActorOptions, error: DwcpError): void {
   options.log({ code: error.code, hint: error.hint }, error.message);
   options.view.events$.next({ type: 'fault', error });

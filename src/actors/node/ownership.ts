@@ -1,8 +1,10 @@
 /**
- * The node's dealings with the ownership log. The node informs its sessions, aborts migrations that have no session,
- * and kills guests that the log has taken from this host.
- * News may be old, because a restarted node replays the whole log. News alone therefore never touches a guest: the node
- * asks the log, and the applied answer decides.
+ * Keeps the node consistent with the replicated ownership log. It notifies sessions of changes,
+ * aborts migrations that have no session, and kills VMs that this host no longer owns.
+ *
+ * A notification may be outdated, because a restarted node replays the whole log. So the node never
+ * acts on a VM because of a notification alone: it proposes a query to the log, and acts on the
+ * applied answer.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
 import { copyVerdict } from '../../protocols/ownership/custody.ts';
@@ -27,7 +29,10 @@ import { unloggedKey } from './upgrade.ts';
 
 /** The delay before a refused proposal is repeated. */
 const AGAIN_US = 1_000_000;
-/** No move begins at this many pending commands: every move abandoned without a majority adds an abort. */
+/**
+ * With this many pending commands no migration begins. Each migration that fails without a quorum
+ * adds a pending abort.
+ */
 const INSISTED_MAX = 256;
 
 export class NodeOwnership {
@@ -38,11 +43,14 @@ export class NodeOwnership {
   readonly #insisted = new Map<string, OwnershipCommand>();
   /** The keys of `#insisted` whose proposal awaits an answer. */
   readonly #proposed = new Set<string>();
-  /** Guests whose owner was asked for and not yet answered. */
+  /** VMs with an ownership query that the log has not answered yet. */
   readonly #asked = new Set<Guest>();
-  /** Moves postponed until the owner is confirmed. A stopped guest would otherwise stay stopped for the whole move. */
+  /**
+   * Migrations postponed until the VM's owner is confirmed. A paused VM would otherwise stay paused
+   * for the whole migration.
+   */
   readonly #waiting = new Map<string, MigrateCommand>();
-  /** Guests that are older than the log and not in it yet. */
+  /** VMs from a release without the replicated log, which are not registered in the log yet. */
   readonly #unlogged: Set<string>;
 
   constructor(
@@ -65,33 +73,43 @@ export class NodeOwnership {
     });
   }
 
-  /** Null while there is room for the abort that a new move might leave. */
+  /**
+   * Refuses a new migration if too many aborts are pending, since it might add another. Null
+   * otherwise.
+   */
   refusalToMove(): DwcpError | null {
     if (this.#insisted.size < INSISTED_MAX) return null;
-    const what = `${this.#insisted.size} aborts wait for a majority of the group`;
+    const what = `${this.#insisted.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-      hint: 'Bring back enough of the hosts in group.voters; what runs here goes on meanwhile.',
+      hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VMs on this host keep running meanwhile.',
     });
   }
 
-  /** True while the guest's owner is being confirmed or an earlier move is still open. False without a leader. */
+  /**
+   * True while the VM's owner is being confirmed, or an earlier migration is still open in the log.
+   * False without a leader.
+   */
   isUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
     if (ownership.group().leader === null) return false;
     return this.#isAsked(guestName) || (ownership.get(guestName)?.migration ?? null) !== null;
   }
 
-  /** True when the move must wait for its guest's owner to be confirmed. {@link settledMove} returns the move then. */
+  /**
+   * Postpones the migration and returns true if its VM's owner is still being confirmed. {@link
+   * settledMove} returns it later.
+   */
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
     if (!this.#isAsked(guestName) || this.#waiting.has(guestName)) return false;
-    // Without a majority nobody answers, and the move is refused with that reason.
+    // Without a quorum the query is never answered, so let the migration be refused for lack of a
+    // quorum.
     if (this.#options.ownership.group().leader === null) return false;
     this.#waiting.set(guestName, command);
     return true;
   }
 
-  /** The move that waited for this answer. */
+  /** Returns the migration that was postponed until this ownership answer, if any. */
   settledMove({ guest, outcome }: Confirmed): MigrateCommand | null {
     if (!outcome.ok) return null;
     const { name } = guest.reference;
@@ -111,7 +129,8 @@ export class NodeOwnership {
 
   insisted({ key, outcome }: Insisted, context: NodeContext): void {
     this.#proposed.delete(key);
-    // A guest that ended in a migration is unregistered behind the abort.
+    // A VM that exited during a migration can be unregistered only after the migration's abort, so
+    // retry.
     const isEarly = outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
     if (!outcome.ok || isEarly) {
       return context.setTimer('insist', context.nowUs() + AGAIN_US, { type: 'insistAgain' });
@@ -122,7 +141,7 @@ export class NodeOwnership {
     context.effect(() => this.#options.offNotes.unregistered(command.vm, command.epoch));
   }
 
-  /** Proposed twice, a command changes nothing more. */
+  /** Retries the pending commands. This is safe because they are idempotent. */
   insistAgain(context: NodeContext): void {
     for (const [key, command] of this.#insisted) {
       if (!this.#proposed.has(key)) this.#propose(key, command, context);
@@ -133,7 +152,8 @@ export class NodeOwnership {
     this.#sessions.tellAbout(vm, { type: 'applied', vm: now });
     const managed = this.#guests.get(vm);
     if (now?.owner === this.#options.id) {
-      // A claim may have raised the epoch. Epochs only grow, so old news changes nothing.
+      // A claim may have raised the epoch. Epochs only grow, so an outdated notification changes
+      // nothing.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
       this.#abortForgotten(now, context);
       return this.#giveUpBadName(now, context);
@@ -141,7 +161,9 @@ export class NodeOwnership {
     if (managed?.migrationId === null) this.confirm(managed.guest, context);
   }
 
-  /** Rechecks a guest that stayed, because the log may have changed its owner during the session. */
+  /**
+   * Rechecks the owner after a failed migration, because it may have changed during the session.
+   */
   stayed(name: string, context: NodeContext): void {
     const now = this.#options.ownership.get(name);
     this.heard({ type: 'ownershipNews', vm: name, now }, context);
@@ -151,7 +173,8 @@ export class NodeOwnership {
   confirm(guest: Guest, context: NodeContext): void {
     if (this.#asked.has(guest)) return;
     this.#asked.add(guest);
-    // No VM has epoch 0, so this changes nothing. A registration would bring back a VM that stopped elsewhere.
+    // An `unregister` with epoch 0, which no VM has, changes nothing and so serves as a query. A
+    // `register` would revive a VM that was stopped on another host.
     const vm = guest.reference.name;
     this.#ask(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
   }
@@ -186,8 +209,10 @@ export class NodeOwnership {
   }
 
   /**
-   * A host that owns VMs is removed only on an operator's word that it is off, so its VMs may run elsewhere by now. A
-   * frozen copy never runs by itself and may be the last, and a guest older than the log is no copy: both are kept.
+   * Kills this host's VMs after it was removed from the cluster. A host that owns VMs is removed
+   * only if an operator asserts that it is off, so its VMs may run elsewhere by now. Two kinds are
+   * kept: a frozen copy, which never resumes by itself and may be the last one, and a VM that
+   * predates the log, which cannot have been started elsewhere.
    */
   removed(done: () => void, context: NodeContext): void {
     const { id, view } = this.#options;
@@ -198,7 +223,7 @@ export class NodeOwnership {
     let left = names.length;
     if (left === 0) return context.effect(done);
     for (const name of names) {
-      const what = `"${id}" was removed from the cluster as fenced: its copy of "${name}" is killed`;
+      const what = `"${id}" was removed from the cluster as fenced, so its copy of "${name}" is killed`;
       reportFault(this.#options, new DwcpError('ERR_DWCP_NOT_OWNER', what));
       this.#guests.disown(name, context, () => {
         left -= 1;
@@ -228,7 +253,7 @@ export class NodeOwnership {
   #logged(name: string, context: NodeContext): void {
     if (!this.#unlogged.delete(name)) return;
     const { log, storage } = this.#options;
-    log({ guest: name }, 'a guest of an earlier version is in the log of the group now');
+    log({ guest: name }, 'registered a VM from an earlier release in the replicated log');
     context.effect(() => storage.remove(unloggedKey(name), () => {}));
   }
 
@@ -238,11 +263,14 @@ export class NodeOwnership {
     const { migrationId } = migration;
     if (this.#sessions.get(migrationId) !== undefined) return;
     const { id: host } = this.#options;
-    const reason = 'no session of its source moves it';
+    const reason = 'its source restarted or gave up on the migration';
     this.insist({ type: 'abort', vm, epoch, migrationId, host, reason }, context);
   }
 
-  /** Earlier versions registered an invalid name before refusing it. No guest ever ran under such a name. */
+  /**
+   * Unregisters an invalid VM name, which earlier releases registered before refusing it. No VM
+   * ever ran under such a name.
+   */
   #giveUpBadName({ vm, epoch }: VmOwnership, context: NodeContext): void {
     if (guestName.read(vm) !== null) return;
     this.insist({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
@@ -259,11 +287,14 @@ export class NodeOwnership {
   }
 }
 
-/** A guest that was never in the log is no copy of the other host's VM, so both keep running. */
+/**
+ * A VM that was never in the log only shares its name with the other host's VM, so both keep
+ * running.
+ */
 function namesake(name: string, owner: string): DwcpError {
-  const what = `"${name}" runs here since before the group had a log, and "${owner}" has registered another VM of that name`;
+  const what = `"${name}" has been running here since before the upgrade to a replicated log, and "${owner}" has registered another VM with the same name`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `It runs on, and cannot be moved. End it, or the one on "${owner}", and restart this agent.`,
+    hint: `The VM keeps running but cannot be migrated. Stop either this VM or the one on "${owner}", then restart this agent.`,
   });
 }
 

@@ -1,4 +1,4 @@
-/** The ports of a node on this host's kernel: files, TLS, native streams and real guests. */
+/** The production implementations of a node's ports: files, TLS, native streams and real VMs. */
 
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
@@ -27,14 +27,14 @@ import { pbftParts } from '../pbft/open.ts';
 import { realVmPorts } from '../placement/vms/real-ports.ts';
 import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
 
-/** An operator waits for the plan. */
+/** Short, because an operator is waiting for the plan. */
 const SOLVE_SECONDS = 5;
 
 export function realParts(options: StartNodeOptions): NodeParts {
   const { dataDir, qemu, contentCache } = options;
   const machine = hostMachine();
   const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
-  // Asked ahead, because the first plan may be for a host that is too busy to answer in time.
+  // Probe QEMU now, because this host may be too busy to do so in time when the first plan asks.
   if (qemu !== undefined) probe.ask(() => {});
   return {
     clock: systemClock(),

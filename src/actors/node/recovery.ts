@@ -1,6 +1,6 @@
 /**
- * Recovery of guests and unsettled migrations from the data directory, before the node contacts any peer. Recovery
- * wakes no guest, because only the log may decide that.
+ * Recovers VMs and unfinished migrations from the data directory, before the node contacts any
+ * peer. Recovery resumes no VM, because only the log may decide that.
  */
 import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
@@ -31,18 +31,26 @@ export interface Recovery {
     readonly record: FenceRecord;
     readonly guest: Guest | null;
   }[];
-  /** Guests that arrived whole and have no record of their own; null when the process is gone. */
+  /**
+   * VMs that fully arrived but have no `guest/` record yet. `guest` is null when the process is
+   * gone.
+   */
   readonly arrivals: readonly { readonly record: ArrivalRecord; readonly guest: Guest | null }[];
-  /** Guests that are half here, and moves that were in their rounds; their processes live. */
+  /**
+   * Incoming and outgoing migrations that were in pre-copy, and whose VM processes are still alive.
+   */
   readonly incoming: readonly { readonly record: IncomingRecord; readonly guest: Guest }[];
   readonly outgoing: readonly { readonly record: OutgoingRecord; readonly guest: Guest }[];
-  /** Moves that had not begun. */
+  /** Queued migrations that had not begun. */
   readonly waiting: readonly WaitingRecord[];
-  /** By name, the VMs that certainly do not run here, and that the log may still give to this host. */
+  /**
+   * The VMs, by name, that certainly do not run here although the log may still name this host as
+   * their owner.
+   */
   readonly off: ReadonlyMap<string, OffNote>;
-  /** Guests that did not answer: they may run. */
+  /** VMs whose processes did not respond, and so may be running. */
   readonly silent: readonly SilentGuest[];
-  /** Guests that predate the group's log and are not registered yet. */
+  /** VMs from a release without the replicated log, which are not registered yet. */
   readonly unlogged: ReadonlySet<string>;
   readonly faults: readonly DwcpError[];
 }
@@ -165,7 +173,7 @@ class RecoveryRun {
       const note = { epoch, isEnded: true };
       if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
       keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
-        // The session of a frozen guest removes its record.
+        // If the VM was frozen for switchover, its restored session removes the record instead.
         if (kept.ok && !this.#fenced.has(name)) this.#storage.remove(`guest/${name}`, done);
         else done(kept);
       });
@@ -177,7 +185,9 @@ class RecoveryRun {
     this.#faults.push(error);
   }
 
-  /** A guest with a record of its own has arrived for good. */
+  /**
+   * Recovers an arrival. Its record is obsolete if the same process already has a `guest/` record.
+   */
   #find(record: ArrivalRecord, done: Completion<void>): void {
     const { guestName, migrationId, reference } = record;
     const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
@@ -191,7 +201,9 @@ class RecoveryRun {
     });
   }
 
-  /** An incoming record is obsolete once its guest has arrived whole or is gone. */
+  /**
+   * Recovers a partly received VM. Its record is obsolete if the VM has fully arrived or is gone.
+   */
   #findHalf(record: IncomingRecord, done: Completion<void>): void {
     const { reference, terms } = record;
     const { guests, arrivals } = this.#records;
@@ -201,7 +213,8 @@ class RecoveryRun {
     const forget = (): void => this.#storage.remove(`incoming/${terms.migrationId}`, done);
     if (isWhole) return forget();
     findGuest(this.#hypervisors, reference, (found) => {
-      // A partial guest that does not answer loses its record, and is then killed as an orphan.
+      // A partly received VM that does not respond loses its record, and is then killed as an
+      // orphan.
       if (!found.ok) this.#faults.push(found.error);
       if (!found.ok || found.value === null) return forget();
       this.#incoming.push({ record, guest: found.value });
@@ -209,7 +222,10 @@ class RecoveryRun {
     });
   }
 
-  /** An outgoing record is obsolete once its guest has a fence record or is gone. */
+  /**
+   * Recovers an outgoing migration. Its record is obsolete if the VM has a `fence/` record or is
+   * gone.
+   */
   #findRounds(record: OutgoingRecord, done: Completion<void>): void {
     const { reference, terms } = record;
     const { guestName, migrationId } = terms;
@@ -236,7 +252,10 @@ class RecoveryRun {
     );
   }
 
-  /** A namesake was started since, which only a settled fence lets happen. */
+  /**
+   * A `fence/` record is stale if a newer process has the VM's name, which is possible only after
+   * that migration ended.
+   */
   #isStale({ guestName, reference }: FenceRecord): boolean {
     const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
     return own !== undefined && !isSameProcess(own.reference, reference);

@@ -1,4 +1,7 @@
-/** The implementation of `DwcpNode`: a call is checked, then told to an actor or answered from the view. */
+/**
+ * The implementation of `DwcpNode`. Each call is validated, and then sent to an actor or answered
+ * from the `NodeView`.
+ */
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
 import type {
   ClaimReceipt,
@@ -185,7 +188,8 @@ export class RunningNode implements DwcpNode {
       commands.migrate(guestName, options, answer, ids);
     });
     const done = cancelled(moved, { signal, timeoutMs }, cancel);
-    // A refusal has no session to complete the stream; a caller who only watches must not hang.
+    // A refused migration has no session to complete `progress$`, so complete it here, or
+    // subscribers would hang.
     done.catch(() => view.complete(migrationId));
     return { id: migrationId, progress$, done, cancel };
   }
@@ -274,7 +278,7 @@ export class RunningNode implements DwcpNode {
     const { events$ } = this.#node.view;
     return watchRevoked(this.#credentials, (error) => {
       if (error === null) return events$.next({ type: 'identity', read: 'revoked' });
-      const what = 'the new list of who is revoked is no good; the one before stays in use';
+      const what = 'the changed revocation list is invalid; the previous one stays in use';
       this.#options.logger?.error({ err: error }, what);
       events$.next({ type: 'fault', error });
     });
@@ -289,7 +293,7 @@ export class RunningNode implements DwcpNode {
     return this.stop();
   }
 
-  /** The node's guests keep running, as after `stop`. */
+  /** Stops the node because of `error`. Its VMs keep running, as after `stop`. */
   halt(error: DwcpError): void {
     const { events$ } = this.#node.view;
     events$.next({ type: 'fault', error });
@@ -300,7 +304,8 @@ export class RunningNode implements DwcpNode {
   async #stop(): Promise<void> {
     this.#endWatch();
     const what = `node "${this.id}" was stopped`;
-    const hint = 'Its guests live on, and a move goes on or ends when the node starts again.';
+    const hint =
+      'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
     await this.#close();
     this.#node.view.close();
@@ -313,7 +318,10 @@ export class RunningNode implements DwcpNode {
   }
 }
 
-/** The move's own outcome counts, because the cancellation may come too late. */
+/**
+ * Cancels the migration on abort or timeout, but still returns its real outcome, because the
+ * cancellation may come too late.
+ */
 async function cancelled<T>(
   moved: Promise<T>,
   options: CallOptions,
@@ -340,6 +348,6 @@ function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {
 
 function endingTogether(problem: string | null): readonly string[] {
   if (problem === null) return [];
-  const what = 'guests that this agent starts end when its whole control group is ended';
+  const what = 'VMs that this agent starts will be killed if its whole cgroup is stopped';
   return [`${what} (${problem}); under systemd, set KillMode=process as "dwcp service" does`];
 }

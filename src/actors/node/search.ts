@@ -1,6 +1,6 @@
 /**
- * The search for guests whose processes live but did not answer when the node started. Such a guest may be running, so
- * its name and ownership stay untouched. Each guest is asked again until it answers or is gone.
+ * Retries VMs whose processes are alive but did not respond when the node started. Such a VM may be
+ * running, so its name and ownership stay untouched until it responds or exits.
  */
 import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
 import type { ArrivalRecord, FenceRecord } from '../../protocols/migration/types.ts';
@@ -13,7 +13,7 @@ export type SilentGuest =
       readonly type: 'guest';
       readonly reference: GuestReference;
       readonly epoch: number;
-      /** The fence of the migration that stopped the guest, if any. */
+      /** The record of the migration that froze the VM for switchover, if any. */
       readonly fence: FenceRecord | null;
     }
   | {
@@ -35,7 +35,7 @@ const AGAIN_US = 5_000_000;
 
 export class NodeSearch {
   readonly #hypervisors: Hypervisors;
-  /** The pids of silent guests by name. No new guest may take these names. */
+  /** The pids of unresponsive VMs by name. No new VM may take these names. */
   readonly #names: Map<string, number>;
 
   constructor(
@@ -54,7 +54,10 @@ export class NodeSearch {
     context.effect(() => findSilent(this.#hypervisors, silent, done));
   }
 
-  /** Undefined while the guest stays silent. */
+  /**
+   * Handles the result of a retry. Returns undefined, and schedules another, if the VM still does
+   * not respond.
+   */
   found({ silent, outcome }: Searched, context: NodeContext): Found | undefined {
     if (!outcome.ok) {
       this.#later(silent, context);
@@ -79,7 +82,7 @@ export function findGuest(
 ): void {
   const hypervisor = hypervisors.get(reference.kind);
   if (hypervisor === undefined) {
-    const what = `no ${reference.kind} guests on this host`;
+    const what = `cannot recover "${reference.name}": this host does not support VMs of kind ${reference.kind}`;
     return done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what)));
   }
   hypervisor.adopt(reference, (adopted) => {
@@ -89,8 +92,9 @@ export function findGuest(
 }
 
 /**
- * Like {@link findGuest}, but kills a post-copy arrival that neither runs nor has all of its memory: the stream for
- * the rest ended with the earlier agent. A guest that does not say may be the only whole copy, so it is kept.
+ * Like {@link findGuest}, but kills a post-copy arrival that neither runs nor has all of its
+ * memory, because the stream with the remaining pages ended when the agent stopped. A VM that does
+ * not respond may be the only complete copy, so it is kept.
  */
 export function findArrival(
   hypervisors: Hypervisors,

@@ -1,6 +1,6 @@
 /**
- * A node's actors on a host that schedules them, in the order that keeps fenced guests fenced. By
- * callbacks over ports alone, so that a simulation runs the very same node.
+ * Spawns a node's actors, in an order that ensures that frozen VMs stay frozen. It uses only ports
+ * and callbacks, so the simulator runs exactly the same code.
  */
 import {
   type LinkModeRules,
@@ -54,20 +54,25 @@ import { type Hypervisors, type Recovery, recover } from './recovery.ts';
 import { upgrade } from './upgrade.ts';
 import { NodeView } from './view.ts';
 
-/** What an embedder says of its node, without what only finds the parts of a real one. */
+/** The embedder's options, without those that only serve to create the production ports. */
 export interface SpawnNodeOptions
   extends Omit<StartNodeOptions, 'identity' | 'qemu' | 'logger' | 'onFatal'> {
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /** For fencing and failovers, which an operator must see. Default: `log`. */
   readonly warn?: SpawnNodeOptions['log'];
   readonly rdma?: RdmaPlan | null;
-  /** Spoken beside links, migrations and the log; all of `PROTOCOLS` when absent. */
+  /**
+   * The protocols to run besides links, migrations and consensus; all of `PROTOCOLS` when absent.
+   */
   readonly protocols?: readonly Protocol[];
   /** See `PeerBookOptions`. */
   readonly meshHostsMax?: number | undefined;
 }
 
-/** Open, and closed by the caller once the actors have stopped; `bulk` closes with them. */
+/**
+ * The node's ports, already open. The caller closes them after the actors have stopped, except
+ * `bulk`, which the actors close.
+ */
 export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
   readonly random: Random;
   readonly storage: Storage;
@@ -75,16 +80,16 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
   readonly vms: VmPorts;
-  /** Absent: the search alone makes plans. */
+  /** If absent, plans come from the heuristic search alone. */
   readonly solver?: Solver;
-  /** Of this host in its group. The replica closes it. */
+  /** Opens this host's Raft log. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
   readonly pbft: PbftParts;
   readonly digest: SnapshotDigest;
-  /** What this process used of the CPU, in microseconds: what `maxCpuPercent` limits. */
+  /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
   readonly cpuUsedUs: () => number;
   readonly capacity: () => HostCapacity;
-  /** This node may not go on: the caller stops it. */
+  /** Called when this node must not continue. The caller must then stop it. */
   readonly onHalt: (error: DwcpError) => void;
 }
 
@@ -104,7 +109,10 @@ export interface SpawnedNode {
   readonly ports: ListeningPorts;
 }
 
-/** The options were checked (`limits.ts`). After a failure the caller shuts `host` down. */
+/**
+ * The options must already be validated by `limits.ts`. After a failure the caller must shut `host`
+ * down.
+ */
 export function spawnNode(
   host: ActorHost,
   options: SpawnNodeOptions,
@@ -268,7 +276,7 @@ function spawnActors(
   };
   const onCall = (peer: string, address: HostPort): void => {
     const { charter, hosts } = log.machine;
-    // Hosts that do not trust each other let no stranger in by a call.
+    // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
     if (charter.era.engine === 'raft' || hosts.get(peer) !== null) peers.met(peer, address);
   };
   const transport = spawnLinks(host, {

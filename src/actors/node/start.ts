@@ -1,4 +1,4 @@
-/** The start of a node from its parts. */
+/** Starts a node from its options and ports. */
 
 import { join } from 'node:path';
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
@@ -41,7 +41,7 @@ export interface NodeParts {
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
-  /** From the options as `limits.ts` normalised them. */
+  /** Takes the options as normalised by `limits.ts`. */
   readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
   readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
@@ -53,9 +53,12 @@ export interface NodeParts {
   readonly figures: () => HostFigures;
   /** Why this host has no RDMA, or null. */
   readonly rdmaAbsent: () => string | null;
-  /** Why guests that this process started end with its control group, or null. */
+  /** Why the VMs that this process starts would be killed together with its cgroup, or null. */
   readonly sharedGroup: () => string | null;
-  /** Hands out the node's actors, for the demo's dishonest agent, which has to get past its own checks. */
+  /**
+   * Exposes the node's actors, so that the demo's deliberately dishonest agent can bypass its own
+   * checks.
+   */
   readonly onSpawned?: (node: SpawnedNode) => void;
 }
 
@@ -65,7 +68,7 @@ export interface NodeRaftLog {
   close(): Promise<void>;
 }
 
-/** The ports for a group whose hosts do not trust each other. Nothing is read or written before `open`. */
+/** The ports that PBFT needs. Nothing is read or written before `open`. */
 export interface NodePbft {
   open(storage: Storage, identity: NodeIdentity): PbftParts;
   close(): Promise<void>;
@@ -105,7 +108,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const flags = new NodeFlags(options.id);
     const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
-      // A guest that arrived different must show in a log that keeps only errors.
+      // A verification mismatch is logged as an error, so that it shows at every log level.
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
@@ -149,12 +152,14 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
 function warnOfTrust(options: StartNodeOptions): void {
   const trusted = options.peers.filter((peer) => sealingWish(options, peer) === 'off');
   if (trusted.length === 0) return;
-  const declared = 'the network to these peers was declared trusted: guests travel unencrypted';
+  const declared = 'the network to these peers was declared trusted: VM memory travels unencrypted';
   const peers = trusted.map(({ id }) => id);
   options.logger?.warn({ peers }, `${declared} where the peer declares the same`);
 }
 
-/** A node may have to stop before there is anything to be stopped. */
+/**
+ * Remembers a request to halt that arrives during startup, before there is a running node to stop.
+ */
 class HaltSignal {
   error: DwcpError | null = null;
   listener: ((error: DwcpError) => void) | null = null;
@@ -172,7 +177,10 @@ interface OpenedNode {
   readonly storage: NodeStorage;
 }
 
-/** Peers would refuse a node with another node's certificate, and nobody would learn why. */
+/**
+ * Refuses a certificate that belongs to another node id. Peers would reject it, with a less helpful
+ * error.
+ */
 export function refuseOtherNode(
   { id, identity }: StartNodeOptions,
   credentials: Credentials,
@@ -190,7 +198,8 @@ async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<Opene
   try {
     const { listen, ...accepted } = acceptNodeOptions(said);
     const host = await promised<string>((done) => resolveHost(listen.host, done));
-    // An early lookup gives native streams the peers' addresses by the time a link is up.
+    // Resolve the peers' names now, so that native streams have the addresses by the time a link is
+    // up.
     for (const peer of accepted.peers) lastAddressOf(peer.host);
     const options = { ...accepted, listen: { ...listen, host } };
     const credentials = Credentials.load(options.identity);

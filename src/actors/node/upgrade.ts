@@ -1,16 +1,17 @@
 /**
- * The upgrade of a data directory from a version without the group's log. Only that version can settle its own open
- * migrations. Its guests are marked, because the log does not know them yet.
+ * Upgrades a data directory from a release without the replicated log. It is refused if it has
+ * unfinished migrations, which only that release can finish. Its VMs are marked, because the log
+ * does not know them yet.
  */
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 
-/** The record kinds of unsettled migrations in that version. */
+/** The record kinds of unfinished migrations in that release. */
 const UNSETTLED = ['fence', 'arrival', 'decision', 'claim'];
 const NAMED_MAX = 4;
 
-/** Key of the note that a guest, as its record has it, is older than the log. */
+/** The key of the record that marks a VM as predating the replicated log. */
 export function unloggedKey(guestName: string): string {
   return `unlogged/${guestName}`;
 }
@@ -31,7 +32,10 @@ export function upgrade(storage: Storage, dataDir: string, done: Completion<void
   });
 }
 
-/** Durable before the group is founded, so that a crash in between begins here again. */
+/**
+ * The marks must be durable before the cluster is bootstrapped, so that a crash in between only
+ * repeats this step.
+ */
 function noteGuests(storage: Storage, done: Completion<void>): void {
   storage.list('guest/', (guests) => {
     if (!guests.ok) return done(guests);
@@ -44,7 +48,7 @@ function noteGuests(storage: Storage, done: Completion<void>): void {
 function unsettled(dataDir: string, keys: readonly string[]): DwcpError {
   const named = keys.slice(0, NAMED_MAX).join(', ');
   const more = keys.length > NAMED_MAX ? ` and ${keys.length - NAMED_MAX} more` : '';
-  const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not settle: ${named}${more}`;
+  const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not finish: ${named}${more}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Nothing was changed. Run that version on all hosts until its migrations have ended, then start this one.',
   });

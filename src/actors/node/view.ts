@@ -20,23 +20,29 @@ import type { LinkModeStatus } from '../link/reports.ts';
 import { faultOf } from '../migration/progress.ts';
 import { FlagChoices } from '../rollout/choices.ts';
 
-/** Ended migrations that `migrations()` still tells of. */
+/** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
 
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
   /** For each guest, the machine facts that a destination must match. */
   readonly machines: Map<string, Readonly<Record<string, string>>> = new Map();
-  /** For each guest that tells, its CPU features and what blocks its migration. */
+  /**
+   * For each VM whose hypervisor reports them, the CPU features that it needs and what blocks its
+   * migration.
+   */
   readonly needs: Map<string, GuestNeeds> = new Map();
   /** The pids, by guest name, of guests that may run but have not answered since the node started. */
   readonly silent: Map<string, number> = new Map();
-  /** VMs whose process ended during a migration from here. They count as off once that migration has ended too. */
+  /**
+   * VMs whose process exited during an outgoing migration. They count as off only once that
+   * migration has ended too.
+   */
   readonly endedInMigration: Set<string> = new Set();
   readonly links: Map<string, BulkLink> = new Map();
   /** Why a link is down or carries no memory. */
   readonly problems: Map<string, DwcpError> = new Map();
-  /** Bytes per second that each link lets through; 0 is unlimited. */
+  /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
   readonly bandwidth: Map<string, number> = new Map();
   /** The modes that links have reported. Any other link is in the initial mode. */
   readonly modes: Map<string, LinkModeStatus> = new Map();
@@ -73,7 +79,7 @@ export class NodeView {
     this.events$.next({ type: 'member', host, health });
   }
 
-  /** Forgets the health of hosts that left the group. */
+  /** Forgets the health of hosts that left the cluster. */
   membersAre(hosts: readonly string[]): void {
     for (const host of this.unwell.keys()) if (!hosts.includes(host)) this.unwell.delete(host);
   }

@@ -1,6 +1,7 @@
 /**
- * An operator's commands, with completions: each checks its input and tells an actor. The public API wraps them in
- * promises, and the simulator calls them directly. Bad input is answered through `done`, inside the call.
+ * An operator's commands in callback form. Each validates its input and sends a message to an
+ * actor. The public API wraps them in promises, and the simulator calls them directly. Invalid
+ * input calls `done` synchronously.
  */
 import type {
   ClaimReceipt,
@@ -99,7 +100,7 @@ export class NodeCommands {
     this.#parts.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
   }
 
-  /** Asks every host what it has and runs. */
+  /** Asks every host for its resources and its VMs. */
   survey(done: Completion<Cluster>): void {
     this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({ type: 'survey', done }));
   }
@@ -130,7 +131,9 @@ export class NodeCommands {
     return this.#parts.placement.plans.list();
   }
 
-  /** Returns the id of the migration. A caller that needs the id beforehand draws `ids` itself. */
+  /**
+   * Returns the id of the migration. A caller that needs the id beforehand generates `ids` itself.
+   */
   migrate(
     vm: string,
     options: MigrateOptions,
@@ -181,7 +184,11 @@ export class NodeCommands {
 }
 
 export function notNow(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', `the agent of "${host}" does not take that now`);
+  return new DwcpError(
+    'ERR_DWCP_CLOSED',
+    `the agent of "${host}" is stopping or overloaded, and cannot accept the request`,
+    { hint: 'Try again once the agent responds: dwcp status' },
+  );
 }
 
 function vmName(vm: string): string {
