@@ -1,4 +1,4 @@
-/** Somebody's word, signed and sound, or this member's own: to the part of the protocol that it is for. */
+/** Dispatches a verified statement, a peer's or our own, to its handler. */
 
 import { settleRequests } from './execution.ts';
 import { ownProposalSigned, takeCommit, takePrepare, takeProposal } from './ordering.ts';

@@ -1,25 +1,25 @@
-/** The vocabulary of practical Byzantine fault tolerance (Castro and Liskov 1999), with signatures. */
+/** The types of the PBFT core (Castro and Liskov 1999), in the variant with digital signatures. */
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
 
-/** A host's place among the group's hosts, by name, from 1 on. */
+/** A host's 1-based position among the cluster's hosts: voters first, sorted by name. */
 export type MemberId = number;
 /** Lower-case hex of SHA-256. */
 export type Digest = string;
 
-/** The scope of a signature: the founders with their keys, and the epoch's set of members. */
+/** The scope of a signature: a digest of the voters and their keys, and the era number. */
 export interface Domain {
   readonly group: Digest;
   readonly epoch: number;
 }
 
-/** The original bytes: what was signed is never encoded again from what it means. */
+/** Keeps the original bytes, so that a signature is verified against exactly what was signed. */
 export interface Signed {
   readonly statement: Uint8Array;
   readonly signature: Uint8Array;
 }
 
 export interface Vote {
-  /** 0 in a checkpoint, which is of no view. */
+  /** 0 in a checkpoint, which does not belong to a view. */
   readonly view: number;
   readonly sequence: number;
   readonly digest: Digest;
@@ -30,7 +30,7 @@ export interface MemberSignature {
   readonly signature: Uint8Array;
 }
 
-/** The same vote by a quorum, each member once. */
+/** The same vote, signed by a quorum of distinct replicas. */
 export interface Certificate {
   readonly vote: Vote;
   readonly signatures: readonly MemberSignature[];
@@ -62,7 +62,10 @@ export interface Statement {
   readonly body: Body;
 }
 
-/** Messages between members. Only `said` carries a member's word; the rest proves itself. */
+/**
+ * Messages between replicas. Only `said` is signed by its author. The data in the others is
+ * verified by certificate or digest.
+ */
 export type Message =
   | Said
   | ({ readonly type: 'status' } & ViewStatus)
@@ -72,9 +75,9 @@ export type Message =
       readonly certificate: Certificate;
       readonly chunks: readonly Digest[];
     }
-  /** Asks for a reminder. */
+  /** Sent after a restart, to ask for a `reminder`. */
   | { readonly type: 'recollect' }
-  /** The receiver's own furthest word, as far as the sender has heard any. */
+  /** The latest statement signed by the receiver that the sender has, if any. */
   | { readonly type: 'reminder'; readonly word: Signed | null }
   | { readonly type: 'fetch'; readonly what: 'batch' | 'chunk'; readonly digest: Digest }
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
@@ -82,9 +85,9 @@ export type Message =
 export interface Said {
   readonly type: 'said';
   readonly signed: Signed;
-  /** Beside a PRE-PREPARE, unless everybody should have it. */
+  /** The batch of a PRE-PREPARE. Omitted if the replicas should already have it. */
   readonly batch: Uint8Array | null;
-  /** Beside a PREPARE: the primary's signature under the proposal that it answers. */
+  /** Sent with a PREPARE: the primary's signature on the matching PRE-PREPARE. */
   readonly proposalSignature: Uint8Array | null;
 }
 
@@ -96,7 +99,10 @@ export interface ViewStatus {
   readonly executed: number;
 }
 
-/** A record must be durable before dependent messages leave: forgetting makes a member a liar. */
+/**
+ * A record must be durable before the messages that depend on it are sent. A replica that forgets
+ * one could equivocate after a restart.
+ */
 export type PbftRecord =
   | {
       readonly type: 'stable';
@@ -104,13 +110,16 @@ export type PbftRecord =
       readonly state: Uint8Array;
     }
   | { readonly type: 'batch'; readonly bytes: Uint8Array }
-  /** Before PREPARE; before PRE-PREPARE without a signature, which the primary can make again. */
+  /**
+   * Written before a PREPARE or a PRE-PREPARE. The primary stores no signature, as it can sign
+   * again.
+   */
   | { readonly type: 'accepted'; readonly vote: Vote; readonly signature: Uint8Array | null }
-  /** Before COMMIT. */
+  /** Written before a COMMIT. */
   | { readonly type: 'prepared'; readonly certificate: Certificate }
-  /** Before VIEW-CHANGE: older views are closed to this member. */
+  /** Written before a VIEW-CHANGE. This replica no longer votes in older views. */
   | { readonly type: 'closed'; readonly view: number }
-  /** Before anything is said in the view. */
+  /** Written before this replica sends anything in the new view. */
   | { readonly type: 'entered'; readonly newView: Signed };
 
 export interface Command {
@@ -131,7 +140,7 @@ export type Input =
   | { readonly type: 'propose'; readonly commands: readonly Command[] }
   | { readonly type: 'linkUp'; readonly member: MemberId };
 
-/** `view`: the primary's time is up. `status`: tell how far this member is. */
+/** `view`: the view change timeout. `status`: the periodic broadcast of this replica's progress. */
 export type TimerId = 'view' | 'status';
 
 export type Effect =
@@ -139,7 +148,9 @@ export type Effect =
   | { readonly type: 'sign'; readonly id: number; readonly statement: Uint8Array }
   /** Answered by `verified`. */
   | { readonly type: 'verify'; readonly id: number; readonly checks: readonly SignatureCheck[] }
-  /** Tokens rise by one; answered by `persisted`, in their order. `replaces`: these are all there is now. */
+  /**
+   * Answered by `persisted`, in token order. With `replaces`, the records replace all earlier ones.
+   */
   | {
       readonly type: 'persist';
       readonly token: number;
@@ -150,16 +161,16 @@ export type Effect =
   | { readonly type: 'send'; readonly to: MemberId; readonly message: Message }
   | { readonly type: 'setTimer'; readonly id: TimerId; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: TimerId }
-  /** The command ran, once. */
+  /** One of this host's commands has executed, exactly once. */
   | { readonly type: 'answered'; readonly requestId: number; readonly answer: Uint8Array }
-  /** With the COMMITs that made it final. */
+  /** A batch has executed. `certificate` holds its COMMITs. */
   | { readonly type: 'executed'; readonly certificate: Certificate }
   | { readonly type: 'viewChanged'; readonly view: number; readonly reason: string }
-  /** No proof: the member may be slow, cut off or dead. */
+  /** Only a suspicion: the replica may just be slow, partitioned or down. */
   | { readonly type: 'suspected'; readonly member: MemberId; readonly reason: string }
-  /** Proof, good for anybody who has the group's keys. */
+  /** Proof of a faulty replica, which anyone with the public keys can verify. */
   | { readonly type: 'convicted'; readonly conviction: Conviction }
-  /** The disk went back: `witness` has this member's signature under `what`. The member has halted. */
+  /** The replica halted because its disk was rolled back: `witness` has its signature on `what`. */
   | { readonly type: 'forgot'; readonly what: string; readonly witness: MemberId }
   | { readonly type: 'halted'; readonly reason: string };
 
@@ -184,7 +195,7 @@ export type Offence =
 
 /** The group's replicated state machine. Deterministic: no clock, randomness or host state. */
 export interface PbftApplication {
-  /** Never throws; `author` signed it. */
+  /** Must not throw. `author` is the host that signed the command. */
   execute(command: Uint8Array, author: MemberId): Uint8Array;
   /** The same bytes for the same state on every member. */
   encode(): Uint8Array;
@@ -192,7 +203,7 @@ export interface PbftApplication {
 }
 
 export interface PbftTiming {
-  /** How long a request may wait for its turn before the primary is replaced; doubles with every failed view. */
+  /** How long a request may wait before a view change starts. Doubles with each failed view. */
   readonly requestUs: number;
   readonly statusUs: number;
 }
@@ -200,22 +211,29 @@ export interface PbftTiming {
 export interface PbftLimits {
   /** Batches from one checkpoint to the next. */
   readonly checkpointEvery: number;
-  /** Sequence numbers above the last stable checkpoint that are dealt with. */
+  /**
+   * How many sequence numbers above the last stable checkpoint are accepted (the high watermark).
+   */
   readonly window: number;
   readonly requestBytes: number;
   readonly batchBytes: number;
   readonly chunkBytes: number;
-  /** Messages of one member whose signatures are being looked at. */
+  /** The most messages per sender that may wait for signature verification. */
   readonly uncheckedPerMember: number;
 }
 
 export interface PbftOptions {
   readonly self: MemberId;
   readonly members: number;
-  /** Hosts without a vote, numbered behind the members. They sign requests, and run only what a certificate proves. */
+  /**
+   * The number of non-voting hosts, whose ids follow the voters'. They may submit requests, and
+   * execute only batches with a commit certificate.
+   */
   readonly listeners?: number;
   readonly domain: Domain;
-  /** Above that of every earlier life of this host: its requests are numbered from there on. */
+  /**
+   * The boot count. It must increase with each start, because request numbers are derived from it.
+   */
   readonly life: number;
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly application: PbftApplication;
@@ -227,15 +245,21 @@ export interface PbftOptions {
 
 export interface PbftStatus extends ViewStatus {
   readonly primary: MemberId;
-  /** The view in which the group works as far as this host hears, perhaps without it; null between views. */
+  /**
+   * The view in which the cluster appears to make progress, even without this host. Null during a
+   * view change.
+   */
   readonly workingView: number | null;
   readonly halted: string | null;
   readonly isRecollecting: boolean;
-  /** Why nothing runs, once as many views in a row have failed as there are members. The group goes on trying. */
+  /**
+   * Why nothing executes. Set after one failed view per voter in a row, while the replicas keep
+   * trying.
+   */
   readonly stuck: string | null;
-  /** Requests of any host that wait. */
+  /** The number of pending requests from all hosts. */
   readonly pending: number;
-  /** Commands of this host that wait. */
+  /** The number of this host's pending commands. */
   readonly waiting: number;
 }
 

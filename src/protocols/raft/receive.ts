@@ -16,7 +16,7 @@ import type { Message } from './types.ts';
 
 export function receive(state: ReplicaState, message: Message): void {
   if (message.to !== state.id || message.from === state.id) return;
-  // Pre-votes speak of a term that nobody is in yet: they change nobody's.
+  // A pre-vote carries a future term, so it must not change the receiver's term.
   if (message.type === 'preVoteRequest') return preVoteRequest(state, message);
   if (message.type === 'preVoteReply' && message.granted) return preVoteReply(state, message);
   if (message.term < state.term) return receiveOld(state, message);
@@ -62,8 +62,8 @@ function dispatch(state: ReplicaState, message: Message): void {
 }
 
 /**
- * A leader of an older term must hear that it is one: pre-votes and protection would otherwise keep
- * a replica with a higher term out for ever.
+ * Tells a stale leader about our higher term. Otherwise pre-vote and leader stickiness would keep a
+ * replica with a higher term out of the cluster for ever.
  */
 function receiveOld(state: ReplicaState, message: Message): void {
   const { from: to } = message;

@@ -1,4 +1,6 @@
-/** Becoming a follower, from wherever: what a leader or candidate had under way ends here. */
+/**
+ * Becomes a follower from any role, and cancels whatever the leader or candidate had in progress.
+ */
 import { dropForwardedReads, dropLeaderReads } from './reads/read-drop.ts';
 import { releasePinned } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
@@ -19,7 +21,7 @@ export function becomeFollower(
   if (led) {
     state.peers.clear();
     state.uncommittedBytes = 0;
-    // Nobody promises anything to a leader that has stepped down, least of all itself.
+    // Leader stickiness does not protect a leader that has stepped down.
     state.heardUs = Number.NEGATIVE_INFINITY;
     state.emit({ type: 'cancelTimer', id: 'heartbeat' });
     releasePinned(state);
@@ -31,7 +33,7 @@ export function becomeFollower(
   state.drawElectionTimeout();
 }
 
-/** Whether a transfer worked is known when the next leader is. */
+/** Reports the outcome of a leadership transfer, once the next leader is known. */
 function endTransfer(state: ReplicaState, leader: ReplicaId | null): void {
   if (state.transfer === null || leader === null) return;
   const { to } = state.transfer;

@@ -1,4 +1,4 @@
-/** The first step of a life. */
+/** A replica's first step after it is created or restarted. */
 import { assert } from '../../util/assert.ts';
 import { handToStateMachine } from './apply.ts';
 import type { ReplicaState } from './state.ts';
@@ -6,7 +6,8 @@ import type { ReplicaState } from './state.ts';
 export function start(state: ReplicaState): void {
   assert(!state.isStarted, 'a replica starts once');
   state.isStarted = true;
-  // Before it crashed it may have heard a leader that rests a lease on it: it keeps the promise.
+  // A leader's lease may rely on our acknowledgement from before the crash, so apply leader
+  // stickiness.
   if (state.term > 0) state.heardUs = state.nowUs;
   state.drawElectionTimeout();
   handToStateMachine(state);

@@ -1,6 +1,6 @@
 /**
- * The state that all parts of a replica share, and how they put effects down. What a message rests
- * on is resolved at the end of the step, when it is known which write carries it.
+ * The state that all parts of a Raft replica share, and the helpers that collect a step's effects.
+ * The write that each message must wait for is determined at the end of the step.
  */
 import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
@@ -28,19 +28,24 @@ import type {
 } from './types.ts';
 
 /**
- * The state that must be durable before a message leaves: `term` for any message of a term, because
- * a replica never speaks in a term that it could forget; `all` for a log promise or a vote.
+ * What must be durable before a message is sent. `term` is the minimum, so that a replica never
+ * uses a term that it could forget. `all` is for messages that vouch for the log, and vote
+ * requests.
  */
 export type Durability = 'none' | 'term' | 'all';
 
-/** A kept tail that was damaged below the snapshot is worth nothing: the log begins after that. */
+/**
+ * If the retained entries end before the snapshot, they are useless and the log starts after it.
+ */
 function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
   const base = compacted ?? snapshot;
   const isShort = base.index + entries.length < snapshot.index;
   return isShort ? new RaftLog(snapshot, []) : new RaftLog(base, entries);
 }
 
-/** The received part of a snapshot. `issuedBytes` are handed to the disk, not yet all durable. */
+/**
+ * A partly received snapshot. `issuedBytes` have been passed to the disk, but may not be durable.
+ */
 export interface PartialSnapshot {
   readonly snapshot: Snapshot;
   readonly term: Term;
@@ -71,11 +76,11 @@ export class ReplicaState {
   role: Role = 'follower';
   leader: ReplicaId | null = null;
   readonly votes: Map<ReplicaId, boolean> = new Map();
-  /** This campaign was asked for by the leader, so voters need not protect it. */
+  /** The leader requested this campaign, so voters skip leader stickiness. */
   isTransferCampaign = false;
-  /** The campaign goes on only with the votes of all voters. */
+  /** This campaign needs the votes of all voters. See `damage.ts`. */
   isUnanimousCampaign = false;
-  /** The voters in {@link votes} whose grant rests on the remains of a damaged log. */
+  /** The voters in {@link votes} that granted a pre-vote although their log's tail is corrupt. */
   readonly damagedGrants: Set<ReplicaId> = new Set();
   readonly voteDamaged: boolean;
   /** The furthest position that the log may have reached before its end was damaged. */
@@ -89,20 +94,23 @@ export class ReplicaState {
 
   // the state machine
   applied: LogIndex;
-  /** Handed to the state machine, with the bytes that wait there. */
+  /**
+   * The last index passed to the state machine. `applying` lists the batches that are not applied
+   * yet.
+   */
   handed: LogIndex;
   readonly applying: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
   // snapshots
   snapshot: Snapshot;
-  /** Older ones that a transfer or the state machine still reads. */
+  /** Older snapshots that a transfer or the state machine is still reading. */
   readonly pinned: Snapshot[] = [];
   takingSnapshotAt: LogIndex | null = null;
   partial: PartialSnapshot | null;
 
   // following
-  /** The last acknowledgement, so that the same one is not said twice in a round. */
+  /** The last acknowledgement sent, so that it is not repeated within a round. */
   acknowledged: { term: Term; round: number; matchIndex: LogIndex } = {
     term: 0,
     round: 0,
@@ -110,7 +118,9 @@ export class ReplicaState {
   };
 
   // time
-  /** When the leader was last heard, or this life began: until a time-out later we protect it. */
+  /**
+   * When the leader was last heard, or this replica started. Leader stickiness counts from here.
+   */
   heardUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
   electionDeadlineUs = 0;
@@ -124,7 +134,7 @@ export class ReplicaState {
   readonly reads: ReadQueue;
 
   #others: Effect[] = [];
-  /** Messages of this step, and what each rests on. */
+  /** This step's outgoing messages, and what must be durable before each is sent. */
   #outbox: Message[] = [];
   readonly #durabilities: Durability[] = [];
 
@@ -141,14 +151,14 @@ export class ReplicaState {
     this.random = options.random;
     this.voteDamaged = restored.voteDamaged;
     this.log = restoredLog(restored);
-    // An entry is written with its term or after it: a term below the log's is a lost vote.
+    // An entry is never written before its term, so a stored term below the log's means lost state.
     assert(restored.voteDamaged || hardState.term >= this.log.lastTerm, 'the term covers the log');
     this.term = Math.max(hardState.term, this.log.lastTerm);
     this.vote = this.term === hardState.term ? hardState.vote : null;
     this.configurations = new ConfigurationHistory(snapshot.index, snapshot.configuration);
     this.configurations.take(restored.entries);
     const known = Math.max(hardState.commit, snapshot.index, restored.appliedIndex);
-    // Entries may be fewer than the commit index says, where the end of the log was damaged.
+    // The log may end before the stored commit index, if its tail was corrupt.
     this.commit = Math.min(known, this.log.lastIndex);
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
     assert(restored.appliedIndex <= this.commit, 'only what is in the log was applied');
@@ -191,7 +201,7 @@ export class ReplicaState {
     this.#durabilities.push(durability);
   }
 
-  /** Appends to the log and makes a configuration among the entries count at once. */
+  /** Appends entries to the log. A configuration among them takes effect at once. */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
@@ -225,14 +235,16 @@ export class ReplicaState {
     this.emit({ type: 'roleChanged', role, term: this.term, leader, reason });
   }
 
-  /** A new random time-out, so that two replicas seldom stand for election at once twice. */
+  /** Picks a new random election timeout, which makes repeated split votes unlikely. */
   drawElectionTimeout(): void {
     const { electionUs } = this.timing;
     this.electionTimeoutUs = electionUs + this.random.below(electionUs);
     this.postponeElection();
   }
 
-  /** The timer is not set anew on every heartbeat: when it fires it looks at the deadline. */
+  /**
+   * Only moves the deadline, to avoid resetting the timer on every heartbeat. The timer checks it.
+   */
   postponeElection(): void {
     this.electionDeadlineUs = this.nowUs + this.electionTimeoutUs;
     const at = this.#electionTimerAtUs;
@@ -254,7 +266,7 @@ export class ReplicaState {
     this.nowUs = nowUs;
   }
 
-  /** Writes first, then what waits for them, then the rest. */
+  /** Returns the step's effects: disk writes first, then messages, then the rest. */
   finish(): readonly Effect[] {
     const others = this.#others;
     const owesNothing = !this.disk.owes && this.#outbox.length === 0;

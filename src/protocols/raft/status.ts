@@ -1,4 +1,4 @@
-/** A copy of what an operator or a checker may look at. */
+/** A copy of the replica's observable state, for operators and test checkers. */
 import type { ReplicaState } from './state.ts';
 import type { PeerStatus, RaftStatus } from './types.ts';
 

@@ -1,7 +1,7 @@
 /**
- * Leadership that is handed over instead of lost. The old leader says `timeoutNow` to the replica
- * that is furthest, and from then on trusts no lease: the message may arrive at any later time and
- * voters will not protect the old leader from that campaign.
+ * Leadership transfer. The leader sends `timeoutNow` to an up-to-date follower, and stops using its
+ * lease from then on. The message may arrive at any later time, and the election that it starts
+ * bypasses leader stickiness.
  */
 import { assert } from '../../util/assert.ts';
 import type { Progress } from './replication/progress.ts';
@@ -9,7 +9,7 @@ import { replicateTo } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { ReplicaId } from './types.ts';
 
-/** An operator's wish: bring `to` up to date, take no proposals meanwhile, then hand over. */
+/** On an operator's request: stops accepting proposals, brings `to` up to date, then hands over. */
 export function transferLeadership(state: ReplicaState, to: ReplicaId): void {
   const refuse = (reason: string): void =>
     state.emit({ type: 'transferEnded', to, ok: false, reason });
@@ -24,7 +24,7 @@ export function transferLeadership(state: ReplicaState, to: ReplicaId): void {
   continueTransfer(state, peer);
 }
 
-/** After every acknowledgement of the chosen one. */
+/** Called after each acknowledgement. Hands over once the transfer's target has caught up. */
 export function continueTransfer(state: ReplicaState, peer: Progress): void {
   if (state.transfer?.to !== peer.id) return;
   if (peer.matchIndex === state.log.lastIndex) return sendTimeoutNow(state, peer.id);
@@ -40,7 +40,7 @@ export function expireTransfer(state: ReplicaState): void {
   state.emit({ type: 'transferEnded', to: transfer.to, ok: false, reason });
 }
 
-/** A leader that cannot stay asks the furthest voter to take over, without waiting for it. */
+/** A leader that must step down asks the most up-to-date voter to take over, without waiting. */
 export function handOver(state: ReplicaState): void {
   let best: Progress | null = null;
   for (const peer of state.peers.values()) {

@@ -1,10 +1,10 @@
 /**
- * The vocabulary of the Raft core: what goes in, what comes out, and what must be durable before
- * what. The core never waits: disk, state machine, timers and other replicas answer with inputs.
+ * The inputs and effects of the Raft core, and their durability rules. The core never blocks: the
+ * disk, the state machine, timers and other replicas all respond with further inputs.
  *
  *   driver                      core
  *     step({ type: 'message' }) -> persist(token 7), send(after 7), apply, setTimer
- *     disk done to 7: let the sends after 7 go, then step({ type: 'persisted', token: 7 })
+ *     write 7 is durable: release the sends after 7, then step({ type: 'persisted', token: 7 })
  *
  * The file is long because it is one contract: every input, message and effect, with its rule.
  */
@@ -13,7 +13,7 @@ import type { ReadGuarantee, Role } from '../consensus/replica.ts';
 
 export type * from '../consensus/replica.ts';
 
-/** A member of the group; host names are mapped outside. A positive safe integer. */
+/** A replica's id, a positive safe integer. The driver maps ids to host names. */
 export type ReplicaId = number;
 
 /** Position in the log; the first entry has 1, and 0 is "before the log". */
@@ -21,8 +21,8 @@ export type LogIndex = number;
 export type Term = number;
 
 /**
- * The group's members. While `votersOutgoing` is not empty the group is joint: every decision needs
- * a majority of both halves. `learnersNext` are outgoing voters that become learners on leaving.
+ * A Raft configuration. While `votersOutgoing` is not empty it is joint, and every decision needs a
+ * majority of both voter sets. `learnersNext` are outgoing voters that will become learners.
  */
 export interface Configuration {
   readonly voters: ReadonlySet<ReplicaId>;
@@ -33,10 +33,10 @@ export interface Configuration {
   readonly autoLeave: boolean;
 }
 
-/** An immutable record of the log. The pair (index, term) names its content for all replicas. */
+/** An immutable log entry. The pair (index, term) identifies its content on all replicas. */
 export type Entry = NoopEntry | CommandEntry | ConfigurationEntry;
 
-/** A new leader's first entry, needed because only an entry of its own term may be counted. */
+/** A new leader's first entry. It lets earlier terms' entries commit (Raft, section 5.4.2). */
 export interface NoopEntry {
   readonly kind: 'noop';
   readonly index: LogIndex;
@@ -50,7 +50,7 @@ export interface CommandEntry {
   readonly data: Uint8Array;
 }
 
-/** Carries the whole resulting configuration, which counts from the moment it is in a log. */
+/** Carries the whole new configuration, which takes effect as soon as it is appended. */
 export interface ConfigurationEntry {
   readonly kind: 'configuration';
   readonly index: LogIndex;
@@ -58,7 +58,7 @@ export interface ConfigurationEntry {
   readonly configuration: Configuration;
 }
 
-/** The state that a replica must not forget. `commit` may lag, since it never causes a write. */
+/** Raft's persistent state. `commit` may lag, because a change of it alone causes no write. */
 export interface HardState {
   readonly term: Term;
   readonly vote: ReplicaId | null;
@@ -66,8 +66,8 @@ export interface HardState {
 }
 
 /**
- * Names a snapshot. It is cut at an index that the log determines and encoded canonically, so
- * (index, digest) names the same bytes on every replica: a transfer goes on under another leader.
+ * A snapshot's metadata. Snapshots are taken at fixed indexes and encoded canonically, so (index,
+ * digest) identifies the same bytes on every replica, and a transfer can resume under a new leader.
  */
 export interface Snapshot {
   readonly index: LogIndex;
@@ -101,7 +101,7 @@ interface Addressed {
   readonly term: Term;
 }
 
-/** "Would you elect me?" `term` is the one it would campaign for; nobody's term changes. */
+/** Asks whether the sender could win an election for `term`. Changes no replica's term. */
 export interface PreVoteRequest extends Addressed {
   readonly type: 'preVoteRequest';
   readonly lastIndex: LogIndex;
@@ -112,7 +112,7 @@ export interface PreVoteRequest extends Addressed {
 export interface PreVoteReply extends Addressed {
   readonly type: 'preVoteReply';
   readonly granted: boolean;
-  /** Granted by what a damaged log still has: it counts only if all voters grant. */
+  /** Granted by a voter with a corrupt log tail. It counts only if all voters grant. */
   readonly damaged: boolean;
 }
 
@@ -120,9 +120,11 @@ export interface VoteRequest extends Addressed {
   readonly type: 'voteRequest';
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
-  /** The leader itself asked for this campaign: voters need not protect it. */
+  /** The leader requested this campaign, so voters skip leader stickiness. */
   readonly transfer: boolean;
-  /** All voters granted the pre-vote, and all must vote: damaged ones may, as nobody holds more. */
+  /**
+   * All voters granted the pre-vote and all must vote, so those with a corrupt tail may vote too.
+   */
   readonly unanimous: boolean;
 }
 
@@ -131,23 +133,25 @@ export interface VoteReply extends Addressed {
   readonly granted: boolean;
 }
 
-/** Entries are contiguous from `previousIndex + 1`; without entries it probes or tells the commit. */
+/** Entries start at `previousIndex + 1`. An empty append is a probe or a commit index update. */
 export interface AppendRequest extends Addressed {
   readonly type: 'appendRequest';
   readonly previousIndex: LogIndex;
   readonly previousTerm: Term;
   readonly entries: readonly Entry[];
   readonly commit: LogIndex;
-  /** The leader's newest round when this was sent; its echo confirms the leader as a heartbeat's does. */
+  /** The leader's current heartbeat round. The reply confirms leadership like a heartbeat reply. */
   readonly round: number;
 }
 
 export interface AppendReply extends Addressed {
   readonly type: 'appendReply';
   readonly round: number;
-  /** Durable and equal to the leader's log up to `matchIndex`; otherwise null. */
+  /** The follower's durable log matches the leader's up to this index. Null on rejection. */
   readonly matchIndex: LogIndex | null;
-  /** A refusal echoes `previousIndex`, and gives the last place where the logs may agree. */
+  /**
+   * A rejection echoes `previousIndex`, and hints at the last position where the logs may match.
+   */
   readonly refused: {
     readonly previousIndex: LogIndex;
     readonly hintIndex: LogIndex;
@@ -169,7 +173,9 @@ export interface HeartbeatReply extends Addressed {
   readonly round: number;
 }
 
-/** Asks how much of this snapshot the follower holds already; the answer is where to go on. */
+/**
+ * Asks how much of this snapshot the follower already has. The reply gives the offset to resume at.
+ */
 export interface SnapshotOffer extends Addressed {
   readonly type: 'snapshotOffer';
   readonly snapshot: Snapshot;
@@ -191,16 +197,18 @@ export interface SnapshotReply extends Addressed {
   readonly digest: string;
   /** Durable bytes from the start, without a gap. */
   readonly receivedBytes: number;
-  /** Everything up to `index` is held, by this snapshot or otherwise. */
+  /** The follower has everything up to `index`, from this snapshot or from its log. */
   readonly installed: boolean;
 }
 
-/** The leader hands over: campaign at once, without a pre-vote. */
+/** Leadership transfer: the receiver starts an election at once, without a pre-vote. */
 export interface TimeoutNow extends Addressed {
   readonly type: 'timeoutNow';
 }
 
-/** A follower's linearizable read. `incarnation` keeps answers to a former life away. */
+/**
+ * A follower's request for a read index. `incarnation` filters out replies from before a restart.
+ */
 export interface ReadIndexRequest extends Addressed {
   readonly type: 'readIndexRequest';
   readonly incarnation: number;
@@ -219,20 +227,20 @@ export interface ReadIndexReply extends Addressed {
 
 export type ConfigurationMode = 'simple' | 'enterJoint' | 'leaveJoint';
 
-/** `update` names a member whose address changed: an entry in the log, the same sets. */
+/** `update` is for a member whose address changed. It adds a log entry but changes no set. */
 export interface ConfigurationChange {
   readonly op: 'addVoter' | 'addLearner' | 'remove' | 'update';
   readonly id: ReplicaId;
 }
 
-/** Two timers are all a replica needs; setting one replaces it. */
+/** Setting a timer replaces any pending timer with the same id. */
 export type TimerId = 'election' | 'heartbeat';
 
 /** `nowUs` is this host's monotonic clock (CLOCK_BOOTTIME), in integer microseconds. */
 export type Timed<T> = T & { readonly nowUs: number };
 
 export type Input =
-  /** Exactly once, first. */
+  /** Must be the first input, and is given exactly once. */
   | { readonly type: 'start' }
   | { readonly type: 'message'; readonly message: Message }
   | { readonly type: 'timer'; readonly id: TimerId }
@@ -251,7 +259,7 @@ export type Input =
   | { readonly type: 'read'; readonly requestId: number; readonly guarantee: ReadGuarantee }
   /** Everything up to and including `token` is durable. */
   | { readonly type: 'persisted'; readonly token: number }
-  /** A write or its fdatasync failed: what is on the disk is unknown, so this life is over. */
+  /** A write or its fdatasync failed. The disk's contents are unknown, so the replica halts. */
   | { readonly type: 'persistFailed'; readonly reason: string }
   /** The state machine has taken all entries (or the restored snapshot) up to `index`. */
   | { readonly type: 'applied'; readonly index: LogIndex }
@@ -272,11 +280,11 @@ export type Input =
       readonly offset: number;
       readonly data: Uint8Array | null;
     }
-  /** Answers `verifySnapshot`: whether the received bytes have the digest they were named by. */
+  /** Answers `verifySnapshot`: whether the received bytes match the snapshot's digest. */
   | { readonly type: 'snapshotVerified'; readonly digest: string; readonly ok: boolean }
-  /** The link to a replica broke: what was in flight is lost. */
+  /** The link to a replica broke, so messages in flight are lost. */
   | { readonly type: 'unreachable'; readonly id: ReplicaId }
-  /** Stand for election at once (first start of a group, operator). Still asks for pre-votes. */
+  /** Starts an election now, at bootstrap or on an operator's request. Still runs a pre-vote. */
   | { readonly type: 'campaign' };
 
 export interface Command {
@@ -287,9 +295,9 @@ export interface Command {
 // Effects ----------------------------------------------------------------------------------------
 
 /**
- * In the order they must be begun. `persist`, `persistSnapshotChunk`, `compact` and
- * `discardSnapshot` go to one queue, strictly in order; one `persisted` may answer several tokens.
- * `apply`, `restore` and `takeSnapshot` go to the state machine, strictly in order.
+ * Effects must be started in order. `persist`, `persistSnapshotChunk`, `compact` and
+ * `discardSnapshot` share one strictly ordered queue, and one `persisted` may cover several tokens.
+ * `apply`, `restore` and `takeSnapshot` go to the state machine, also strictly in order.
  */
 export type Effect =
   | Persist
@@ -298,8 +306,8 @@ export type Effect =
   | Apply
   | { readonly type: 'restore'; readonly snapshot: Snapshot }
   /**
-   * Cut a snapshot of the state as of exactly `index`: all applies before this are in it. Term and
-   * configuration are kept with it, or a restart would not know who the group is.
+   * Takes a snapshot at exactly `index`, including all earlier applies. The term and configuration
+   * must be stored with it, so that a restarted replica knows its membership.
    */
   | {
       readonly type: 'takeSnapshot';
@@ -307,14 +315,16 @@ export type Effect =
       readonly term: Term;
       readonly configuration: Configuration;
     }
-  /** The log up to `throughIndex` may go; the durable snapshot at `snapshotIndex` covers it. */
+  /**
+   * The log up to `throughIndex` may be deleted. The durable snapshot at `snapshotIndex` covers it.
+   */
   | {
       readonly type: 'compact';
       readonly throughIndex: LogIndex;
       readonly throughTerm: Term;
       readonly snapshotIndex: LogIndex;
     }
-  /** Nobody needs this snapshot any more; `received` means only the part got from a leader. */
+  /** Deletes a snapshot. With `received`, it is the incoming copy from a leader that is deleted. */
   | { readonly type: 'discardSnapshot'; readonly snapshot: Snapshot; readonly received: boolean }
   | {
       readonly type: 'readSnapshot';
@@ -359,7 +369,7 @@ export type Effect =
       readonly leader: ReplicaId | null;
       readonly reason: string;
     }
-  /** In this replica's log, not yet committed unless a later `apply` brings its entry. */
+  /** A new configuration is in effect. It is not committed until an `apply` includes its entry. */
   | {
       readonly type: 'configurationChanged';
       readonly index: LogIndex;
@@ -371,15 +381,17 @@ export type Effect =
       readonly ok: boolean;
       readonly reason: string;
     }
-  /** This life is over: nothing more will be said. Restart from what the disk really holds. */
+  /** The replica has stopped and emits nothing more. Restart it from the disk's actual contents. */
   | { readonly type: 'halted'; readonly reason: string };
 
-/** One atomic write: all of it survives a crash, or none; and never a later one without it. */
+/**
+ * One atomic write. After a crash it is complete or absent, and no later write survives without it.
+ */
 export interface Persist {
   readonly type: 'persist';
   readonly token: number;
   readonly hardState: HardState;
-  /** Replace everything from the first one's index on. */
+  /** These replace all entries from the first one's index on. */
   readonly entries: readonly Entry[];
   /** Install the received snapshot: it replaces state and log; `entries` come after it. */
   readonly snapshot: Snapshot | null;
@@ -389,12 +401,14 @@ export interface PersistSnapshotChunk {
   readonly type: 'persistSnapshotChunk';
   readonly token: number;
   readonly snapshot: Snapshot;
-  /** 0 starts the file anew. */
+  /** Offset 0 restarts the file. */
   readonly offset: number;
   readonly data: Uint8Array;
 }
 
-/** May leave only when `after` is durable (null: at once). May be lost, doubled, overtaken. */
+/**
+ * Send only once write `after` is durable (null: at once). May be lost, duplicated or reordered.
+ */
 export interface Send {
   readonly type: 'send';
   readonly after: number | null;
@@ -419,7 +433,7 @@ export type RejectionCode =
   | 'halted'
   | ConfigurationRejectionCode;
 
-/** Why `changeConfiguration` says no. */
+/** The reasons for which `changeConfiguration` is rejected. */
 export type ConfigurationRejectionCode =
   | 'alreadyJoint'
   | 'notJoint'
@@ -433,7 +447,9 @@ export type ConfigurationRejectionCode =
 /** The disk's contents at start. */
 export interface Restored {
   readonly hardState: HardState;
-  /** The log begins after it. A group's founder has index 0 and the founding configuration. */
+  /**
+   * The log starts after this. For an initial voter it has index 0 and the bootstrap configuration.
+   */
   readonly snapshot: Snapshot;
   /** Contiguous; the first index is at most one above the snapshot's (a kept tail may overlap it). */
   readonly entries: readonly Entry[];
@@ -441,23 +457,23 @@ export interface Restored {
   readonly compacted: { readonly index: LogIndex; readonly term: Term } | null;
   /** The last index that the state machine holds; at least the snapshot's index. */
   readonly appliedIndex: LogIndex;
-  /** A transfer that broke off: it goes on from here. */
+  /** A partly received snapshot, whose transfer resumes from here. */
   readonly partialSnapshot: { readonly snapshot: Snapshot; readonly receivedBytes: number } | null;
   /**
-   * The log may have held synced entries up to here that are damaged: until a leader brings them
-   * again this replica votes for a shorter log only where all voters do, and stands only so.
+   * The log may have held synced entries up to this index that are now corrupt. Until a leader
+   * resends them, this replica campaigns, or votes for a shorter log, only in a unanimous election.
    */
   readonly damagedIndex: LogIndex | null;
   /** The highest term that the entry at `damagedIndex` may have had. Absent: that of the hard state. */
   readonly damagedTerm?: Term;
-  /** Term or vote are damaged: this replica never votes again. */
+  /** The stored term or vote is corrupt, so this replica must never vote again. */
   readonly voteDamaged: boolean;
 }
 
 export interface RaftLimits {
-  /** Entries' bytes in one append. */
+  /** The most entry bytes in one append. */
   readonly messageBytes: number;
-  /** Appends, and their bytes, on the way to one follower. */
+  /** The most appends, and bytes, in flight to one follower. */
   readonly inflightMessages: number;
   readonly inflightBytes: number;
   /** Bytes of commands proposed and not committed. */
@@ -466,17 +482,19 @@ export interface RaftLimits {
   readonly applyingBytes: number;
   readonly waitingReads: number;
   readonly snapshotChunkBytes: number;
-  /** A snapshot is cut at every index that is a multiple of this; 0 never. */
+  /** A snapshot is taken at every index that is a multiple of this. 0 disables snapshots. */
   readonly snapshotEveryEntries: number;
   /** Entries kept below a snapshot, for followers that lag a little. */
   readonly keptTailEntries: number;
-  /** Above this the log is cut even below a snapshot that is still being sent. */
+  /**
+   * Above this size the log is compacted even if a follower that is receiving a snapshot needs it.
+   */
   readonly logBytes: number;
 }
 
 export interface RaftTiming {
   readonly heartbeatUs: number;
-  /** An election starts between this and its double, drawn anew each time. */
+  /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
   readonly electionUs: number;
   /** A write that takes longer makes a leader step down. */
   readonly diskStallUs: number;

@@ -1,11 +1,11 @@
-/** The batches that carry over into a new view: a pure function of the founding VIEW-CHANGEs. */
+/** The batches that carry over into a new view, as a pure function of its VIEW-CHANGE messages. */
 import type { SignedViewChange } from '../certificate.ts';
 import type { Certificate, Digest, Vote } from '../types.ts';
 
 export interface NewViewOrder {
-  /** The highest checkpoint that any of them proves. */
+  /** The highest stable checkpoint in any of the VIEW-CHANGEs. */
   readonly stable: Certificate | null;
-  /** Every sequence number above it that may have been committed, and the gaps between. */
+  /** The digest for each later sequence number that may have committed. Gaps get the null batch. */
   readonly digests: ReadonlyMap<number, Digest>;
 }
 
@@ -24,7 +24,7 @@ export function orderOf(
   for (const { vote } of viewChanges.flatMap(({ viewChange }) => viewChange.prepared)) {
     if (vote.sequence <= low) continue;
     high = Math.max(high, vote.sequence);
-    // An older view's certificate may have been overruled since.
+    // The certificate from the highest view wins.
     if (vote.view > (latest.get(vote.sequence)?.view ?? 0)) latest.set(vote.sequence, vote);
   }
   const digests = new Map<number, Digest>();
@@ -34,7 +34,10 @@ export function orderOf(
   return { stable, digests };
 }
 
-/** No certificate went over for places below the checkpoint, so those are closed, also to a member that lacks the checkpoint. */
+/**
+ * Whether a proposal is consistent with the NEW-VIEW. Slots up to its checkpoint carry no
+ * certificates, so they are rejected, even by a replica that lacks that checkpoint.
+ */
 export function fitsOrder({ stable, digests }: NewViewOrder, { sequence, digest }: Vote): boolean {
   return sequence > (stable?.vote.sequence ?? 0) && (digests.get(sequence) ?? digest) === digest;
 }

@@ -1,4 +1,7 @@
-/** Entering a view: what may have been committed before is proposed again, in the same places. */
+/**
+ * Entering a view. Batches that may have committed are proposed again with the same sequence
+ * numbers.
+ */
 import { viewChangesIn } from '../certificate.ts';
 import { proposeVote, retryEarly } from '../ordering.ts';
 import { adoptStable } from '../recovery/checkpoint.ts';
@@ -15,7 +18,7 @@ export function takeNewView(
 ): void {
   if (view < state.view || (view === state.view && state.active)) return;
   if (!enter(state, view, viewChanges, signed)) return;
-  // The own one is on the disk already.
+  // Our own NEW-VIEW is already on disk.
   if (state.founding?.statement !== signed.statement) {
     state.persist({ type: 'entered', newView: signed });
   }
@@ -28,7 +31,9 @@ export function takeNewView(
   retryEarly(state);
 }
 
-/** Also after a restart, when nothing is said. */
+/**
+ * Updates the state for a new view without sending anything, so it is also used after a restart.
+ */
 export function enter(
   state: PbftState,
   view: number,

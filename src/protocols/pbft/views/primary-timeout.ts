@@ -1,6 +1,6 @@
 /**
- * How long the primary may take: counted for one request at a time, the one that waits longest, and
- * only while there is one. So a busy group keeps its primary, and one that leaves somebody out loses it.
+ * Runs the view change timer for the oldest pending request, and only while there is one. A busy
+ * cluster thus keeps its primary, but a primary that ignores one host's requests is replaced.
  */
 import type { PbftState } from '../state.ts';
 import { viewTimeoutUs } from './view-change.ts';

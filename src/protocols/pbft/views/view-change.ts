@@ -1,6 +1,7 @@
 /**
- * Leaving a view whose primary is silent, slow or a liar. Everybody takes along what may have been
- * committed, with the proof of it; a COMMIT that was sent never keeps a member in its view.
+ * The view change, which replaces a silent, slow or faulty primary. Each replica reports the
+ * batches that may have committed, with their certificates. Having sent a COMMIT never prevents a
+ * view change.
  */
 import type { SignedViewChange } from '../certificate.ts';
 import { say } from '../saying.ts';
@@ -8,7 +9,7 @@ import { signaturesFor } from '../slots.ts';
 import type { PbftState } from '../state.ts';
 import type { Signed } from '../types.ts';
 
-/** A view lasts at most so many times the time-out of a request, however many failed before. */
+/** The cap on exponential backoff, as a multiple of the request timeout. */
 const BACKOFF_MAX = 64;
 
 export function viewTimeoutUs({ timing, failedViews }: PbftState): number {
@@ -29,7 +30,7 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
   state.emit({ type: 'viewChanged', view, reason });
 }
 
-/** How far the next batch came in the view that ends. */
+/** Describes how far the next batch got in the view that is ending. */
 function whyStuck(state: PbftState): string {
   const { view, quorum, failedViews } = state;
   const failed = `${failedViews} views in a row ran nothing, and in the last`;
@@ -59,7 +60,10 @@ export function takeViewChange(state: PbftState, taken: SignedViewChange): void 
   considerViews(state);
 }
 
-/** Acts on the VIEW-CHANGEs received so far: founds the view, or hurries its primary. */
+/**
+ * With a quorum of VIEW-CHANGEs, starts the NEW-VIEW timer, and as the new primary sends the
+ * NEW-VIEW.
+ */
 function considerViews(state: PbftState): void {
   if (state.active) return;
   const all = [...state.viewChanges.values()];
@@ -77,7 +81,9 @@ function considerViews(state: PbftState): void {
   say(state, { type: 'newView', view: state.view, viewChanges });
 }
 
-/** The highest view that more members have reached than may lie: an honest member is there, or further. */
+/**
+ * Joins the highest view that f + 1 replicas have reached, since at least one of them is correct.
+ */
 function joinOthers(state: PbftState): void {
   const higher: number[] = [];
   for (const { viewChange } of state.viewChanges.values()) {

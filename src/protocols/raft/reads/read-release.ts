@@ -1,4 +1,4 @@
-/** A read whose index is known is answered once the state machine is there. */
+/** Answers a read once the state machine has applied its read index. */
 import type { ReplicaState } from '../state.ts';
 import type { LogIndex, ReadGuarantee } from '../types.ts';
 

@@ -60,7 +60,10 @@ function continueMembershipChange(state: ReplicaState): void {
   }
 }
 
-/** Follower: what the leader says is committed, as far as it is known to be the leader's log. */
+/**
+ * Advances a follower's commit index. The caller ensures that our log matches the leader's up to
+ * it.
+ */
 export function commitTo(state: ReplicaState, index: LogIndex): void {
   if (index <= state.commit) return;
   state.commit = index;

@@ -1,4 +1,4 @@
-/** The follower's handling of the leader's messages: entries, heartbeats, and "take over". */
+/** The follower's handling of the leader's messages: appends, heartbeats and `timeoutNow`. */
 import { assert } from '../../../util/assert.ts';
 import { heal } from '../damage.ts';
 import { startElection } from '../election.ts';
@@ -8,7 +8,7 @@ import type { ReplicaState } from '../state.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
 import { commitTo } from './commit.ts';
 
-/** There is one leader per term, so whoever speaks as one in ours is it. */
+/** There is one leader per term, so the sender of a leader message in our term is that leader. */
 export function hearLeader(state: ReplicaState, from: ReplicaId): void {
   assert(state.role !== 'leader', 'there is one leader in a term');
   becomeFollower(state, state.term, from, 'the leader was heard');
@@ -37,7 +37,7 @@ export function appendRequest(state: ReplicaState, message: AppendRequest): void
   commitTo(state, Math.min(message.commit, lastIndex));
 }
 
-/** Says only what is durable: at once, or when the write that makes it so is done. */
+/** Acknowledges entries only once they are durable, so the reply may wait for a write. */
 function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: number): void {
   const { from: to, round, entries } = message;
   const { term, acknowledged } = state;
@@ -48,7 +48,7 @@ function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: nu
     acknowledged.matchIndex === matchIndex &&
     acknowledged.round === round &&
     acknowledged.term === term;
-  // A leader that only tells the commit needs no answer. One that asks, asks in a new round.
+  // Skip a duplicate reply to a mere commit update. A leader that needs a reply starts a new round.
   if (isSaid && entries.length === 0) return;
   acknowledged.matchIndex = matchIndex;
   acknowledged.round = round;
@@ -81,20 +81,23 @@ export function heartbeat(state: ReplicaState, message: Heartbeat): void {
 }
 
 /**
- * A heartbeat's commit never lies above what we acknowledged. A log that ends before it lost its end
- * without a trace (a lost write, an old copy of the directory), and is damaged like any other.
+ * A heartbeat's commit index never exceeds what we have acknowledged. If our log is shorter, its
+ * tail was silently lost (a lost write, or a restored backup), so treat it as corrupt.
  */
 function noticeLoss(state: ReplicaState, commit: LogIndex): void {
   if (state.lostEnd !== null || commit <= state.log.lastIndex) return;
   state.lostEnd = { index: commit, term: state.term };
 }
 
-/** Above what is committed a damaged log may hold what an acknowledged write, now lost, replaced. */
+/**
+ * The last position that a corrupt log can vouch for. Above the commit index it may hold stale
+ * entries that a lost write had replaced.
+ */
 function certain({ log, commit }: ReplicaState): LogPosition {
   return { index: commit, term: log.termAt(commit) ?? 0 };
 }
 
-/** The leader believes that we hold what we acknowledged before; nothing else would tell it. */
+/** Tells the leader that we lost acknowledged entries. It has no other way to find out. */
 function reportDamage(
   state: ReplicaState,
   { from: to, round }: Heartbeat,

@@ -1,6 +1,7 @@
 /**
- * Rounds. A round is a heartbeat to everybody; its echo from a majority proves that the leader led
- * when the round began. Reads, leases and the check that a majority still answers rest on it.
+ * Heartbeat rounds. Each round sends a numbered heartbeat to all followers. Replies from a quorum
+ * prove that this replica was still leader when the round began. Reads, leases and check-quorum
+ * rely on this.
  */
 import { assert } from '../../../util/assert.ts';
 import { quorumValue } from '../configuration/quorum.ts';
@@ -29,7 +30,7 @@ export function armHeartbeat(state: ReplicaState): void {
   state.emit({ type: 'setTimer', id: 'heartbeat', atUs });
 }
 
-/** Gives every read that waits for one this round, and asks everybody. */
+/** Assigns the waiting reads to a new round, and sends a heartbeat to every follower. */
 export function beginRound(state: ReplicaState): void {
   const { reads } = state;
   const round = reads.beginRound(state.nowUs);
@@ -47,14 +48,19 @@ export function beginRound(state: ReplicaState): void {
   confirmReads(state);
 }
 
-/** A round of its own for waiting reads, unless one is under way already: the next takes them all. */
+/**
+ * Starts a round for the waiting reads. If one is in progress, they all share the next one instead.
+ */
 export function startWaitingReads(state: ReplicaState): void {
   const { reads } = state;
   if (reads.unstarted.length === 0 || reads.confirming.length > 0) return;
   if (state.hasCommittedInTerm) beginRound(state);
 }
 
-/** Any answer of this term proves contact; its round proves it since the round's start. */
+/**
+ * Records a reply in this term. It counts as contact, and confirms leadership as of its round's
+ * start.
+ */
 export function contacted(state: ReplicaState, peer: Progress, round: number): void {
   peer.lastContactUs = state.nowUs;
   if (round <= peer.ackedRound) return;
@@ -92,7 +98,7 @@ export function quorumContactUs(state: ReplicaState): number {
   );
 }
 
-/** When the newest round that a majority has echoed began. */
+/** The start time of the latest round that a quorum has acknowledged. */
 export function confirmedRoundUs(state: ReplicaState): number {
   return quorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs : (state.peers.get(id)?.ackedRoundUs ?? Number.NEGATIVE_INFINITY),

@@ -1,6 +1,6 @@
 /**
- * Appends on the way to one follower, bounded in messages and in bytes. They are acknowledged in
- * order of their last index; a full window is a pause, not an error.
+ * The flow control window of appends in flight to one follower, bounded in messages and in bytes. A
+ * full window pauses replication until acknowledgements free it.
  */
 import { assert } from '../../../util/assert.ts';
 import type { LogIndex } from '../types.ts';

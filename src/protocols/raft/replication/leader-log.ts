@@ -1,4 +1,6 @@
-/** The leader's own entries: into the log, to the disk, and a new configuration counts at once. */
+/**
+ * Appends the leader's own entries to its log and its disk. A configuration takes effect at once.
+ */
 import { membersOf } from '../configuration/configuration.ts';
 import { entryBytes } from '../entry-size.ts';
 import { releasePinned } from '../snapshots/pins.ts';
@@ -30,7 +32,10 @@ function entryOf(content: NewEntry, index: LogIndex, term: Term): Entry {
   }
 }
 
-/** One progress per member but the leader; a member that left is told nothing more. */
+/**
+ * Keeps one `Progress` per other member of the configuration. A removed member gets no more
+ * messages.
+ */
 export function trackMembers(state: ReplicaState): void {
   const members = membersOf(state.configuration).filter((id) => id !== state.id);
   for (const id of members) {

@@ -33,7 +33,7 @@ export function snapshotReply(state: ReplicaState, message: SnapshotReply): void
   if (snapshotProgress(state, peer, message)) acknowledged(state, peer, message.index);
 }
 
-/** Null for a replica that is no member any more, and when we do not lead. */
+/** Null if the sender is no longer a member, or if this replica is not the leader. */
 function peerOf(state: ReplicaState, message: { readonly from: number }): Progress | null {
   return state.role === 'leader' ? (state.peers.get(message.from) ?? null) : null;
 }
@@ -48,7 +48,7 @@ function acknowledged(state: ReplicaState, peer: Progress, index: LogIndex): voi
   continueTransfer(state, peer);
 }
 
-/** Goes back to where the logs may agree, a whole term at a time. */
+/** Handles a rejected append by backing up `nextIndex`, a whole term at a time. */
 function refused(
   state: ReplicaState,
   peer: Progress,
@@ -64,7 +64,7 @@ function refused(
   replicateTo(state, peer);
 }
 
-/** The link broke: what was on its way is lost, so ask where it stands. */
+/** The link broke and appends in flight are lost, so probe for the follower's position again. */
 export function unreachable(state: ReplicaState, id: number): void {
   const peer = state.peers.get(id);
   if (peer?.state === 'replicate') peer.probeFrom(peer.matchIndex + 1);

@@ -1,9 +1,9 @@
 /**
- * What the leader knows about one other replica.
+ * The leader's view of one follower, which is in one of three states:
  *
- *   probe      one append at a time, until it is known where the logs agree
- *   replicate  appends stream without waiting, within the window
- *   snapshot   the entries it needs are compacted: it gets a snapshot first
+ *   probe      one append at a time, until the point where the logs match is found
+ *   replicate  appends are pipelined, within the flow control window
+ *   snapshot   the entries that it needs are compacted, so it gets a snapshot first
  *
  * Invariant: matchIndex < nextIndex.
  */
@@ -14,7 +14,7 @@ import { Inflights } from './inflights.ts';
 export interface SnapshotTransfer {
   readonly snapshot: Snapshot;
   acknowledgedBytes: number;
-  /** The chunk being read or on its way; null: the follower was asked where to go on. */
+  /** The offset of the chunk being read or sent. Null while waiting for the reply to an offer. */
   requestedOffset: number | null;
   lastSentUs: number;
 }
@@ -26,12 +26,12 @@ export class Progress {
   nextIndex: LogIndex;
   readonly inflights: Inflights;
   transfer: SnapshotTransfer | null = null;
-  /** While probing: one is on its way, the next waits for its answer or a heartbeat's. */
+  /** A probe is in flight. The next one waits for its reply, or for a heartbeat reply. */
   probeSent = false;
-  /** Commit index it was told last, so that an advance is told once. */
+  /** The commit index last sent to this follower, so that each advance is sent only once. */
   toldCommit: LogIndex = 0;
   lastContactUs: number;
-  /** Newest round it echoed, and when that round began. */
+  /** The latest heartbeat round that the follower acknowledged, and when that round began. */
   ackedRound = 0;
   ackedRoundUs: number = Number.NEGATIVE_INFINITY;
   lastResendUs: number = Number.NEGATIVE_INFINITY;
@@ -40,7 +40,7 @@ export class Progress {
     this.id = id;
     this.nextIndex = nextIndex;
     this.inflights = new Inflights(limits.inflightMessages, limits.inflightBytes);
-    // A member that was just added has not had a chance to answer: silence starts now.
+    // A new member has had no chance to reply yet, so measure its silence from now.
     this.lastContactUs = nowUs;
   }
 

@@ -1,17 +1,16 @@
 /**
- * Sending the log: one probe at a time until the logs agree, then a stream that does not wait, cut
- * into messages and bounded by the follower's window. Entries leave while the leader's own disk
- * still writes them.
+ * Log replication. The leader probes until the logs match, then pipelines appends within the
+ * follower's window. Entries are sent in parallel with the leader's own disk write.
  */
 import { entryBytes } from '../entry-size.ts';
 import { offerSnapshot } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
 import type { Progress } from './progress.ts';
 
-/** Everything that this follower may get now. */
+/** Sends as many appends as the follower's state and window allow. */
 export function replicateTo(state: ReplicaState, peer: Progress): void {
   while (sendAppend(state, peer)) {
-    // Each one takes room in the window, or makes a probe wait.
+    // The loop ends because each append fills the window further, or pauses probing.
   }
 }
 
@@ -19,7 +18,10 @@ export function replicate(state: ReplicaState): void {
   for (const peer of state.peers.values()) replicateTo(state, peer);
 }
 
-/** Followers apply only what they know to be committed; the next append may be far away. */
+/**
+ * Sends the new commit index at once, since followers cannot apply without it and the next append
+ * may be far off.
+ */
 export function tellCommit(state: ReplicaState): void {
   for (const peer of state.peers.values()) {
     replicateTo(state, peer);
@@ -29,8 +31,8 @@ export function tellCommit(state: ReplicaState): void {
 }
 
 /**
- * An append without entries behind everything sent: accepted, it acknowledges all of it; refused,
- * something before it was lost. Sent at most once per heartbeat, however many answers come.
+ * Detects lost appends by sending an empty append after the last one. If accepted, it acknowledges
+ * all earlier ones. If rejected, one was lost. Sent at most once per heartbeat interval.
  */
 export function resendWhereSilent(state: ReplicaState, peer: Progress): void {
   if (state.nowUs - peer.lastResendUs < state.timing.heartbeatUs) return;
@@ -83,7 +85,7 @@ function sendAppend(state: ReplicaState, peer: Progress): boolean {
   return true;
 }
 
-/** Asks, or tells the commit, at the end of what was sent. */
+/** Sends an append without entries at `nextIndex`, as a probe or to pass on the commit index. */
 function sendEmpty(state: ReplicaState, peer: Progress): void {
   const previousIndex = peer.nextIndex - 1;
   const previousTerm = state.log.termAt(previousIndex);

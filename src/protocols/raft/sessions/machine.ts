@@ -1,7 +1,7 @@
 /**
- * A state machine under Raft: applies what is committed, once per session and sequence, and tells
- * every proposal of this host what became of it. It belongs beside a core, not inside: the core
- * orders bytes, this gives them their meaning.
+ * The state machine on top of Raft. It applies committed commands exactly once per session and
+ * sequence number, and reports the outcome of this host's proposals. It is separate from the core,
+ * which only orders opaque bytes.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Application } from '../../consensus/application.ts';
@@ -16,9 +16,11 @@ import type { Entry, LogIndex, Term } from '../types.ts';
 
 export type ProposalOutcome =
   | SessionResult
-  /** Another leader wrote something else there: not run, propose it again. */
+  /** Another leader overwrote the entry. The command did not run, and should be proposed again. */
   | { readonly kind: 'replaced' }
-  /** A snapshot went past it: propose it again, the session knows whether it ran. */
+  /**
+   * A snapshot covered the entry. Propose it again: the session deduplicates it if it already ran.
+   */
   | { readonly kind: 'unknown' };
 
 export interface Settled {
@@ -48,7 +50,9 @@ export class SessionMachine {
     return this.#appliedIndex;
   }
 
-  /** From the core's `proposed`. An older proposal at the same index is known to be replaced. */
+  /**
+   * Records a proposal's log position. An earlier proposal at that index is settled as `replaced`.
+   */
   proposed(requestId: number, index: LogIndex, term: Term): readonly Settled[] {
     const before = this.#proposals.get(index);
     this.#proposals.set(index, { requestId, term });
@@ -81,7 +85,10 @@ export class SessionMachine {
     );
   }
 
-  /** Index, sessions, application: a session that a snapshot forgot would run a command twice. */
+  /**
+   * Encodes the index, the sessions and the application. Without sessions, a command could run
+   * twice.
+   */
   encode(): Uint8Array {
     const sessions = this.#sessions.encode();
     const header = new Uint8Array(2 * U64_BYTES);

@@ -1,4 +1,4 @@
-/** A durable snapshot lets the log go, but for a tail that spares a follower a little behind. */
+/** Compacts the log once a snapshot is durable, keeping a tail for slightly lagging followers. */
 
 import type { ReplicaState } from '../state.ts';
 import type { Input, Snapshot } from '../types.ts';
@@ -21,12 +21,14 @@ export function snapshotTaken(
   compact(state);
 }
 
-/** One was installed from the leader while the own one was being cut. */
+/**
+ * Discards our own snapshot, because one from the leader was installed while it was being taken.
+ */
 function discardOvertaken(
   state: ReplicaState,
   taken: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
 ): void {
-  // The same bytes under the same name are the ones in use.
+  // Keep it if it is identical to a snapshot in use, because they share a file.
   for (const used of [state.snapshot, state.partial?.snapshot]) {
     if (used?.index === taken.index && used.digest === taken.digest) return;
   }

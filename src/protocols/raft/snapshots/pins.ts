@@ -1,6 +1,6 @@
 /**
- * Snapshots are kept while they are the newest one, somebody is being sent them, or the state machine has yet
- * to take over what was installed.
+ * A snapshot is retained while it is the latest, while it is being sent to a follower, or until the
+ * state machine has restored it.
  */
 import type { ReplicaState } from '../state.ts';
 import type { Snapshot } from '../types.ts';
@@ -8,7 +8,7 @@ import type { Snapshot } from '../types.ts';
 export function replaceSnapshot(state: ReplicaState, snapshot: Snapshot): void {
   const previous = state.snapshot;
   state.snapshot = snapshot;
-  // The founding configuration at index 0 is no file.
+  // The bootstrap snapshot at index 0 has no file.
   if (previous.index > 0) state.pinned.push(previous);
   releasePinned(state);
 }

@@ -1,7 +1,8 @@
 /**
- * The follower's half of a snapshot. Bytes are taken only where the ones before them end, so a
- * doubled or overtaken chunk never lands; the answer counts what is durable. A transfer survives a
- * lost link, a restart and another leader, as long as (index, digest) stays the same.
+ * The follower's side of a snapshot transfer. Chunks are accepted only at the current end, so
+ * duplicated or reordered ones are ignored, and replies count only durable bytes. A transfer
+ * resumes after a lost link, a restart or a leader change, as long as (index, digest) stays the
+ * same.
  */
 
 import { heal } from '../damage.ts';
@@ -34,7 +35,7 @@ export function snapshotChunk(state: ReplicaState, message: SnapshotChunk): void
   answer(state, from, snapshot, round, partial.issuedBytes);
 }
 
-/** Everything in it is here already, by the log or by a snapshot. */
+/** Whether our log or snapshot already covers this snapshot. */
 function isHeld(state: ReplicaState, snapshot: Snapshot): boolean {
   return snapshot.index <= state.commit || state.log.matches(snapshot.index, snapshot.term);
 }
@@ -98,7 +99,7 @@ function partialOf(state: ReplicaState, { index, digest }: Snapshot): PartialSna
 
 function beginReceiving(state: ReplicaState, snapshot: Snapshot): PartialSnapshot {
   const previous = state.partial;
-  // A late offer of the same leader must not throw away a newer one that is half here.
+  // A delayed offer from the same leader must not discard a newer, partly received snapshot.
   const isLate =
     previous !== null && previous.term === state.term && previous.snapshot.index > snapshot.index;
   if (previous !== null && (isLate || previous.phase === 'installing')) return previous;
@@ -120,11 +121,11 @@ function dropPartial(state: ReplicaState): void {
   state.partial = null;
 }
 
-/** The last byte is durable: is it what its name says? */
+/** The last byte is durable, so verify the snapshot's digest. */
 export function completed(state: ReplicaState, snapshot: Snapshot): void {
   const partial = partialOf(state, snapshot);
   if (partial === null || partial.phase !== 'receiving') return;
-  // The last write of an earlier attempt says nothing about one that was begun anew.
+  // This write belongs to an earlier attempt, and the transfer has restarted since.
   if (partial.issuedBytes < snapshot.sizeBytes) return;
   partial.phase = 'verifying';
   state.emit({ type: 'verifySnapshot', snapshot: partial.snapshot });
@@ -136,7 +137,7 @@ export function snapshotVerified(state: ReplicaState, digest: string, ok: boolea
     return;
   }
   const { snapshot } = partial;
-  // Bytes that do not match their name are thrown away; the next offer starts at 0.
+  // Discard data that does not match its digest. The next offer starts from offset 0.
   if (!ok || isHeld(state, snapshot)) return dropPartial(state);
   partial.phase = 'installing';
   state.log.reset(snapshot);
@@ -146,7 +147,7 @@ export function snapshotVerified(state: ReplicaState, digest: string, ok: boolea
   state.commit = snapshot.index;
 }
 
-/** The snapshot is durable in place of the log: the state machine takes it over. */
+/** The snapshot has durably replaced the log, so restore the state machine from it. */
 export function installed(state: ReplicaState, snapshot: Snapshot): void {
   state.partial = null;
   heal(state, snapshot);

@@ -1,20 +1,19 @@
 /**
- * The leader's half of a snapshot: offer it, learn how much the follower holds, send from there.
- * The follower's durable bytes are the only account, so any leader with the same snapshot goes on
- * where another stopped.
+ * The leader's side of a snapshot transfer: offer it, learn how much the follower has, and send the
+ * rest. Only the follower tracks progress, so a new leader with the same snapshot can resume.
  */
 import type { Progress } from '../replication/progress.ts';
 import type { ReplicaState } from '../state.ts';
 import type { Input, SnapshotReply } from '../types.ts';
 import { releasePinned } from './pins.ts';
 
-/** The follower needs what the log no longer has. */
+/** Called when a follower needs entries that have been compacted. */
 export function offerSnapshot(state: ReplicaState, peer: Progress): void {
   if (peer.transfer === null) peer.sendSnapshot(state.snapshot, state.nowUs);
   ask(state, peer);
 }
 
-/** Nothing moved for a while: a chunk, its answer or the offer was lost. */
+/** Repeats the offer after a stall, which means that a chunk, a reply or the offer was lost. */
 export function resumeTransfer(state: ReplicaState, peer: Progress): void {
   const { transfer } = peer;
   if (transfer === null) return;
@@ -35,7 +34,9 @@ function ask(state: ReplicaState, peer: Progress): void {
   );
 }
 
-/** The follower holds a part; true when it holds all that the snapshot would give it. */
+/**
+ * Handles a reply by reading the next chunk. Returns true once the follower has the whole snapshot.
+ */
 export function snapshotProgress(
   state: ReplicaState,
   peer: Progress,
@@ -61,8 +62,8 @@ export function snapshotProgress(
 }
 
 /**
- * The snapshot is unreadable here, or the follower discarded bytes that did not match their name.
- * The local copy may be damaged. A newer snapshot may exist by now.
+ * Starts over, because we could not read the snapshot or the follower found a digest mismatch. Our
+ * copy may be corrupt, and a newer snapshot may exist by now.
  */
 function restartTransfer(state: ReplicaState, peer: Progress): void {
   peer.probeFrom(peer.matchIndex + 1);
