@@ -4,7 +4,6 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { pino } from 'pino';
 import { type RunningAgent, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
@@ -12,6 +11,7 @@ import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { memoryGuest, startNode } from '../../src/index.ts';
+import { until } from '../util/until.ts';
 import { type Scrape, scrape } from './scrape.ts';
 
 const MEMORY_BYTES = 64 * 2 ** 20;
@@ -20,7 +20,6 @@ const DIRTY_BYTES_PER_SEC = 4 * 2 ** 20;
 const HELD_BYTES_PER_SEC = 8 * 2 ** 20;
 const LINK_BYTES_PER_SEC = 40 * 2 ** 20;
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
-const WITHIN_MS = 120_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-metrics-'));
 const agents: RunningAgent[] = [];
@@ -104,13 +103,11 @@ async function look(): Promise<{ readonly a: Scrape; readonly b: Scrape }> {
 }
 
 async function lookUntil(holds: (now: { a: Scrape; b: Scrape }) => boolean, what: string) {
-  const deadlineMs = performance.now() + WITHIN_MS;
-  for (;;) {
+  const lookOnce = async () => {
     const now = await look();
-    if (holds(now)) return now;
-    assert.ok(performance.now() < deadlineMs, `never seen: ${what}`);
-    await delay(50);
-  }
+    return holds(now) && now;
+  };
+  return await until(lookOnce, what, { everyMs: 50, seen: () => seen.at(-1) });
 }
 
 /** All values that a series had, in order. */
@@ -242,15 +239,13 @@ test('a link that breaks says so, and why', async () => {
   const why = 'dwcp_link_problem{peer="b",code="ERR_DWCP_PEER_UNREACHABLE"}';
   const last = seen.at(-1)?.b;
   assert.ok(last !== undefined);
-  const deadlineMs = performance.now() + WITHIN_MS;
-  for (;;) {
+  const isDown = async (): Promise<boolean> => {
     const a = await scrape(agent('a').metricsPort);
     seen.push({ a, b: last });
     // A link that lost its streams first has a problem while it still stands.
-    if (a.series.get(why) === 1 && a.series.get('dwcp_link_connected{peer="b"}') === 0) break;
-    assert.ok(performance.now() < deadlineMs, `never seen: ${why}`);
-    await delay(50);
-  }
+    return a.series.get(why) === 1 && a.series.get('dwcp_link_connected{peer="b"}') === 0;
+  };
+  await until(isDown, why, { everyMs: 50, seen: () => seen.at(-1) });
   assert.equal(values('a', 'dwcp_link_changes_total{peer="b",change="peerDown"}').at(-1), 1);
 });
 

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { until } from '../util/until.ts';
 import { codeOf } from './admin.ts';
-import { Group, HOSTS, type Reply, until } from './group.ts';
+import { Group, HOSTS, type Reply } from './group.ts';
 import { assertLike, type Example } from './shape.ts';
 
 const OWNER = { vm: '', owner: '', epoch: 0, movingTo: null };
@@ -124,11 +125,11 @@ function assertFailed({ status, stderr, documents }: Reply, code: string, wanted
 
 test('status, vm list and migrations print the documents that they did', async () => {
   // The leader is null during an election.
-  const status = await until('host-a knows a leader', async () => {
+  const status = await until(async () => {
     const reply = await group.ask('host-a', 'status');
     const document = reply.documents.at(-1) as { group?: { leader: unknown } } | undefined;
     return document?.group?.leader === null ? null : reply;
-  });
+  }, 'host-a knows a leader');
   assertDone(status, STATUS);
   assertDone(await group.ask('host-a', 'vm', 'list'), [{ ...GUEST, owner: OWNER, error: null }]);
 });
@@ -149,12 +150,12 @@ test('a running move is limited and cancelled, and its migrate ends with the cod
   await group.guest('host-a', 'slow', { memoryBytes: 64 * 2 ** 20 });
   const words = ['migrate', 'slow', '--to', 'host-c', '--max-bandwidth', '1MiB/s'] as const;
   const moving = group.ask('host-a', ...words);
-  const id = await until('the move runs', async () => {
+  const id = await until(async () => {
     const { documents } = await group.ask('host-a', 'migrations');
     const moves = documents[0] as { guest: string; phase: string; migrationId: string }[];
     const found = moves.find(({ guest, phase }) => guest === 'slow' && phase === 'precopy');
     return found?.migrationId ?? null;
-  });
+  }, 'the move runs');
   const limited = await group.ask('host-a', 'limit', id, '--max-bandwidth', '2MiB/s');
   assertDone(limited, { migrationId: id, maxBandwidth: 2 ** 21 });
   const cancelled = await group.ask('host-a', 'cancel', id);
@@ -244,9 +245,9 @@ test('an agent reads its certificates on SIGHUP, and ends with 0 without its gue
 
 test('a host takes the VM of another one that is gone, on an operator’s word', async () => {
   await group.stop('host-a');
-  const claimed = await until('the claim', async () => {
+  const claimed = await until(async () => {
     const reply = await group.ask('host-b', 'vm', 'claim', 'slow', '--host-is-fenced');
     return reply.status === 0 ? reply.documents[0] : null;
-  });
+  }, 'the claim');
   assertLike(claimed, { guest: '', claimed: true, epoch: 0, resumed: false });
 });

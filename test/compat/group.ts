@@ -5,11 +5,11 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
 import type { AgentStatus } from '../../src/agent/admin-wire.ts';
 import { freePorts } from '../../src/cli/demo/free-ports.ts';
+import { until } from '../util/until.ts';
 import { codeOf, SavedAdmin } from './admin.ts';
 
 export const HOSTS = ['host-a', 'host-b', 'host-c'] as const;
@@ -131,11 +131,13 @@ export class Group {
     try {
       const options = JSON.stringify(wanted);
       // A leader may be on its way.
-      const { pid } = await until(`${name} starts on ${host}`, () =>
-        admin.ask('StartGuest', { kind, name, options_json: options }).catch((error) => {
-          if (codeOf(error) === 'ERR_DWCP_NO_QUORUM') return null;
-          throw error;
-        }),
+      const { pid } = await until(
+        () =>
+          admin.ask('StartGuest', { kind, name, options_json: options }).catch((error) => {
+            if (codeOf(error) === 'ERR_DWCP_NO_QUORUM') return null;
+            throw error;
+          }),
+        `${name} starts on ${host}`,
       );
       return Number(pid);
     } finally {
@@ -146,10 +148,10 @@ export class Group {
   /** Until all of them know a leader and reach each other. */
   async gathered(): Promise<void> {
     for (const host of HOSTS) {
-      await until(`${host} has a leader and all links`, async () => {
+      await until(async () => {
         const { group, peers } = await this.status(host);
         return group.leader !== null && peers.every(({ connected }) => connected) ? true : null;
-      });
+      }, `${host} has a leader and all links`);
     }
   }
 
@@ -224,15 +226,4 @@ export class Group {
 function environment(): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !name.startsWith('DWCP_'));
   return { ...Object.fromEntries(kept), DWCP_NO_SETUP: '1' };
-}
-
-/** Asks again until there is an answer; the last failure tells what was missing. */
-export async function until<T>(what: string, look: () => Promise<T | null>): Promise<T> {
-  const deadlineMs = performance.now() + ENDED_WITHIN_MS;
-  for (;;) {
-    const found = await look();
-    if (found !== null) return found;
-    if (performance.now() > deadlineMs) throw new Error(`it never came: ${what}`);
-    await delay(100);
-  }
 }

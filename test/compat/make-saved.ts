@@ -6,8 +6,9 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { AgentStatus } from '../../src/agent/admin-wire.ts';
+import { until } from '../util/until.ts';
 import { codeOf, type SavedAdmin } from './admin.ts';
-import { Group, HOSTS, type Host, until } from './group.ts';
+import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 
 const SAVED = fileURLToPath(new URL('../../../test/compat/saved/', import.meta.url));
@@ -59,8 +60,8 @@ async function fillLog(one: SavedAdmin, other: SavedAdmin): Promise<void> {
 }
 
 async function statusOf(host: Host): Promise<AgentStatus> {
-  return await until(`${host} answers`, async () => {
+  return await until(async () => {
     const { documents } = await group.ask(host, 'status');
     return (documents[0] as AgentStatus | undefined) ?? null;
-  });
+  }, `${host} answers`);
 }

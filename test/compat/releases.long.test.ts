@@ -6,7 +6,8 @@ import { test } from 'node:test';
 import type { AgentStatus } from '../../src/agent/admin-wire.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/hosts.ts';
-import { Group, HOSTS, type Host, until } from './group.ts';
+import { until } from '../util/until.ts';
+import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 import { assertLike } from './shape.ts';
 
@@ -30,11 +31,11 @@ test('guests move from the release to this checkout, and back', async (context) 
     assert.deepEqual([receipt['verified'], receipt['differentPages']], [true, 0]);
   }
   // An agent lists a guest before the guest's first report.
-  const { documents } = await until('the guest reports', async () => {
+  const { documents } = await until(async () => {
     const reply = await group.ask('host-c', 'vm', 'list');
     const guests = reply.documents[0] as readonly { readonly workload: unknown }[];
     return guests[0]?.workload === null ? null : reply;
-  });
+  }, 'the guest reports');
   assertLike(documents[0], [{ name: '', state: '', workload: { invariantHeld: true } }]);
   const [vm] = documents[0] as readonly Record<string, Record<string, unknown>>[];
   assert.deepEqual([vm?.['name'], vm?.['workload']?.['invariantHeld']], ['vm', true]);
@@ -89,7 +90,7 @@ test('a cluster of 35eca741 is upgraded host by host under running VMs, and cann
     return documents.at(-1);
   };
   const statusOnce = (host: Host, what: string, holds: (status: AgentStatus) => boolean) =>
-    until(what, () => group.status(host).then((status) => (holds(status) ? status : null)));
+    until(() => group.status(host).then((status) => (holds(status) ? status : null)), what);
   const upgrade = async (host: Host): Promise<void> => {
     await group.stop(host);
     await group.start(host);

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { GroupView, PeerStatus, VmOwner } from '../../src/api.ts';
-import { Group, type Host, until } from './group.ts';
+import { until } from '../util/until.ts';
+import { Group, type Host } from './group.ts';
 
 interface Status {
   readonly group: GroupView;
@@ -35,21 +36,21 @@ test('three hosts of the release are one group again, with every owner and epoch
   context.after(() => group.close());
 
   await group.start('host-b');
-  const alone = await until('host-b reads its log', async () => {
+  const alone = await until(async () => {
     const status = await statusOf(group, 'host-b');
     return told(status).length === 0 ? null : status;
-  });
+  }, 'host-b reads its log');
   assert.deepEqual(told(alone), saved.owners, 'one host alone knows them from its own log');
   assert.deepEqual(alone.group.voters, saved.log.voters);
   assert.ok(alone.group.commitIndex >= saved.log.commitIndex);
 
   await Promise.all([group.start('host-a'), group.start('host-c')]);
-  const together = await until('a leader and all links', async () => {
+  const together = await until(async () => {
     const status = await statusOf(group, 'host-a');
     // A host that has just found its leader has yet to apply what it knows.
     const hasApplied = status.group.appliedIndex >= saved.log.commitIndex;
     return hasApplied && status.peers.every(({ connected }) => connected) ? status : null;
-  });
+  }, 'a leader and all links');
   // Their processes are gone: a host with a majority takes its own VMs out of the log, sooner or later.
   for (const owner of told(together)) {
     assert.deepEqual(
@@ -61,7 +62,7 @@ test('three hosts of the release are one group again, with every owner and epoch
   const isPinned = ({ peers }: Status): boolean =>
     peers.find(({ id }) => id === 'host-b')?.modePolicy === 'internet';
   await until(
-    'what an operator pinned stays',
     async () => isPinned(together) || isPinned(await statusOf(group, 'host-a')) || null,
+    'what an operator pinned stays',
   );
 });

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { startNode } from '../../src/index.ts';
-import { Group, HOSTS, until } from './group.ts';
+import { until } from '../util/until.ts';
+import { Group, HOSTS } from './group.ts';
 
 test('the group in the data directories of the release grows', async (context) => {
   const group = await Group.onSaved('group.tar.gz');
@@ -25,11 +26,11 @@ test('the group in the data directories of the release grows', async (context) =
   });
   await newcomer.joinGroup({ host: '127.0.0.1', port: group.port('host-a', 'control') });
   await until(
-    'host-d knows a leader and reaches all voters',
     async () =>
       (newcomer.group().leader !== null &&
         newcomer.groupMembers().every(({ connected }) => connected !== false)) ||
       null,
+    'host-d knows a leader and reaches all voters',
   );
   await newcomer.changeGroup({ type: 'add', host: 'host-d' });
   assert.deepEqual(newcomer.group().voters, [...HOSTS, 'host-d']);

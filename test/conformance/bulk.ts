@@ -15,8 +15,8 @@ import {
   type Pair,
   type PairOptions,
   pairUp as plainPairUp,
-  until,
 } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 
 /** What an arm may declare that it has not. */
 export type BulkCapability = 'transfers' | 'local sockets of the kernel';

@@ -11,6 +11,7 @@ import { createPageSet, createTracker, digestPages, type NativeRegion } from '..
 import type { DirtyTracker, DirtyTrackingBackend } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 const MEMORY_BYTES = 32 * 2 ** 20;
 const PAGES = MEMORY_BYTES / 4096;
@@ -60,8 +61,8 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       tracker.scan(dirty);
       const before = digestPages(region, 0, PAGES);
       await promised<void>((done) => guest.unfence(done));
-      do await delay(WRITES_FOR_MS);
-      while (!hasWritten(region, before));
+      await delay(WRITES_FOR_MS);
+      await until(() => hasWritten(region, before), 'the guest writes', { everyMs: WRITES_FOR_MS });
       await promised<void>((done) => guest.pause(done));
       dirty.clear();
       tracker.scan(dirty);

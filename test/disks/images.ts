@@ -6,7 +6,7 @@ import { Qcow2Server } from '../../src/hypervisors/qemu/disks/images/qcow2-serve
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { comesTo } from '../integration/operator.ts';
+import { until } from '../util/until.ts';
 
 export const MIB: number = 2 ** 20;
 
@@ -75,7 +75,7 @@ export async function contentOf(qmp: Qmp, device: string, scratch: string): Prom
     format: 'raw',
     sync: 'full',
   });
-  await comesTo(
+  await until(
     async () => (await qmp.ask<readonly object[]>('query-jobs')).length === 0,
     'a backup ends',
   );

@@ -9,7 +9,6 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { clientOf } from '../../bench/migration/qemu-run.ts';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
@@ -18,8 +17,9 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, isArmed } from '../integration/faults/fail-point.ts';
 import { guestProcesses, isFrozen } from '../integration/faults/processes.ts';
-import { comesTo } from '../integration/operator.ts';
+import { startCluster } from '../util/cluster.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
+import { until } from '../util/until.ts';
 import { MIB, makeQcow2 } from './images.ts';
 
 const NODES = ['a', 'b', 'c'];
@@ -44,14 +44,14 @@ const VICTIMS = [
 ] as const;
 /** At 50 a second: the guest has read each of its 64 blocks since. */
 const CHECKED_AFTER_TICKS = 40;
-const LOOK_EVERY_MS = 100;
+const SLOWLY = { everyMs: 100, withinMs: 300_000 };
 /** A shorter run may draw only faults that end their moves. */
 const SEEDS_WITH_A_MOVE = 10;
 
 const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
 const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dirty=${MIB / 2}`;
 const { qemu, args } = await linuxMachine('disk', 128 * MIB, workload);
-const cluster = await startDemoCluster({
+const cluster = await startCluster({
   settings: { qemu, log: { level: 'error' } },
   program: fileURLToPath(new URL('../integration/faults/faulty-agent.js', import.meta.url)),
   environment: (directory, node) => ({ DWCP_FAIL_POINT: join(directory, `${node}.fail`) }),
@@ -85,7 +85,7 @@ async function startGuest(): Promise<string> {
   writeFileSync(file, '');
   if (format === 'raw') truncateSync(file, 8 * MIB);
   else await makeQcow2(file, 8 * MIB);
-  await comesTo(isCalm, 'the group stands', LOOK_EVERY_MS);
+  await until(isCalm, 'the group stands', SLOWLY);
   const drive = ['-drive', `id=vda,if=virtio,format=${format},file=${file}`];
   await clientOf(cluster, 'a').startGuest('qemu', 'vm', { args: [...args, ...drive] });
   await watch.ready();
@@ -111,7 +111,7 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
     .catch((error: DwcpError) => error);
   const hasFailed = (): boolean =>
     !isArmed(path) && (victim === 'link' || isFrozen(cluster.pid(witness)));
-  await comesTo(hasFailed, step).catch(async () =>
+  await until(hasFailed, step).catch(async () =>
     assert.fail(`never ${step}: ${describe(await moving)}`),
   );
   for (const { pid, words } of isQemu ? qemusOf(to) : []) {
@@ -143,19 +143,15 @@ async function pinMode(from: string, to: string, mode: LinkMode): Promise<void> 
     const { peers } = await clientOf(cluster, from).status();
     return peers.some((peer) => peer.id === to && peer.mode === mode);
   };
-  await comesTo(isInForce, `the link is in mode ${mode}`, LOOK_EVERY_MS);
+  await until(isInForce, `the link is in mode ${mode}`, SLOWLY);
 }
 
 /** Answers the one host with a QEMU. The guest finds its blocks there, and only that host would start its image. */
 async function settled(): Promise<string> {
   const hosts = (): readonly string[] => NODES.flatMap((node) => qemusOf(node).map(() => node));
-  await comesTo(
-    async () => (await isCalm()) && hosts().length === 1,
-    'one QEMU is left',
-    LOOK_EVERY_MS,
-  );
-  const until = watch.report().operations + CHECKED_AFTER_TICKS;
-  await comesTo(() => watch.report().operations > until, 'the guest works', LOOK_EVERY_MS);
+  await until(async () => (await isCalm()) && hosts().length === 1, 'one QEMU is left', SLOWLY);
+  const wanted = watch.report().operations + CHECKED_AFTER_TICKS;
+  await until(() => watch.report().operations > wanted, 'the guest works', SLOWLY);
   assert.equal(watch.fault, null);
   const current = NODES.filter((node, index) => {
     const [record] = new ImageRecords(cluster.dataDirs[index] ?? '').of('vm');

@@ -8,9 +8,9 @@ import type { MigrateOptions, MigrationProgress, MovedDisk } from '../../src/api
 import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
 import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { comesTo } from '../integration/operator.ts';
 import { type Host, Hosts } from '../lives/hosts.ts';
 import { look, withMonitor } from '../lives/vm.ts';
+import { until } from '../util/until.ts';
 import { asGuest, contentOf, loopDevice, MIB, makeQcow2 } from './images.ts';
 
 /** The name becomes part of paths on QEMU's command line. */
@@ -95,8 +95,8 @@ async function move(
 
 /** A destination cleans up after its source has given the answer. */
 async function calm(): Promise<void> {
-  await hosts.linked();
-  await comesTo(async () => {
+  await hosts.ready();
+  await until(async () => {
     const moves = await Promise.all(hosts.all.map(({ client }) => client.migrations()));
     return moves.flat().every(({ phase }) => ['completed', 'failed', 'cancelled'].includes(phase));
   }, 'no move is under way');
@@ -166,12 +166,12 @@ test('a cancelled move counts its disks and goes on where it was; without its ba
   const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
   const landedBytes = (): number =>
     (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
-  await comesTo(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
+  await until(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
   // The list of guests names a move only after the agent's next look at the guest.
   const moveId = async () => (await at.client.guests())[0]?.migrationId ?? '';
-  await comesTo(async () => (await moveId()) !== '', 'the guest is listed with its move');
+  await until(async () => (await moveId()) !== '', 'the guest is listed with its move');
   const firstSent = () => reports.find(({ rawBytes }) => rawBytes > 0);
-  await comesTo(() => firstSent() !== undefined, 'progress tells of sent bytes');
+  await until(() => firstSent() !== undefined, 'progress tells of sent bytes');
   await at.client.cancel(await moveId());
   await cancelled;
   // Disks go first, so the first sent bytes are theirs and all memory is still to go.
@@ -188,10 +188,10 @@ test('images of an older visit get what differs, and the guest finds all that it
   assertLittleSent(...Object.values(await move('b')));
   const { count } = await monitor(look);
   // The guest reads each of its 32 sectors before it writes that sector again.
-  await comesTo(
+  await until(
     async () => (await monitor(look)).count > count + 32,
     'the guest has checked its disk',
-    200,
+    { everyMs: 200, withinMs: 480_000 },
   );
 });
 

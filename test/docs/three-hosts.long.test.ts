@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { comesTo } from '../integration/operator.ts';
+import { until } from '../util/until.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const env = { ...process.env, DWCP_NO_SETUP: '1' };
@@ -33,7 +33,7 @@ test('the three hosts of the example move their VM, and leave nothing', async (c
       return execFileSync(process.execPath, [bin, ...words, ...config], { env, encoding: 'utf8' });
     };
     // The example waits for its agents only.
-    await comesTo(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');
+    await until(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');
     dwcp('vm', 'adopt', 'vm1', '--qmp', join(folder, 'vm1.qmp'));
     const lines = dwcp('migrate', 'vm1', '--to', 'host-b').trim().split('\n');
     const { receipt } = JSON.parse(lines.at(-1) ?? '') as { receipt: { verified: boolean } };

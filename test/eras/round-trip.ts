@@ -7,19 +7,24 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
 import { MemoryWitness } from '../soak/witness.ts';
+import { startCluster } from '../util/cluster.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
+import { type UntilOptions, until } from '../util/until.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 const VM = 'vm';
 const KILL_WITHIN_MS = 400;
-const TIMEOUT_MS = 90_000;
-const POLL_MS = 100;
+/** An operator tries again after a coded error, unless it says that memory arrived corrupted. */
+const RETRY: UntilOptions = {
+  everyMs: 100,
+  retriesOn: (error) => error instanceof DwcpError && error.code !== 'ERR_DWCP_VERIFY_FAILED',
+};
 
 export interface RoundTrip {
   readonly seed: number;
@@ -34,7 +39,7 @@ export async function roundTrip(seed: number): Promise<RoundTrip> {
   const witness = new MemoryWitness(join(scratch, 'beats'));
   let cluster: DemoCluster | undefined;
   try {
-    cluster = await startDemoCluster({
+    cluster = await startCluster({
       nodes: HOSTS,
       settings: { group: { electionMs: 500 }, log: { level: 'error' } },
       environment: () => ({ DWCP_GUEST_HEARTBEAT: join(scratch, 'beats') }),
@@ -70,30 +75,38 @@ class Trip {
 
   async run(): Promise<void> {
     const guest = { memoryBytes: 4 << 20, dirtyBytesPerSec: 1 << 20 };
-    await until('the VM starts', () => this.#client('a').startGuest('memory', VM, guest));
+    await until(() => this.#client('a').startGuest('memory', VM, guest), 'the VM starts', RETRY);
     for (const engine of ['pbft', 'raft'] as const) {
       let isChanged = false;
-      const moving = until(`the VM moves under ${engine}`, async () => {
-        const wasChanged = isChanged;
-        return (await this.#move()) && wasChanged;
-      });
+      const moving = until(
+        async () => {
+          const wasChanged = isChanged;
+          return (await this.#move()) && wasChanged;
+        },
+        `the VM moves under ${engine}`,
+        RETRY,
+      );
       const changing = this.#change(engine).finally(() => {
         isChanged = true;
       });
       await Promise.all([changing, moving]);
     }
-    await until('the VM runs once, where all hosts say', () => this.#isSettled());
+    await until(() => this.#isSettled(), 'the VM runs once, where all hosts say', RETRY);
   }
 
   /** The operators ask in turn until all hosts have the engine. */
   async #change(engine: 'raft' | 'pbft'): Promise<void> {
     let turn = this.#faults.below(HOSTS.length);
-    const asking = until(`all hosts run ${engine}`, async () => {
-      turn += 1;
-      await this.#client(hostAt(turn)).changeGroup({ type: 'consensus', engine });
-      const all = await Promise.all(HOSTS.map((host) => this.#client(host).status()));
-      return all.every(({ group }) => group.consensus?.engine === engine);
-    });
+    const asking = until(
+      async () => {
+        turn += 1;
+        await this.#client(hostAt(turn)).changeGroup({ type: 'consensus', engine });
+        const all = await Promise.all(HOSTS.map((host) => this.#client(host).status()));
+        return all.every(({ group }) => group.consensus?.engine === engine);
+      },
+      `all hosts run ${engine}`,
+      RETRY,
+    );
     await Promise.all([asking, this.#kill()]);
   }
 
@@ -138,22 +151,4 @@ class Trip {
 
 function hostAt(place: number): string {
   return HOSTS[place % HOSTS.length] ?? '';
-}
-
-/** A coded error is an operator's reason to try again, unless memory arrived wrong. */
-async function until(what: string, attempt: () => Promise<unknown>): Promise<void> {
-  let last = 'no error';
-  for (
-    const endMs = performance.now() + TIMEOUT_MS;
-    performance.now() < endMs;
-    await delay(POLL_MS)
-  ) {
-    try {
-      if (await attempt()) return;
-    } catch (error) {
-      if (!(error instanceof DwcpError) || error.code === 'ERR_DWCP_VERIFY_FAILED') throw error;
-      last = error.message;
-    }
-  }
-  throw new Error(`never happened: ${what} (${last})`);
 }

@@ -1,13 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  assertEqualMemory,
-  dialJoined,
-  MIB,
-  move,
-  pairUp,
-  until,
-} from '../transports/bulk-pair.ts';
+import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { HEADER_BYTES } from './frames.ts';
 import { tcpProxy } from './tcp-proxy.ts';
 

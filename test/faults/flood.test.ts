@@ -12,14 +12,8 @@ import type {
 } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { Outcome } from '../../src/util/errors.ts';
-import {
-  assertEqualMemory,
-  dialJoined,
-  MIB,
-  move,
-  pairUp,
-  until,
-} from '../transports/bulk-pair.ts';
+import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 
 const STRANGERS = 10_000;
 /** The join deadline is 5 s; the machine may be busy. */
@@ -96,7 +90,7 @@ test('ten thousand connections that say nothing cost little, stop nobody and are
     assert.equal(pair.source.counters().streams, 3);
     const grown = residentBytes() - before;
     assert.ok(grown < 64 * MIB, `the resident set grew by ${grown} bytes`);
-    await until(() => reports.length === 2, DEADLINE_MS);
+    await until(() => reports.length === 2);
     assert.equal(reports[1]?.closed, count);
     await assertTold(pair.refused, count);
   } finally {
@@ -129,14 +123,14 @@ test('strangers that never finish a TLS handshake do not keep the peer out', asy
   try {
     const { reports } = strangers(hasty.port, count);
     const staying = strangers(patient.port, count);
-    await until(() => staying.reports.length > 0, DEADLINE_MS);
+    await until(() => staying.reports.length > 0);
     const dialled = await new Promise<Outcome<ControlChannel>>((resolve) => {
       a.dial({ host: '127.0.0.1', port: patient.port }, 'b', resolve);
     });
     assert.ok(dialled.ok, dialled.ok ? '' : dialled.error.message);
     channels.push(dialled.value);
     assert.equal(dialled.value.peer, 'b');
-    await until(() => reports.length === 2, DEADLINE_MS);
+    await until(() => reports.length === 2);
     await assertTold(refused, count);
   } finally {
     patient.close();

@@ -15,8 +15,8 @@ import {
   type Pair,
   pairUp,
   someKeys,
-  until,
 } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';
 import { sealedFrame } from './sealed-frames.ts';

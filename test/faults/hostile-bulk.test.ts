@@ -4,7 +4,8 @@ import { after, before, test } from 'node:test';
 import fc from 'fast-check';
 import { createRegion, digestPages, fillRegion, type NativeRegion } from '../../src/native.ts';
 import type { PageReceiver } from '../../src/ports/transport.ts';
-import { assertEqualMemory, MIB, move, type Pair, pairUp, until } from '../transports/bulk-pair.ts';
+import { assertEqualMemory, MIB, move, type Pair, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';
 

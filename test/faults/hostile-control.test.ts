@@ -14,7 +14,7 @@ import type {
 import { encodeFrame, FrameDecoder } from '../../src/transports/frame-decoder.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';
-import { until } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 
 const FRAME_BYTES_MAX = 1000;
 let authority: Authority;

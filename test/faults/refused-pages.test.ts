@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { createRegion, pageDeltas, pageKernels } from '../../src/native.ts';
-import { pairUp, until } from '../transports/bulk-pair.ts';
+import { pairUp } from '../transports/bulk-pair.ts';
 import { changed, PAGE_BYTES } from '../util/same-crc.ts';
+import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';
 

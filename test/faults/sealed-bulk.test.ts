@@ -14,8 +14,8 @@ import {
   pairUp,
   someKeys,
   turned,
-  until,
 } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { FRAME_TYPE, HEADER_BYTES } from './frames.ts';
 import { framesIn, type WireFrame } from './sealed-frames.ts';
 import { type TcpProxy, tcpProxy } from './tcp-proxy.ts';

@@ -6,14 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Worker } from 'node:worker_threads';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
-import {
-  assertEqualMemory,
-  dialJoined,
-  MIB,
-  move,
-  pairUp,
-  until,
-} from '../transports/bulk-pair.ts';
+import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { RawPeer } from './raw-peer.ts';
 
 test('a peer that joins and stops reading costs one window of staging and slows nobody else', async () => {

@@ -8,7 +8,7 @@ import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
-import { until } from '../integration/fleet.ts';
+import { until } from '../util/until.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-refusals-'));
 const ours = await createAuthority();

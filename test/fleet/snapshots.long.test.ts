@@ -11,7 +11,8 @@ import type { OpenRaftLog } from '../../src/ports/group/raft-log.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
 import { promised } from '../../src/util/promised.ts';
-import { Fleet, until } from '../integration/fleet.ts';
+import { Fleet } from '../integration/fleet.ts';
+import { until } from '../util/until.ts';
 
 const VMS = 4_000;
 const AT_ONCE = 500;

@@ -15,7 +15,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { kill, until } from './waiting.ts';
+import { until } from '../util/until.ts';
+import { kill } from './waiting.ts';
 
 const PAGE_BYTES = 4096;
 const RAM_BYTES = 256 * 2 ** 20;
@@ -50,7 +51,7 @@ describe('the Linux guest', () => {
       ...['-append', `console=ttyS0 panic=-1 quiet ${workload}`],
     ];
     running = await launchQemu(script<QemuBinary>('scripts/qemu.mjs'), args, folder);
-    await until(() => existsSync(join(folder, 'serial')), 'QEMU made no serial port');
+    await until(() => existsSync(join(folder, 'serial')), 'QEMU creates its serial port');
   });
 
   after(async () => {
@@ -74,12 +75,10 @@ describe('the Linux guest', () => {
   }
 
   async function counted(wanted: number): Promise<void> {
-    const startedAt = performance.now();
-    while ((counts().at(-1) ?? 0) < wanted) {
-      const waitedMs = performance.now() - startedAt;
-      assert.ok(waitedMs < BOOT_WITHIN_MS, `the guest said only ${lines().slice(-3).join(' | ')}`);
-      await new Promise((resolve) => setTimeout(resolve, 20));
-    }
+    await until(() => (counts().at(-1) ?? 0) >= wanted, `the guest counts to ${wanted}`, {
+      withinMs: BOOT_WITHIN_MS,
+      seen: () => lines().slice(-3),
+    });
   }
 
   it('counts without a gap about 50 times a second and finds its memory as it left it', async () => {

@@ -10,6 +10,7 @@ import { allThreadsStopped, freeze, isAlive } from '../../src/hypervisors/proces
 import type { Guest, OutgoingMigration, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { until } from '../util/until.ts';
 
 const MEMORY_BYTES = 32 * 2 ** 20;
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-memory-'));
@@ -40,11 +41,7 @@ async function report(guest: Guest): Promise<WorkloadReport> {
 /** The wait is for two operations, because the first may have read its clock before this call. */
 async function worksOn(guest: Guest): Promise<void> {
   const { operations } = await report(guest);
-  const deadlineMs = performance.now() + 60_000;
-  while ((await report(guest)).operations < operations + 2) {
-    assert.ok(performance.now() < deadlineMs, 'the guest works');
-    await delay(5);
-  }
+  await until(async () => (await report(guest)).operations >= operations + 2, 'the guest works');
 }
 
 test('a frozen guest stands still, shows the gap to itself, and keeps its invariant', async () => {

@@ -11,6 +11,7 @@ import {
   readStartTicks,
 } from '../../src/hypervisors/process-fence.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 /** The first thread ends by the plain system call, which the others outlive. */
 const HEADLESS = `
@@ -31,7 +32,7 @@ test('a process is there, can be stopped and killed while any of its threads liv
   assert.ok(pid !== undefined);
   try {
     await once(child.stdout, 'data');
-    while (stateOf(pid) !== 'Z') await new Promise((resolve) => setTimeout(resolve, 1));
+    await until(() => stateOf(pid) === 'Z', 'the main thread has exited');
     const identity = {
       pid,
       startTicks: readStartTicks(pid) ?? assert.fail('a thread of it lives'),

@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { differenceBetween } from '../../src/hypervisors/qemu/definition.ts';
 import { folderOf } from '../../src/hypervisors/qemu/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
@@ -13,6 +12,7 @@ import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { until } from '../util/until.ts';
 import { kill } from './waiting.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-arguments-'));
@@ -179,7 +179,7 @@ test('devices keep their places when a neighbour was unplugged', async () => {
   for (const id of ['t0', 'c0']) await qmp.ask('device_del', { id });
   // QEMU frees a device's drive a little later.
   const hasDrive = async () => JSON.stringify(await qmp.ask('query-block')).includes('"c0"');
-  while (await hasDrive()) await delay(10);
+  await until(async () => !(await hasDrive()), 'the drive is freed');
   const { difference, text } = await destinationOf('same-gaps', vm, words).finally(() =>
     qmp.close(),
   );

@@ -10,6 +10,7 @@ import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
@@ -47,7 +48,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   guest.state(() => {});
   await delay(20);
   child.kill('SIGKILL');
-  for (let tries = 0; exits.length === 0 && tries < 3000; tries += 1) await delay(10);
+  await until(() => exits.length > 0, 'the exit is reported');
   await delay(50);
   guest.state(() => {});
   await delay(20);

@@ -23,7 +23,8 @@ import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { ReturnPath } from '../../src/protocols/qemu/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';
-import { kill, until } from './waiting.ts';
+import { until } from '../util/until.ts';
+import { kill } from './waiting.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-qemu-'));
 const started: RunningQemu[] = [];
@@ -48,7 +49,7 @@ async function start(name: string, extra: readonly string[]): Promise<RunningQem
   started.push(running);
   // Its QMP socket may be there before this is.
   const serial = join(folder, name, 'serial');
-  await until(() => existsSync(serial), 'QEMU made no file for its serial port');
+  await until(() => existsSync(serial), 'QEMU creates its serial port');
   return running;
 }
 
@@ -68,11 +69,9 @@ async function status(qmp: Qmp): Promise<string | undefined> {
 }
 
 async function reaches(qmp: Qmp, wanted: string): Promise<void> {
-  for (let tries = 0; tries < 2400; tries += 1) {
-    if ((await status(qmp)) === wanted) return;
-    await new Promise((resolve) => setTimeout(resolve, 25));
-  }
-  assert.fail(`migration is ${await status(qmp)}, not ${wanted}`);
+  await until(async () => (await status(qmp)) === wanted, `the migration is ${wanted}`, {
+    seen: () => status(qmp),
+  });
 }
 
 test('a writable local disk is refused by name unless it is declared shared', async () => {
@@ -104,7 +103,7 @@ test('a QEMU that refuses its arguments is an error with its own words', async (
 test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU counts on without a gap', async (t) => {
   const source = await start('source', []);
   const target = await start('target', ['-S', '-incoming', 'defer']);
-  await until(() => ticks('source').length > 20, 'the guest did not count');
+  await until(() => ticks('source').length > 20, 'the guest counts');
   const [from, to] = [await open(source), await open(target)];
   t.after(() => {
     from.close();
@@ -134,14 +133,14 @@ test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU c
   await new Promise<void>((resolve) => relay.listen(outgoing, resolve));
   await from.ask('migrate', { uri: `unix:${outgoing}` });
   await reaches(to, 'completed');
-  await until(() => loaded, 'SHUT(0) was not seen');
+  await until(() => loaded, 'SHUT(0) is seen');
   assert.notEqual(await status(from), 'completed');
   await promised<void>((done) => freeze(source.process, done));
   const before = ticks('source').at(-1) ?? 0;
   await kill(source.process);
   assert.equal(isAlive(source.process), false);
   await to.ask('cont');
-  await until(() => ticks('target').length > 20, 'the guest did not count on');
+  await until(() => ticks('target').length > 20, 'the guest counts on');
   const all = ticks('source', 'target').filter((tick) => !Number.isNaN(tick));
   assert.ok((all.at(-1) ?? 0) > before + 10, 'the counter went on');
   const gaps = all.filter((tick, index) => index > 0 && tick !== (all[index - 1] ?? 0) + 1);
@@ -150,7 +149,7 @@ test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU c
 
 test('QEMU slows its guest down when it is told to, not before, and no longer than the migration', async (t) => {
   const running = await start('slow', []);
-  await until(() => ticks('slow').length > 20, 'the guest did not count');
+  await until(() => ticks('slow').length > 20, 'the guest counts');
   const qmp = await open(running);
   t.after(() => qmp.close());
   await promised((done) => converse(qmp, prepareMigration('source', { mayThrottle: true }), done));
@@ -170,13 +169,13 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   assert.equal(await status(qmp), 'active');
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
   await promised((done) => converse(qmp, throttleMigration(60), done));
-  for (let tries = 0; (await throttled()) !== 60; tries += 1) {
-    assert.ok(tries < 2400, `it is slowed down by ${await throttled()} %`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+  await until(async () => (await throttled()) === 60, 'a throttle of 60 %', {
+    withinMs: 180_000,
+    seen: throttled,
+  });
   await qmp.ask('migrate_cancel');
   await reaches(qmp, 'cancelled');
   assert.equal(await throttled(), 0);
   const before = ticks('slow').length;
-  await until(() => ticks('slow').length > before + 10, 'the guest does not count on');
+  await until(() => ticks('slow').length > before + 10, 'the guest counts on');
 });

@@ -19,6 +19,7 @@ import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
+import { until } from '../util/until.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 
@@ -144,16 +145,20 @@ test('a demo that is interrupted while it starts leaves nothing behind', async (
       stdout += text;
     });
     const closed = new Promise<number | null>((resolve) => child.once('close', resolve));
-    while (readdirSync(temporary).length === 0) await delay(5);
+    await until(() => readdirSync(temporary).length > 0, 'the demo has a directory', {
+      everyMs: 5,
+    });
     await delay(afterMs);
     child.kill('SIGINT');
     assert.equal(await closed, 1, `after ${afterMs} ms: ${stdout}`);
     assert.match(stdout, /ERR_DWCP_CANCELLED/);
     assert.deepEqual(readdirSync(temporary), [], `after ${afterMs} ms a directory is left`);
     // A killed guest stays in /proc until it is scheduled again.
-    const endMs = performance.now() + 10_000;
-    while (processesNaming(temporary).length > 0 && performance.now() < endMs) await delay(20);
-    assert.deepEqual(processesNaming(temporary), [], `after ${afterMs} ms a process is left`);
+    await until(
+      () => processesNaming(temporary).length === 0,
+      `no process is left after ${afterMs} ms`,
+      { withinMs: 10_000, seen: () => processesNaming(temporary) },
+    );
   }
 });
 

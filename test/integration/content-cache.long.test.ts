@@ -14,17 +14,16 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { type DemoClient, type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoClient, DemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { ready, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
 const CACHE_BYTES = 64 * MIB;
-/** The filler has a low priority, so a busy machine starves it. */
-const WITHIN_MS = 120_000;
 /** The tests allow a tenth of the pages to change, which takes over a minute at this rate. */
 const DIRTY_BYTES_PER_SEC = MIB / 32;
 /** All guests of this size begin with the same contents, which do not compress; a quarter is zero. */
@@ -111,7 +110,7 @@ test('an agent that is killed while it fills its cache goes on with what is whol
   onCluster(async (world) => {
     await world.start('vm');
     await world.moved('vm', 'a', 'b');
-    await world.until(() => world.bytesOnDisk('b') > 4 * MIB, 'b fills its cache');
+    await until(() => world.bytesOnDisk('b') > 4 * MIB, 'b fills its cache', { everyMs: 10 });
     await world.restart('b');
     const { pages } = await world.cacheOf('b');
     await world.start('like-it');
@@ -137,12 +136,7 @@ class World {
 
   async moved(name: string, from: string, to: string): Promise<MigrationReceipt> {
     const client = this.#client(from);
-    const isLinked = async (): Promise<boolean> => {
-      const [here, there] = [await client.status(), await this.#client(to).status()];
-      const isUp = here.peers.some(({ id, connected }) => id === to && connected);
-      return isUp && here.group.leader !== null && there.group.leader !== null;
-    };
-    await this.until(isLinked, `${from} and ${to} are linked`);
+    await ready(this.#cluster);
     const receipt = await client.migrate(name, { to }, () => {});
     assert.equal(receipt.verified, true);
     assert.equal(receipt.differentPages, 0);
@@ -154,7 +148,7 @@ class World {
     const receipt = await this.moved(name, from, to);
     for (const node of [from, to]) {
       const isFilled = async (): Promise<boolean> => !(await this.cacheOf(node)).isFilling;
-      await this.until(isFilled, `${node} filled its cache`);
+      await until(isFilled, `${node} filled its cache`);
     }
     return receipt;
   }
@@ -180,14 +174,6 @@ class World {
     return this.files(node, '').reduce((sum, file) => sum + statSync(file).size, 0);
   }
 
-  async until(holds: () => boolean | Promise<boolean>, what: string): Promise<void> {
-    const endMs = performance.now() + WITHIN_MS;
-    while (!(await holds())) {
-      assert.ok(performance.now() < endMs, `never happened: ${what}`);
-      await delay(10);
-    }
-  }
-
   #client(node: string): DemoClient {
     const client = this.#cluster.clients.get(node);
     assert.ok(client !== undefined);
@@ -199,7 +185,7 @@ async function onCluster(
   work: (world: World) => Promise<void>,
   settings: Readonly<Record<string, unknown>> = {},
 ): Promise<void> {
-  const cluster = await startDemoCluster({
+  const cluster = await startCluster({
     settings: { link: { mode: 'internet', streams: 4 }, ...settings },
     settingsOf: (directory, node) => {
       const secretFile = join(directory, 'content.secret');

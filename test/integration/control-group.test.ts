@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { groupOf, rootOfGroups } from '../../src/hypervisors/control-group.ts';
+import { startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MEMORY = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 
@@ -20,14 +21,6 @@ function makeGroup(): string | null {
   }
 }
 
-async function until(holds: () => Promise<boolean>, what: string): Promise<void> {
-  for (let turn = 0; turn < 1200; turn += 1) {
-    if (await holds()) return;
-    await delay(50);
-  }
-  assert.fail(`never happened: ${what}`);
-}
-
 const group = makeGroup();
 const skip = group === null && 'no writable cgroup v2';
 
@@ -39,15 +32,11 @@ test('guests outlive the whole control group of their agent, and its next life f
   const enter = ['sh', '-c', `echo $$ > ${group}/cgroup.procs && exec "$@"`, 'sh'];
   let cluster: DemoCluster | null = null;
   try {
-    cluster = await startDemoCluster({ prefix: (node) => (node === 'a' ? enter : []) });
+    cluster = await startCluster({ prefix: (node) => (node === 'a' ? enter : []) });
     const a = cluster.clients.get('a') ?? assert.fail();
     const b = cluster.clients.get('b') ?? assert.fail();
     await b.startGuest('memory', 'moved', MEMORY);
     await a.startGuest('memory', 'started', MEMORY);
-    await until(
-      async () => (await b.status()).peers.every(({ connected }) => connected),
-      'b is linked',
-    );
     await b.migrate('moved', { to: 'a', maxDowntimeMs: 5000 }, () => {});
     await until(async () => (await a.guests()).length === 2, 'a has both');
     const before = (await a.guests()).map(({ name, pid }) => ({ name, pid }));

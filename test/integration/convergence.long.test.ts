@@ -1,21 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationProgress } from '../../src/api.ts';
-import { type DemoClient, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoClient } from '../../src/cli/demo/cluster.ts';
+import { startCluster } from '../util/cluster.ts';
 
 const MIB = 2 ** 20;
 async function onCluster(work: (a: DemoClient) => Promise<void>): Promise<void> {
-  const cluster = await startDemoCluster({ settings: { link: { streams: 2 } } });
+  const cluster = await startCluster({ settings: { link: { streams: 2 } } });
   try {
     const a = cluster.clients.get('a');
     assert.ok(a !== undefined);
-    const linked = async (): Promise<boolean> =>
-      (await a.status()).peers.some(({ id, connected }) => id === 'b' && connected);
-    for (let tries = 0; !(await linked()); tries += 1) {
-      assert.ok(tries < 400, 'a and b did not link');
-      await delay(50);
-    }
     await work(a);
   } finally {
     await cluster.stop();

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { GuestStatus, MigrationPhase } from '../../src/api.ts';
-import { type DemoClient, type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { comesTo } from './operator.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import { clientOf, ready, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const GUEST = 'vm';
 const MEMORY_BYTES = 128 * 2 ** 20;
@@ -22,54 +22,36 @@ const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'canc
 let cluster: DemoCluster;
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: { migrations: { resumeGraceMs: RESUME_GRACE_MS } },
   });
-  await linked('a', 'b');
   const options = { memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: 5 * 2 ** 20 };
-  await client('a').startGuest('memory', GUEST, options);
+  await clientOf(cluster, 'a').startGuest('memory', GUEST, options);
 });
 
 after(() => cluster.stop());
 
-function client(node: string): DemoClient {
-  const found = cluster.clients.get(node);
-  assert.ok(found !== undefined);
-  return found;
-}
-
-async function linked(from: string, to: string): Promise<void> {
-  for (let attempt = 0; attempt < 400; attempt += 1) {
-    const { peers } = await client(from).status();
-    if (peers.some((peer) => peer.id === to && peer.connected)) return;
-    await delay(50);
-  }
-  assert.fail(`${from} did not find ${to}`);
-}
-
 async function guestAt(node: string): Promise<GuestStatus | undefined> {
-  return (await client(node).guests()).find((guest) => guest.name === GUEST);
+  return (await clientOf(cluster, node).guests()).find((guest) => guest.name === GUEST);
 }
 
-async function arrived(node: string): Promise<GuestStatus> {
-  for (let attempt = 0; attempt < 600; attempt += 1) {
+function arrived(node: string): Promise<GuestStatus> {
+  return until(async () => {
     const guest = await guestAt(node);
     const isGone = (await guestAt('a')) === undefined;
     // Its process ends a moment before the source's session does.
     const isOver = (await cluster.clients.get('a')?.migrations())?.every(({ phase }) =>
       ENDED.has(phase),
     );
-    if (guest?.state === 'running' && guest.workload !== null && isGone && isOver) return guest;
-    await delay(50);
-  }
-  assert.fail(`the guest did not come to run at ${node}`);
+    return guest?.state === 'running' && guest.workload !== null && isGone && isOver && guest;
+  }, `the VM runs at ${node}`);
 }
 
 /** Starts a slow move a -> b and kills `victim` once some memory was acknowledged. */
 async function killInPrecopy(victim: string): Promise<MigrationPhase> {
   let phase: MigrationPhase = 'preflight';
   let killing: Promise<void> | null = null;
-  const moving = client('a').migrate(
+  const moving = clientOf(cluster, 'a').migrate(
     GUEST,
     { to: 'b', maxBandwidth: SLOW_BYTES_PER_SEC },
     (progress) => {
@@ -93,7 +75,7 @@ test('a destination that stays away leaves the guest at the source, which hardly
   assert.ok((guest?.workload?.longestGapMs ?? Infinity) < GAP_MS_MAX, 'it ran during the wait');
   assert.equal(guest?.workload?.invariantHeld, true);
   await cluster.restart('b');
-  await linked('a', 'b');
+  await ready(cluster);
   assert.equal(await guestAt('b'), undefined, 'the orphan of the attempt is gone');
 });
 
@@ -108,11 +90,15 @@ test('a source killed in pre-copy comes back to its running guest, and its move 
 });
 
 test('the next move succeeds', async () => {
-  const receipt = await client('b').migrate(GUEST, { to: 'a', maxBandwidth: 0 }, () => {});
+  const receipt = await clientOf(cluster, 'b').migrate(
+    GUEST,
+    { to: 'a', maxBandwidth: 0 },
+    () => {},
+  );
   assert.equal(receipt.verified, true);
-  await comesTo(async () => Boolean((await guestAt('a'))?.workload), 'the guest reports');
+  await until(async () => Boolean((await guestAt('a'))?.workload), 'the guest reports');
   const moved = await guestAt('a');
   assert.equal(moved?.state, 'running');
   assert.equal(moved?.workload?.invariantHeld, true);
-  assert.equal(await guestAt('b'), undefined);
+  await until(async () => (await guestAt('b')) === undefined, 'the source forgets the VM');
 });

@@ -14,6 +14,7 @@ import {
   type StartNodeOptions,
   startNode,
 } from '../../src/index.ts';
+import { until } from '../util/until.ts';
 
 type Trust = Pick<StartNodeOptions, 'encryption' | 'cipher'> & {
   readonly trustedNetwork?: boolean;
@@ -67,14 +68,6 @@ async function two(ofA: Trust, ofB: Trust): Promise<Two> {
     }
   };
   return { a, b, logged, stop };
-}
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  const endMs = performance.now() + 30_000;
-  while (!condition()) {
-    assert.ok(performance.now() < endMs, `never happened: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
 }
 
 async function moved({ a, b }: Two): Promise<MigrationReceipt> {

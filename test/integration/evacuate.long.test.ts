@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { NO_RULES, type Plan } from '../../src/ports/placement.ts';
+import { ready, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
 const GUESTS = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
@@ -16,8 +18,7 @@ const run = promisify(execFile);
 let cluster: DemoCluster;
 
 before(async () => {
-  cluster = await startDemoCluster({ settings: { migrations: { maxBandwidth: '30MiB/s' } } });
-  await linked();
+  cluster = await startCluster({ settings: { migrations: { maxBandwidth: '30MiB/s' } } });
   for (const name of GUESTS) {
     const guest = { memoryBytes: 32 * MIB, dirtyBytesPerSec: MIB };
     await clientOf('b').startGuest('memory', name, guest);
@@ -30,22 +31,6 @@ function clientOf(node: string) {
   const client = cluster.clients.get(node);
   assert.ok(client);
   return client;
-}
-
-async function linked(): Promise<void> {
-  for (const client of cluster.clients.values()) {
-    while (!(await client.status()).peers.every(({ connected }) => connected)) {
-      await new Promise((resolve) => setTimeout(resolve, 20));
-    }
-  }
-}
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  const endMs = Date.now() + 120_000;
-  while (!(await condition())) {
-    assert.ok(Date.now() < endMs, 'not in time');
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
 }
 
 /** On the agent of `node`, one document a line. */
@@ -63,8 +48,8 @@ async function guestsOf(node: string): Promise<readonly string[]> {
 }
 
 /** A follower applies a move's entries some time after the move has ended. */
-function caughtUp(node: string): Promise<void> {
-  return until(async () => {
+async function caughtUp(node: string): Promise<void> {
+  await until(async () => {
     for (const { vm, owner } of (await clientOf(node).status()).owners) {
       if (!(await guestsOf(owner)).includes(vm)) return false;
     }
@@ -122,11 +107,11 @@ test('a plan that is stopped begins nothing more, and says what was left', async
   const proposed = await client.proposePlan({ type: 'evacuate', subject: host });
   await client.runPlan(proposed.id);
   await client.stopPlan(proposed.id);
-  let plan: Plan | undefined;
-  do {
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    plan = (await client.plans()).find(({ id }) => id === proposed.id);
-  } while (plan?.state !== 'ended');
+  const plan = await until(
+    async () =>
+      (await client.plans()).find(({ id, state }) => id === proposed.id && state === 'ended'),
+    'the plan ends',
+  );
   const stopped = plan.moves.filter(({ state }) => state === 'stopped').map(({ vm }) => vm);
   assert.equal(stopped.length, plan.moves.filter(({ state }) => state !== 'moved').length);
   assert.deepEqual(await guestsOf(host), stopped.sort());
@@ -149,7 +134,7 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
   await cluster.restart(planner);
   await until(async () => (await planNow().catch(() => undefined))?.state === 'ended');
   // The plan may end before the planner has all its links, and before a source has released its frozen copy.
-  await linked();
+  await ready(cluster);
   await until(async () =>
     (await clientOf(host).guests()).every(({ migrationId }) => migrationId === null),
   );
@@ -171,9 +156,7 @@ test('what is said of a VM at one agent counts for the plans of every other', as
   const [owner] = (await clientOf('a').status()).owners;
   assert.ok(owner);
   await clientOf('a').setRules(owner.vm, rules);
-  while ((await clientOf('c').rules()).size === 0) {
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+  await until(async () => (await clientOf('c').rules()).size > 0, 'c knows the rules');
   const { stays } = await clientOf('c').proposePlan({ type: 'evacuate', subject: owner.owner });
   assert.deepEqual(
     stays.map(({ vm, conflict }) => [vm, ...conflict]),

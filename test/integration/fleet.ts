@@ -63,11 +63,3 @@ export class Fleet {
     rmSync(this.directory, { recursive: true, force: true });
   }
 }
-
-export async function until(condition: () => boolean, what: string): Promise<void> {
-  const endMs = performance.now() + 60_000;
-  while (!condition()) {
-    if (performance.now() > endMs) throw new Error(`never happened: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}

@@ -4,34 +4,27 @@ import { execFile, execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { clientOf, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const needsRoot = process.getuid?.() === 0 ? false : 'mounting a small disk needs root';
 let cluster: DemoCluster;
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: { qemu: { binary: '/nowhere/qemu-system-x86_64' } },
   });
-  await client('a').startGuest('memory', 'vm', { memoryBytes: 16 * 2 ** 20 });
-  while (!(await client('a').status()).peers.every((peer) => peer.connected)) await delay(20);
+  await clientOf(cluster, 'a').startGuest('memory', 'vm', { memoryBytes: 16 * 2 ** 20 });
   for (const each of cluster.clients.values()) {
-    while ((await each.status()).owners.length === 0) await delay(20);
+    await until(async () => (await each.status()).owners.length > 0, 'the owner is known');
   }
 });
 
 after(() => cluster.stop());
-
-function client(node: string): AdminClient {
-  const found = cluster.clients.get(node);
-  assert.ok(found !== undefined);
-  return found;
-}
 
 /** The data directory of `node` lies on a full disk meanwhile. The log stays in sight, or its next file would halt the agent. */
 async function withFullDisk(node: string, use: () => Promise<void>): Promise<void> {
@@ -58,14 +51,12 @@ async function withFullDisk(node: string, use: () => Promise<void>): Promise<voi
 }
 
 async function operations(): Promise<number> {
-  let guest = (await client('a').guests()).find(({ name }) => name === 'vm');
   // The error may be here before the group has noted the abort: until then a fenced guest stays fenced.
-  for (let attempt = 0; attempt < 1200; attempt += 1) {
+  const guest = await until(async () => {
+    const vm = (await clientOf(cluster, 'a').guests()).find(({ name }) => name === 'vm');
     // A new guest is listed before its first report.
-    if (guest?.state === 'running' && guest.workload !== null) break;
-    await delay(50);
-    guest = (await client('a').guests()).find(({ name }) => name === 'vm');
-  }
+    return vm?.state === 'running' && vm.workload !== null && vm;
+  }, 'the VM runs and reports');
   assert.equal(guest?.state, 'running');
   assert.equal(guest.workload?.invariantHeld, true);
   return guest.workload.operations;
@@ -89,7 +80,7 @@ async function assertRefused(node: string): Promise<void> {
   assert.match(stderr, /error ERR_DWCP_STORAGE: .*ENOSPC/);
   assert.match(stderr, new RegExp(join(cluster.directory, node, 'data')));
   assert.match(stderr, /Free some space/);
-  while ((await operations()) === first) await delay(50);
+  await until(async () => (await operations()) !== first, 'the guest works on');
 }
 
 test('a destination without a byte left refuses the guest', { skip: needsRoot }, () =>
@@ -102,19 +93,19 @@ test('a source that cannot note its fence keeps the guest', { skip: needsRoot },
 
 test('a new guest on a full disk is refused, and is not left running', { skip: needsRoot }, () =>
   withFullDisk('c', async () => {
-    const starting = client('c').startGuest('memory', 'more', { memoryBytes: 2 ** 20 });
+    const starting = clientOf(cluster, 'c').startGuest('memory', 'more', { memoryBytes: 2 ** 20 });
     await assert.rejects(starting, (error: unknown) => {
       assert.ok(error instanceof DwcpError);
       assert.equal(error.code, 'ERR_DWCP_STORAGE');
       assert.match(error.message, /ENOSPC/);
       return true;
     });
-    assert.deepEqual(await client('c').guests(), []);
+    assert.deepEqual(await clientOf(cluster, 'c').guests(), []);
   }),
 );
 
 test('a host without QEMU says so, and how to get one', async () => {
-  const starting = client('a').startGuest('qemu', 'other', { args: ['-m', '64'] });
+  const starting = clientOf(cluster, 'a').startGuest('qemu', 'other', { args: ['-m', '64'] });
   await assert.rejects(starting, (error: unknown) => {
     assert.ok(error instanceof DwcpError);
     assert.equal(error.code, 'ERR_DWCP_QEMU_MISSING');
@@ -127,6 +118,6 @@ test('a host without QEMU says so, and how to get one', async () => {
 test('with room again the next attempt succeeds', async () => {
   const { status, stderr } = await migrate();
   assert.equal(status, 0, stderr);
-  const [guest] = await client('b').guests();
+  const [guest] = await clientOf(cluster, 'b').guests();
   assert.equal(guest?.state, 'running');
 });

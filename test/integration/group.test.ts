@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { memoryGuest } from '../../src/index.ts';
-import { Fleet, until } from './fleet.ts';
+import { until } from '../util/until.ts';
+import { Fleet } from './fleet.ts';
 
 const fleet = new Fleet(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
 

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import { startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
 const SIZE_BYTES = 128 * MIB;
@@ -14,7 +16,7 @@ let a: AdminClient;
 let b: AdminClient;
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: {
       link: { streams: 2, chunkBytes: '256KiB', congestionControl: 'reno' },
       migrations: { concurrent: 2, maxBandwidth: '40MiB/s' },
@@ -23,7 +25,6 @@ before(async () => {
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first && second);
   [a, b] = [first, second];
-  await until(async () => (await a.status()).peers.every(({ connected }) => connected));
   for (const name of ['vm1', 'vm2', 'vm3']) {
     await a.startGuest('memory', name, {
       memoryBytes: SIZE_BYTES,
@@ -34,14 +35,6 @@ before(async () => {
 });
 
 after(() => cluster.stop());
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  const endMs = Date.now() + 120_000;
-  while (!(await condition())) {
-    assert.ok(Date.now() < endMs, 'not in time');
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}
 
 interface Move {
   readonly id: Promise<string>;

@@ -1,39 +1,25 @@
 /** Two of three agents dead: what runs goes on, nothing starts or moves, and everybody is told why. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { clientOf, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MEMORY_BYTES = 8 * 2 ** 20;
 let cluster: DemoCluster;
 
 before(async () => {
-  cluster = await startDemoCluster();
-  await client('a').startGuest('memory', 'vm', { memoryBytes: MEMORY_BYTES });
+  cluster = await startCluster();
+  await clientOf(cluster, 'a').startGuest('memory', 'vm', { memoryBytes: MEMORY_BYTES });
 });
 
 after(() => cluster.stop());
 
-function client(node: string): AdminClient {
-  const found = cluster.clients.get(node);
-  assert.ok(found !== undefined);
-  return found;
-}
-
 async function operations(): Promise<number> {
-  const guest = (await client('a').guests()).find(({ name }) => name === 'vm');
+  const guest = (await clientOf(cluster, 'a').guests()).find(({ name }) => name === 'vm');
   assert.equal(guest?.state, 'running');
   return guest.workload?.operations ?? 0;
-}
-
-async function until(condition: () => Promise<boolean>, what: string): Promise<void> {
-  for (let attempt = 0; attempt < 600; attempt += 1) {
-    if (await condition()) return;
-    await delay(50);
-  }
-  assert.fail(`never happened: ${what}`);
 }
 
 function refusal(...missing: readonly string[]): (error: unknown) => boolean {
@@ -48,21 +34,23 @@ function refusal(...missing: readonly string[]): (error: unknown) => boolean {
 test('an agent without a majority keeps its guest, starts and moves nothing, and says whom it misses', async () => {
   await Promise.all([cluster.crash('b'), cluster.crash('c')]);
   await until(async () => {
-    const { leader, problem } = (await client('a').status()).group;
+    const { leader, problem } = (await clientOf(cluster, 'a').status()).group;
     return (
       leader === null &&
       problem === 'no majority: b, c are not heard, and 1 of 3 hosts are not enough'
     );
   }, 'status names who is missing');
   const first = await operations();
-  const starting = client('a').startGuest('memory', 'more', { memoryBytes: MEMORY_BYTES });
+  const starting = clientOf(cluster, 'a').startGuest('memory', 'more', {
+    memoryBytes: MEMORY_BYTES,
+  });
   await assert.rejects(starting, refusal('b', 'c'));
   assert.deepEqual(
-    (await client('a').guests()).map(({ name }) => name),
+    (await clientOf(cluster, 'a').guests()).map(({ name }) => name),
     ['vm'],
   );
   await assert.rejects(
-    client('a').migrate('vm', { to: 'b' }, () => {}),
+    clientOf(cluster, 'a').migrate('vm', { to: 'b' }, () => {}),
     refusal('b', 'c'),
   );
   await until(async () => (await operations()) > first, 'the guest works on');
@@ -71,13 +59,13 @@ test('an agent without a majority keeps its guest, starts and moves nothing, and
 test('once one of them is back everything works again', async () => {
   await cluster.restart('b');
   await until(async () => {
-    const { group, peers } = await client('a').status();
+    const { group, peers } = await clientOf(cluster, 'a').status();
     return group.leader !== null && peers.some(({ id, connected }) => id === 'b' && connected);
   }, 'a majority');
-  await client('a').startGuest('memory', 'more', { memoryBytes: MEMORY_BYTES });
-  await client('a').migrate('vm', { to: 'b' }, () => {});
+  await clientOf(cluster, 'a').startGuest('memory', 'more', { memoryBytes: MEMORY_BYTES });
+  await clientOf(cluster, 'a').migrate('vm', { to: 'b' }, () => {});
   assert.deepEqual(
-    (await client('b').guests()).map(({ name }) => name),
+    (await clientOf(cluster, 'b').guests()).map(({ name }) => name),
     ['vm'],
   );
 });

@@ -1,7 +1,6 @@
 /** A VM's operator: reaches it by its own monitor, on whichever host it is. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 
 /** Words that give a VM a monitor for its operator; it moves with the VM. */
@@ -31,17 +30,4 @@ export async function tell<T>(
 
 export async function statusOf(dataDir: string): Promise<string> {
   return (await tell<{ readonly status: string }>(dataDir, 'query-status')).status;
-}
-
-/** Gives up after 2400 looks. */
-export async function comesTo(
-  holds: () => boolean | Promise<boolean>,
-  what: string,
-  everyMs: number = 25,
-): Promise<void> {
-  for (let tries = 0; tries < 2400; tries += 1) {
-    if (await holds()) return;
-    await delay(everyMs);
-  }
-  throw new Error(`not in time: ${what}`);
 }

@@ -4,7 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Fleet, until } from './fleet.ts';
+import { until } from '../util/until.ts';
+import { Fleet } from './fleet.ts';
 
 const MIB = 2 ** 20;
 const NAMES = ['a', 'b', 'c'];

@@ -10,26 +10,26 @@ import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import {
   allThreadsStopped,
   isAlive,
   type ProcessIdentity,
   readStartTicks,
 } from '../../src/hypervisors/process-fence.ts';
+import { clientOf, ready, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { armFailPoint } from './faults/fail-point.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const FAULTY_AGENT = fileURLToPath(new URL('./faults/faulty-agent.js', import.meta.url));
 const WATCH_MS = 1_000;
-const WITHIN_MS = 30_000;
 
 for (const make of [memoryArm, qemuArm]) {
   const arm = make();
   test(`a frozen ${arm.kind} guest stays frozen when its agent, a shell job, is killed`, async () => {
-    const cluster = await startDemoCluster({
+    const cluster = await startCluster({
       settings: arm.settings,
       program: FAULTY_AGENT,
       environment: (directory, node) => ({ DWCP_FAIL_POINT: failPointFile(directory, node) }),
@@ -83,9 +83,9 @@ function startJob(config: string): Promise<Job> {
 
 /** b dies as the guest's owner before it runs it: the last copy stands fenced on a, whose agent lives. */
 async function freezeOnA(cluster: DemoCluster, arm: Arm): Promise<ProcessIdentity> {
-  const a = client(cluster, 'a');
+  const a = clientOf(cluster, 'a');
   await a.startGuest(arm.kind, 'vm', arm.options);
-  await until(async () => (await a.status()).peers.every(({ connected }) => connected), 'linked');
+  await ready(cluster);
   const path = failPointFile(cluster.directory, 'b');
   armFailPoint(path, { step: 'before resume', action: 'kill', skip: 0, delayMs: 0 });
   a.migrate('vm', { to: 'b' }, () => {}).catch(() => {});
@@ -116,20 +116,14 @@ async function killAndWatch({ shell, agent, witness }: Job, guest: ProcessIdenti
 /** The agents come back: frozen until the destination says that it runs the guest. */
 async function settle(cluster: DemoCluster, guest: ProcessIdentity): Promise<void> {
   await cluster.restart('a');
-  const a = client(cluster, 'a');
+  const a = clientOf(cluster, 'a');
   await until(async () => (await a.guests())[0]?.state === 'outcomeUnknown', 'a found its fence');
   assert.ok(allThreadsStopped(guest), 'a restarted agent does not wake it');
   await cluster.restart('b');
-  const b = client(cluster, 'b');
+  const b = clientOf(cluster, 'b');
   await until(async () => (await b.guests())[0]?.state === 'running', 'b resumes what is its own');
   await until(() => !isAlive(guest), 'the frozen copy is released');
   await until(async () => (await a.guests()).length === 0, 'and a forgets it');
-}
-
-function client(cluster: DemoCluster, node: string): AdminClient {
-  const found = cluster.clients.get(node);
-  assert.ok(found !== undefined);
-  return found;
 }
 
 function identityOf(pid: number): ProcessIdentity {
@@ -140,12 +134,4 @@ function identityOf(pid: number): ProcessIdentity {
 
 function failPointFile(directory: string, node: string): string {
   return join(directory, `${node}.fail-point`);
-}
-
-async function until(holds: () => boolean | Promise<boolean>, what: string): Promise<void> {
-  const untilMs = performance.now() + WITHIN_MS;
-  while (!(await holds())) {
-    assert.ok(performance.now() < untilMs, `not in time: ${what}`);
-    await delay(20);
-  }
 }

@@ -17,6 +17,7 @@ import {
   type PeerStatus,
   startNode,
 } from '../../src/index.ts';
+import { until } from '../util/until.ts';
 
 type Id = 'a' | 'b' | 'c';
 const IDS: readonly Id[] = ['a', 'b', 'c'];
@@ -101,14 +102,6 @@ function serialOf(id: Id): string {
 async function renew(id: Id): Promise<void> {
   saveNode(join(directory, id), await issueNode(authority, id));
   nodeOf(id).reloadIdentity();
-}
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  const endMs = performance.now() + 30_000;
-  while (!condition()) {
-    assert.ok(performance.now() < endMs, `never happened: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
 }
 
 function guestAt(id: Id): GuestStatus | undefined {

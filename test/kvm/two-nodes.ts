@@ -4,7 +4,6 @@
  */
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { identityFiles } from '../../src/identity/files.ts';
 import {
@@ -16,6 +15,7 @@ import {
   startNode,
 } from '../../src/index.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { until } from '../util/until.ts';
 
 const POLL_MS = 10;
 const WAIT_WITHIN_MS = 300_000;
@@ -97,18 +97,14 @@ export class TwoNodes {
   }
 
   async until(what: string, holds: () => boolean): Promise<void> {
-    const deadlineMs = performance.now() + WAIT_WITHIN_MS;
-    for (;;) {
+    const said = (): string => [...this.console.lines].join('\n');
+    const look = (): boolean => {
       const isMet = holds();
       if (this.console.fault !== null) throw new Error(this.console.fault);
-      if (isMet) return;
-      if (this.pid === 0 || performance.now() > deadlineMs) {
-        throw new Error(
-          `not seen: ${what}. The guest said:\n${[...this.console.lines].join('\n')}`,
-        );
-      }
-      await delay(POLL_MS);
-    }
+      if (isMet || this.pid !== 0) return isMet;
+      throw new Error(`the VM ended before: ${what}. The guest said:\n${said()}`);
+    };
+    await until(look, what, { withinMs: WAIT_WITHIN_MS, everyMs: POLL_MS, seen: said });
   }
 
   async stop(): Promise<void> {

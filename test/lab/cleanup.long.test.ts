@@ -7,7 +7,8 @@ import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { checkout } from '../../bench/harness.ts';
 import { startWan } from '../../bench/lab/wan.ts';
-import { namespacesLeft, processesWith, until } from './host-state.ts';
+import { until } from '../util/until.ts';
+import { namespacesLeft, processesWith } from './host-state.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const LINK = join(checkout, 'build/lab/wan-link');
@@ -29,7 +30,7 @@ async function startLab(): Promise<RunningLab> {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const [name] = (await once(createInterface({ input: lab.stdout }), 'line')) as [string];
-  await until('both sleep', () => processesWith(mark).length === 2);
+  await until(() => processesWith(mark).length === 2, 'both sleep');
   return { process: lab, guardian: Number(name.split('-')[2]), mark };
 }
 
@@ -41,8 +42,8 @@ function carrierOf({ guardian }: RunningLab): number {
 }
 
 async function assertNothingLeft({ guardian, mark }: RunningLab): Promise<void> {
-  await until('processes are left', () => processesWith(mark).length === 0);
-  await until('namespaces are left', () => namespacesLeft(guardian).length === 0);
+  await until(() => processesWith(mark).length === 0, 'no processes are left');
+  await until(() => namespacesLeft(guardian).length === 0, 'no namespaces are left');
 }
 
 describe('the lab leaves no namespace and no process', { skip: needsRoot }, () => {
@@ -86,9 +87,9 @@ describe('the lab leaves no namespace and no process', { skip: needsRoot }, () =
     const both = [lab.guardian, carrierOf(lab)];
     for (const pid of both) process.kill(pid, 'SIGSTOP');
     for (const pid of both.toReversed()) process.kill(pid, 'SIGKILL');
-    await until('the link ends', () => !processesWith(LINK).some((pid) => both.includes(pid)));
+    await until(() => !processesWith(LINK).some((pid) => both.includes(pid)), 'the link ends');
     // A zombie has no command line, but the next link takes it for a living owner.
-    await until('the guardian is not reaped', () => !existsSync(`/proc/${lab.guardian}`));
+    await until(() => !existsSync(`/proc/${lab.guardian}`), 'the guardian is reaped');
     // The start of another test's lab may be the next one.
     await (await startWan({ profile: 'metro' })).stop();
     await assertNothingLeft(lab);

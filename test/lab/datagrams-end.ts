@@ -5,6 +5,7 @@
 import { createSocket } from 'node:dgram';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { until } from '../util/until.ts';
 
 const PORT = 5300;
 const RECEIVE_BUFFER_BYTES = 2 ** 22;
@@ -31,8 +32,9 @@ async function send(
     );
     if (number % STEP_DATAGRAMS !== STEP_DATAGRAMS - 1) continue;
     // The kernel may cap the buffer at some hundred datagrams, so a stalled receiver would lose the rest.
-    do await delay(STEP_MS);
-    while (UNREAD.test(readFileSync(`/proc/${receiver}/net/udp`, 'utf8')));
+    await delay(STEP_MS);
+    const isRead = () => !UNREAD.test(readFileSync(`/proc/${receiver}/net/udp`, 'utf8'));
+    await until(isRead, 'the receiver has read everything', { everyMs: STEP_MS });
   }
   socket.close();
 }

@@ -2,10 +2,10 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { Wan } from '../../bench/lab/wan.ts';
+import { until } from '../util/until.ts';
 
 const END = fileURLToPath(new URL('datagrams-end.js', import.meta.url));
 const HEADER_BYTES = 28;
@@ -26,7 +26,8 @@ export async function throwDatagrams(
   const [command = '', ...args] = [...wan.enter.a, process.execPath, ...send];
   await promisify(execFile)(command, args);
   // Packets that wait in the device are not counted yet.
-  while ((await wan.stats()).ab.packets < before.packets + count) await delay(10);
+  const isCounted = async () => (await wan.stats()).ab.packets >= before.packets + count;
+  await until(isCounted, 'the link has taken every packet', { seen: () => wan.stats() });
   await onAllTaken();
   await drained(wan);
   receiver.stdin.end();
@@ -37,10 +38,9 @@ export async function throwDatagrams(
 
 /** Until every packet met its fate. */
 async function drained(wan: Wan): Promise<void> {
-  for (;;) {
+  const isDrained = async (): Promise<boolean> => {
     const { ab } = await wan.stats();
-    const settled = ab.deliveredPackets + ab.lostPackets + ab.queueDrops + ab.cutDrops;
-    if (settled === ab.packets) return;
-    await delay(10);
-  }
+    return ab.deliveredPackets + ab.lostPackets + ab.queueDrops + ab.cutDrops === ab.packets;
+  };
+  await until(isDrained, 'every packet is delivered or dropped', { seen: () => wan.stats() });
 }

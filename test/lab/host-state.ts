@@ -20,11 +20,3 @@ function hasWord(pid: number, word: string): boolean {
     return false; // It ended meanwhile.
   }
 }
-
-export async function until(otherwise: string, holds: () => boolean): Promise<void> {
-  const deadlineMs = performance.now() + 10_000;
-  while (!holds()) {
-    if (performance.now() > deadlineMs) throw new Error(otherwise);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}

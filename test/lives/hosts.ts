@@ -3,17 +3,18 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
 import { runDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { comesTo } from '../integration/operator.ts';
+import { ready, startCluster } from '../util/cluster.ts';
+import type { UntilOptions } from '../util/until.ts';
 
 const DISC_BYTES = 2 ** 20;
 const DISK_BYTES = 2 ** 20;
 const DISCS = 2;
 /** Looks cost the agents time that their VMs could have. */
-export const LOOK_EVERY_MS = 100;
+export const SLOWLY: UntilOptions = { everyMs: 100, withinMs: 300_000 };
 
 export interface Host {
   readonly id: string;
@@ -39,12 +40,10 @@ export class Hosts {
     const script = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' });
     const { binary, args, env } = JSON.parse(script) as QemuBinary;
     const qemu = { binary, args, env };
-    const cluster = await startDemoCluster({
+    const cluster = await startCluster({
       settings: { qemu, link: { mode }, migrations: { concurrent: 8 }, group: { electionMs: 500 } },
     });
-    const hosts = new Hosts(cluster);
-    await hosts.linked();
-    return hosts;
+    return new Hosts(cluster);
   }
 
   private constructor(cluster: DemoCluster) {
@@ -75,7 +74,7 @@ export class Hosts {
         this.restarts += 1;
         await this.#cluster.crash(id);
         await this.#cluster.restart(id);
-        await this.linked();
+        await this.ready();
       });
     return this.#restarting;
   }
@@ -96,19 +95,8 @@ export class Hosts {
     return working.finally(() => this.#undisturbed.delete(working));
   }
 
-  async linked(): Promise<void> {
-    const isLinked = async ({ client }: Host): Promise<boolean> => {
-      const { peers, group } = await client.status();
-      return group.leader !== null && peers.every(({ connected }) => connected);
-    };
-    await comesTo(
-      async () => {
-        const each = await Promise.all(this.all.map((host) => isLinked(host).catch(() => false)));
-        return each.every(Boolean);
-      },
-      'all hosts are linked and have a leader',
-      LOOK_EVERY_MS,
-    );
+  ready(): Promise<void> {
+    return ready(this.#cluster);
   }
 
   /** Of each QEMU that said something and is not forgotten. */

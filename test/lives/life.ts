@@ -4,13 +4,12 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
 import type { Draw } from '../integration/faults/draw.ts';
-import { comesTo } from '../integration/operator.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
+import { until } from '../util/until.ts';
 import { ACTS, type Act, type Files } from './acts.ts';
-import { type Host, type Hosts, LOOK_EVERY_MS } from './hosts.ts';
+import { type Host, type Hosts, SLOWLY } from './hosts.ts';
 import { differenceOf, type VmModel } from './model.ts';
 import { look, processesOf, type Seen, withMonitor, wordOf } from './vm.ts';
 
@@ -18,7 +17,6 @@ const STEPS = 8;
 const OVERLAYS_MAX = 4;
 /** The guest needs less than one. */
 const MEMORY = '8M';
-const COUNTS_WITHIN_MS = 30_000;
 /** In which the guest counts once. */
 const COUNT_MS = 40;
 /** So long that something may happen in its midst. */
@@ -122,7 +120,7 @@ export class Life {
     });
     await client.releaseGuest(this.name);
     const isFree = async () => !(await client.status()).owners.some(({ vm }) => vm === this.name);
-    await comesTo(isFree, 'the name is free', LOOK_EVERY_MS);
+    await until(isFree, 'the name is free', SLOWLY);
     await client.startGuest('qemu', this.name, { qmpPath, sharedDisks: this.#disks });
   }
 
@@ -180,7 +178,7 @@ export class Life {
 
   /** No move is under way any more, and one host has it. */
   async #settled(): Promise<void> {
-    await comesTo(
+    await until(
       async () => {
         if (this.#hosts.all.some((host) => hasMoveRecord(host, this.name))) return false;
         const asked = this.#hosts.all.map(({ client }) => client.guests().catch(() => null));
@@ -198,7 +196,7 @@ export class Life {
         return true;
       },
       `one host has "${this.name}", and one process is it`,
-      LOOK_EVERY_MS,
+      SLOWLY,
     );
   }
 
@@ -211,11 +209,8 @@ export class Life {
     if (seen.count < this.#count) throw new Error(`${this.#count} writes were ${seen.count}`);
     this.#count = seen.count;
     if (this.#model.status !== 'running') return;
-    const untilMs = performance.now() + COUNTS_WITHIN_MS;
-    while ((await this.#look()).count <= seen.count) {
-      if (performance.now() > untilMs) throw new Error(`it says that it runs, and does not count`);
-      await delay(COUNT_MS);
-    }
+    const counts = async () => (await this.#look()).count > seen.count;
+    await until(counts, 'the running VM counts', { everyMs: COUNT_MS });
   }
 
   #look(): Promise<Seen> {
@@ -230,7 +225,7 @@ export class Life {
       const isOwned = status?.owners.some(({ vm }) => vm === this.name) ?? true;
       return !isOwned && processesOf(this.name).length === 0;
     };
-    await comesTo(isGone, 'nobody has it any more', LOOK_EVERY_MS);
+    await until(isGone, 'nobody has it any more', SLOWLY);
   }
 
   #pick(hosts: readonly Host[]): Host {

@@ -7,12 +7,17 @@
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { cleanedUp } from '../../bench/interruption.ts';
-import { clientOf, ended, found, linked } from '../../bench/placement/agents.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { ended } from '../../bench/placement/agents.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
+import { clientOf, ready, startCluster } from '../util/cluster.ts';
+import { anyError, until } from '../util/until.ts';
+
+/** An agent that is asked may be restarting. */
+const PATIENTLY = { withinMs: 300_000, everyMs: 50, retriesOn: anyError };
 
 const VMS = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 const [first = 1, last = 20] = process.argv.slice(2).map(Number);
@@ -24,14 +29,13 @@ const groups = await Promise.allSettled(seeds.slice(0, GROUPS).map(runGroup));
 for (const group of groups) if (group.status === 'rejected') throw group.reason;
 
 async function runGroup(): Promise<void> {
-  const starting = startDemoCluster({
+  const starting = startCluster({
     settings: { group: { electionMs: 500 }, link: { streams: 1 }, log: { level: 'error' } },
     settingsOf: (_, host) => (host === 'a' ? { migrations: { maxBandwidth: '2MiB/s' } } : {}),
   });
   const stop = async (): Promise<void> => (await starting).stop();
   await cleanedUp(stop, async () => {
     const cluster = await starting;
-    await linked(cluster);
     const guest = { memoryBytes: 2 * 2 ** 20, dirtyBytesPerSec: 2 ** 16 };
     for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);
     for (let seed = seeds.shift(); seed !== undefined; seed = seeds.shift()) {
@@ -61,7 +65,7 @@ async function run(cluster: DemoCluster, seed: number): Promise<string> {
   await Promise.all((staysDown ? [planner] : [planner, 'b']).map(cluster.restart));
   const plan = await ended(client, id);
   if (staysDown) await cluster.restart('b');
-  await linked(cluster);
+  await ready(cluster);
   await auditAndReturn(cluster, census, plan);
   const ends = plan.moves.map(({ to, problem }) => problem?.message ?? to).join(', ');
   return `with ${left} VMs left killed ${planner} and b${staysDown ? ', which stayed down' : ''}; the VMs went to ${ends}`;
@@ -72,11 +76,15 @@ async function auditAndReturn(
   census: MemoryCensus,
   { moves }: Plan,
 ): Promise<void> {
-  const settled = await found('one running copy of each VM, and no other copy', async () => {
-    const seen = await copies(census);
-    const states = seen.map(({ vm, state }) => (state === 'running' ? vm : state));
-    return states.sort().join() === VMS.join() ? seen : undefined;
-  }).catch(async () => assert.fail(`the copies are ${JSON.stringify(await copies(census))}`));
+  const settled = await until(
+    async () => {
+      const seen = await copies(census);
+      const states = seen.map(({ vm, state }) => (state === 'running' ? vm : state));
+      return states.sort().join() === VMS.join() ? seen : undefined;
+    },
+    'one running copy of each VM, and no other copy',
+    PATIENTLY,
+  ).catch(async () => assert.fail(`the copies are ${JSON.stringify(await copies(census))}`));
   for (const { vm, from, to, state, problem } of moves) {
     const copy = settled.find((each) => each.vm === vm);
     assert.ok(
@@ -86,8 +94,10 @@ async function auditAndReturn(
     assert.equal(copy.node, state === 'moved' ? to : from, `${vm}: ${problem?.message}`);
     assert.equal((await census.account(copy))?.invariantHeld, true);
     if (copy.node === from) continue;
-    await found(`the return of ${vm}`, () =>
-      clientOf(cluster, to).migrate(vm, { to: from }, () => {}),
+    await until(
+      () => clientOf(cluster, to).migrate(vm, { to: from }, () => {}),
+      `the return of ${vm}`,
+      PATIENTLY,
     );
   }
 }

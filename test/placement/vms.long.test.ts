@@ -1,21 +1,20 @@
 /** The life of a defined VM among three real agents. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { clientOf, linked } from '../../bench/placement/agents.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
-import { comesTo } from '../integration/operator.ts';
+import { clientOf, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const VM = 'Web Server 01';
 let cluster: DemoCluster;
 const at = (host: string) => clientOf(cluster, host);
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: { group: { electionMs: 500 } },
     settingsOf: (_, host) => ({ labels: { site: host === 'a' ? 'office' : 'hall' } }),
   });
-  await linked(cluster);
   await at('b').defineVm(VM, { kind: 'memory', memoryBytes: 2 ** 22, dirtyBytesPerSec: 0 });
 });
 
@@ -25,7 +24,7 @@ test('of two starts at once one succeeds, and any agent stops the VM', async () 
   const starts = await Promise.allSettled([at('a').startVm(VM, 'b'), at('c').startVm(VM, 'c')]);
   const hosts = starts.flatMap((start) => (start.status === 'fulfilled' ? start.value : []));
   assert.equal(hosts.length, 1);
-  await comesTo(async () => (await at('a').status()).owners.length === 1, 'a knows the owner');
+  await until(async () => (await at('a').status()).owners.length === 1, 'a knows the owner');
   assert.equal(await at('a').stopVm(VM), hosts[0]);
   assert.deepEqual([...(await at('b').guests()), ...(await at('c').guests())], []);
 });
@@ -38,7 +37,7 @@ test('the VM of a dead host starts anew where its rules say, but only after a cl
   assert.ok(guest);
   await cluster.crash('b');
   process.kill(guest.pid, 'SIGKILL');
-  await comesTo(async () => {
+  await until(async () => {
     const { group, peers } = await at('a').status();
     return (group.leader ?? 'b') !== 'b' && peers.some(({ connected }) => !connected);
   }, 'a and c go on without b');
@@ -52,7 +51,7 @@ test('the VM of a dead host starts anew where its rules say, but only after a cl
 test('a host that was away learns that a definition is gone', async () => {
   await at('a').defineVm(VM, null);
   await cluster.restart('b');
-  await comesTo(
+  await until(
     async () =>
       (
         await at('b')

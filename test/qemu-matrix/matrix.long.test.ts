@@ -9,10 +9,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { comesTo } from '../integration/operator.ts';
+import { startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const MAX_DOWNTIME_MS = 300;
 /** The noise takes three seconds at this rate, so a guest that is stopped too early stands out. */
@@ -62,7 +62,7 @@ async function move(qemu: QemuBinary, backend: string, size: string, mode: strin
     ...['-bios', firmware, '-serial', 'file:@RUN@/serial'],
     ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
   ];
-  const cluster = await startDemoCluster({ nodes: ['a', 'b'], settings: { qemu, link: { mode } } });
+  const cluster = await startCluster({ nodes: ['a', 'b'], settings: { qemu, link: { mode } } });
   const watch = new TickWatch(cluster.dataDirs);
   try {
     const a = cluster.clients.get('a') ?? assert.fail();
@@ -71,7 +71,7 @@ async function move(qemu: QemuBinary, backend: string, size: string, mode: strin
     watch.reset();
     const receipt = await a.migrate('vm', { to: 'b', maxBandwidth: BYTES_PER_SEC }, () => {});
     const { operations } = watch.report();
-    await comesTo(() => watch.report().operations > operations + 10, 'the guest counts on');
+    await until(() => watch.report().operations > operations + 10, 'the guest counts on');
     assert.equal(watch.fault, null);
     return { receipt, ...watch.report() };
   } finally {

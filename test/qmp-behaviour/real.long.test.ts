@@ -10,7 +10,8 @@ import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import type { QemuProcess } from '../../src/ports/qemu/process.ts';
-import { kill, until } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/waiting.ts';
+import { until } from '../util/until.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 import { qmpBehaviour } from './suite.ts';
 
@@ -29,7 +30,9 @@ function assemble(name: string, ...symbols: readonly string[]): string {
 }
 
 class RealFixture implements Fixture {
-  readonly until = until;
+  readonly until = async (holds: () => boolean, what: string): Promise<void> => {
+    await until(holds, what);
+  };
   readonly #t: TestContext;
   readonly #directory = mkdtempSync(join(root, 'test-'));
   #paths = 0;

@@ -4,17 +4,11 @@ import { execFile, spawn } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { rdmaPorts } from '../../src/native.ts';
-import { NO_RDMA, TIMEOUT_MS } from '../rdma/device.ts';
+import { NO_RDMA } from '../rdma/device.ts';
 import { DirectTransfer, upgraded } from '../rdma/direct-transfer.ts';
 import { step, stepUntil } from '../rdma/steps.ts';
-import {
-  assertEqualMemory,
-  dialJoined,
-  MIB,
-  move,
-  pairUp,
-  until,
-} from '../transports/bulk-pair.ts';
+import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
 
 const run = promisify(execFile);
 const shell = (script: string) => run('sh', ['-ec', script]);
@@ -33,7 +27,7 @@ interface Device {
 async function ready(name: string, address: string): Promise<void> {
   const isReady = ({ device, state, addresses }: ReturnType<typeof rdmaPorts>['ports'][number]) =>
     device === name && state === 'active' && addresses.includes(address);
-  await until(() => rdmaPorts().ports.some(isReady), TIMEOUT_MS);
+  await until(() => rdmaPorts().ports.some(isReady));
 }
 
 async function add({ name, network, address }: Device): Promise<void> {
@@ -87,7 +81,7 @@ test('what a device carried whose port goes down is sent over the streams that a
   const { dialling, source, port } = pair;
   try {
     await dialJoined(dialling, source, port, '10.6.0.2', '10.6.0.1');
-    await until(() => source.counters().rdma.streams === 1, TIMEOUT_MS);
+    await until(() => source.counters().rdma.streams === 1);
     step(source);
     const moving = move(pair, 8 * MIB);
     await stepUntil(source, () => source.counters().rdma.writtenBytes >= MIB);
@@ -125,10 +119,10 @@ test('a path that goes while nothing is under way is missed at both ends, by que
     }
     const ends = pairs.flatMap(({ source, target }) => [source, target]);
     const streamsUp = () => ends.map((end) => end.counters().streams);
-    await until(() => pairs[0].source.counters().rdma.streams === 1, TIMEOUT_MS);
-    await until(() => streamsUp().every((streams) => streams === 1), TIMEOUT_MS);
+    await until(() => pairs[0].source.counters().rdma.streams === 1);
+    await until(() => streamsUp().every((streams) => streams === 1));
     await cut('idle');
-    await until(() => streamsUp().every((streams) => streams === 0), TIMEOUT_MS);
+    await until(() => streamsUp().every((streams) => streams === 0));
   } finally {
     for (const pair of pairs) pair.close();
   }
@@ -146,13 +140,13 @@ test('what cards were writing from region to region when theirs was removed goes
     for (let index = 0; index < 2; index += 1) await dial();
     await upgraded(pair, 2);
     const transfer = DirectTransfer.open(pair, 16 * MIB);
-    await until(() => pair.source.counters().rdma.directStreams === 2, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 2);
     step(pair.source);
     const sent = transfer.send();
     await stepUntil(pair.source, () => pair.source.counters().rdma.directChunks > 8);
     pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
     spawn('rdma', ['link', 'delete', device.name], { stdio: 'ignore' }).unref();
-    await until(() => pair.source.counters().streams === 0, TIMEOUT_MS);
+    await until(() => pair.source.counters().streams === 0);
     assert.ok(transfer.sender.counters().pendingPages > 0, 'it was over before its device went');
     await dial();
     pair.source.setMaxBandwidth(0);
@@ -176,7 +170,7 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
   const dial = ({ address }: Device) => dialJoined(pair.dialling, pair.source, pair.port, address);
   try {
     for (let index = 0; index < 2; index += 1) await dial(first);
-    await until(() => pair.source.counters().rdma.streams === 2, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.streams === 2);
     // While one is on its way out, none comes in.
     await add(second);
     step(pair.source);
@@ -185,7 +179,7 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
     pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
     // Ends when nobody has the device open any more, which is after this test.
     spawn('rdma', ['link', 'delete', first.name], { stdio: 'ignore' }).unref();
-    await until(() => pair.source.counters().streams === 0, TIMEOUT_MS);
+    await until(() => pair.source.counters().streams === 0);
     const overTcp = await dial(first);
     pair.source.setMaxBandwidth(0);
     assertEqualMemory(await moving);
@@ -197,7 +191,7 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
 
     // What was staged is still registered with the device that is gone.
     await dial(second);
-    await until(() => pair.source.counters().rdma.streams === 1, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.streams === 1);
     // The socket could take every chunk while the queue pair's thread waits for a processor.
     overTcp.close();
     assertEqualMemory(await move(pair, 8 * MIB, () => {}, 43));

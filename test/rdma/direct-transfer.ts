@@ -8,8 +8,9 @@ import {
   type NativeRegion,
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
-import { DIGEST_KEY, type Pair, type PairOptions, pairUp, until } from '../transports/bulk-pair.ts';
-import { RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
+import { DIGEST_KEY, type Pair, type PairOptions, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { RDMA_ADDRESS } from './device.ts';
 
 const PAGE_BYTES = 4096;
 
@@ -77,15 +78,12 @@ export class DirectTransfer {
 /** Every stream of the source knows where its card may write. */
 export async function granted(pair: Pair): Promise<void> {
   const { length } = pair.streams;
-  await until(() => pair.source.counters().rdma.directStreams === length, TIMEOUT_MS);
+  await until(() => pair.source.counters().rdma.directStreams === length);
 }
 
 /** A queue pair comes about after its stream has joined. A sender that opens earlier pins nothing. */
 export async function upgraded({ source, target }: Pair, streams: number): Promise<void> {
-  await until(
-    () => [source, target].every((end) => end.counters().rdma.streams === streams),
-    TIMEOUT_MS,
-  );
+  await until(() => [source, target].every((end) => end.counters().rdma.streams === streams));
 }
 
 export async function directPair(options: Partial<PairOptions> = {}): Promise<Pair> {

@@ -9,8 +9,9 @@ import { fileURLToPath } from 'node:url';
 import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
-import { dialJoined, MIB, someKeys, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
+import { dialJoined, MIB, someKeys } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { NO_RDMA, TIMEOUT_MS, RDMA_ADDRESS } from './device.ts';
 import { DirectTransfer, directPair, granted } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 
@@ -75,7 +76,7 @@ test('what may not be pinned goes through the ring, and both sides say why', {
     const transfer = DirectTransfer.open(pair, 2304 * MIB, false);
     await transfer.send(64);
     transfer.assertEqual(64);
-    await until(() => pair.source.counters().rdma.directFallback.includes('peer'), TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.directFallback.includes('peer'));
     assert.match(pair.source.counters().rdma.directFallback, /pinned.*; the peer says: .*pinned/);
     for (const { rdma } of [pair.source.counters(), pair.target.counters()]) {
       assert.match(rdma.directFallback, /would be pinned/);
@@ -99,7 +100,7 @@ test('once it is revoked no card writes, and what is sent all the same is landed
     const { directChunks } = pair.source.counters().rdma;
     assert.ok(directChunks > 0);
     assert.equal(transfer.receiver.revoke(), true);
-    await until(() => pair.source.counters().rdma.directStreams === 0, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 0);
     fillRegion(transfer.from, 3, 4);
     await transfer.send();
     transfer.assertEqual();
@@ -154,7 +155,11 @@ test('what a lost queue pair carried goes another way once the peer says that it
     const sent = transfer.send();
     // One end here, another one there: either side may be the first to know.
     for (const [index, end] of [pair.streams[0], pair.accepted[1]].entries()) {
-      await until(() => pair.source.counters().rdma.directChunks > 8 * (index + 1), TIMEOUT_MS);
+      await until(
+        () => pair.source.counters().rdma.directChunks > 8 * (index + 1),
+        'the transfer is under way',
+        { everyMs: 1 },
+      );
       end?.close();
     }
     pair.source.setMaxBandwidth(0);
@@ -187,7 +192,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     await dialJoined(transport, link, port, host);
     const from = createRegion({ name: 'from', sizeBytes });
     fillRegion(from, 1, 4);
-    await until(() => link.counters().rdma.directStreams === 2, TIMEOUT_MS);
+    await until(() => link.counters().rdma.directStreams === 2);
     const pages = createPageSet(sizeBytes / PAGE_BYTES);
     pages.addAll();
     const sent = new Promise((resolve, reject) => {
@@ -203,7 +208,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     peer.kill('SIGSTOP');
     const { pid = 0 } = peer;
     const identity = { pid, startTicks: readStartTicks(pid) ?? 0 };
-    await until(() => allThreadsStopped(identity), TIMEOUT_MS);
+    await until(() => allThreadsStopped(identity));
     // These chunks stay unacknowledged. The window has room for about thirty.
     const { directChunks } = link.counters().rdma;
     await stepUntil(link, () => link.counters().rdma.directChunks > directChunks + 8);

@@ -7,8 +7,9 @@ import { createPageSet, createRegion, fillRegion } from '../../src/native.ts';
 import type { BulkDialOptions, BulkStream } from '../../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { assertEqualMemory, MIB, move, pairUp, someKeys, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
+import { assertEqualMemory, MIB, move, pairUp, someKeys } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { NO_RDMA, TIMEOUT_MS, RDMA_ADDRESS } from './device.ts';
 import { upgraded } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 
@@ -71,7 +72,7 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
         else into.push(event.error);
       });
     }
-    await until(() => link.counters().rdma.streams === 2, TIMEOUT_MS);
+    await until(() => link.counters().rdma.streams === 2);
     const region = createRegion({ name: 'from', sizeBytes });
     fillRegion(region, 1, 0);
     const pages = createPageSet(sizeBytes / 4096);
@@ -79,9 +80,9 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
     link.setMaxBandwidth(4 * MIB);
     const sender = link.sendPages({ transferId: 42, epoch: 1, region }, () => {});
     sender.send(pages);
-    await until(() => link.counters().chunksSent > 8, TIMEOUT_MS);
+    await until(() => link.counters().chunksSent > 8, 'the transfer is under way', { everyMs: 1 });
     peer.kill('SIGKILL');
-    await until(() => ended.length === 2, TIMEOUT_MS);
+    await until(() => ended.length === 2);
     for (const error of ended) assert.equal(error?.code, 'ERR_DWCP_PEER_UNREACHABLE');
     const { streams, rdma } = link.counters();
     assert.equal(streams + rdma.streams, 0);
@@ -99,7 +100,7 @@ test('sixty-four queue pairs of one link share what they pin, and all carry', {
   const pair = await pairUp({ streams: 64, host, rdma: 'require', chunkBytes: 16_384 });
   try {
     // A queue pair comes about after its stream has joined.
-    await until(() => pair.source.counters().rdma.streams === 64, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.streams === 64);
     assertEqualMemory(await move(pair, 8 * MIB));
     assert.equal(pair.source.counters().rdma.streams, 64);
     assert.ok(pair.source.lanes().lanes.filter((lane) => lane.ackedBytes > 0).length > 8);

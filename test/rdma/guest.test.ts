@@ -13,8 +13,9 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import type { Completion } from '../../src/util/errors.ts';
-import { DIGEST_KEY, MIB, pairUp, until } from '../transports/bulk-pair.ts';
-import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
+import { DIGEST_KEY, MIB, pairUp } from '../transports/bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { NO_RDMA, RDMA_ADDRESS } from './device.ts';
 
 const timeout = 200_000;
 const MEMORY_BYTES = 16 * MIB;
@@ -64,7 +65,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
       const options = { ...name, link: pair.target, description, onReturn: () => {} };
       hypervisor.prepareIncoming(options, done);
     });
-    await until(() => pair.source.counters().rdma.directStreams === 2, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 2);
     const outgoing = await ask<OutgoingMigration>((done) => {
       const { endpoint } = incoming;
       const options = { ...name, endpoint, maxDowntimeMs: 300, profile: 'v3' } as const;
@@ -82,7 +83,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     // A page that tore comes again as a copy, and nothing else does.
     const copiedPages = target.regionCopiedBytes / 4096;
     assert.ok(copiedPages <= target.directRefusedPages, `${copiedPages} pages were copied`);
-    await until(() => pair.source.counters().rdma.directStreams === 0, TIMEOUT_MS);
+    await until(() => pair.source.counters().rdma.directStreams === 0);
     const sent = await ask<Uint8Array>((done) => outgoing.digests(0, PAGES, done));
     const moved = await ask<Guest>((done) => incoming.resume(done));
     const landed = await ask<Uint8Array>((done) => incoming.digests(0, PAGES, done));

@@ -4,6 +4,7 @@ import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { until } from '../util/until.ts';
 import { labDevice } from './lab-device.ts';
 
 const run = promisify(execFile);
@@ -22,9 +23,10 @@ test('the connection manager joins two queue pairs that read and write', { timeo
   const server = spawn('rping', ['-s', ...words], { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(server, 'exit');
   try {
-    while (!(await run('rdma', ['resource', 'show', 'cm_id'])).stdout.includes('LISTEN')) {
+    await until(async () => {
       assert.equal(server.exitCode, null, 'rping ended before it listened');
-    }
+      return (await run('rdma', ['resource', 'show', 'cm_id'])).stdout.includes('LISTEN');
+    }, 'rping listens');
     const { stdout } = await run('rping', ['-c', '-I', address, ...words, '-v']);
     assert.equal(stdout.match(/ping data: rdma-ping-/g)?.length, Number(TURNS));
     await ended;

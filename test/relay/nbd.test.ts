@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
-import { until } from '../../bench/libvirt/hosts.ts';
+import { until } from '../util/until.ts';
 import { type Pair, startPair } from './pair.ts';
 
 const PAGE = 4096;
@@ -44,8 +44,9 @@ class Speaker {
   async hears(...parts: readonly Buffer[]): Promise<void> {
     const wanted = Buffer.concat(parts);
     await until(
-      'the bytes have come',
       () => this.unread.length >= wanted.length || !this.socket.readable,
+      'the bytes have come',
+      { withinMs: 300_000 },
     );
     assert.ok(
       this.unread.equals(wanted),
@@ -62,7 +63,7 @@ async function shakeHands(
   const served: Socket[] = [];
   const pair = await startPair(t, (socket) => served.push(socket));
   const client = new Speaker(pair.dial());
-  await until('the server is dialled', () => served.length > 0);
+  await until(() => served.length > 0, 'the server is dialled', { withinMs: 300_000 });
   const server = new Speaker(served[0] as Socket);
   server.says(greeting);
   await client.hears(greeting);
@@ -135,7 +136,7 @@ describe('a disk behind two relays', () => {
     await server.hears(write(1, PAGE, block));
     server.says(reply(1, ENOSPC), reply(2));
     assert.match(`${(await pair.ended()).reason}`, /WRITE at byte 4096: No space left/);
-    await until('the client is cut off', () => !client.socket.readable);
+    await until(() => !client.socket.readable, 'the client is cut off', { withinMs: 300_000 });
     await client.hears(reply(70));
   });
 

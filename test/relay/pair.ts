@@ -5,12 +5,13 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { type RelayLine, until } from '../../bench/libvirt/hosts.ts';
+import type { RelayLine } from '../../bench/libvirt/hosts.ts';
 import type { AskAgent } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import type { Place } from '../../src/ports/local-sockets.ts';
 import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
+import { until } from '../util/until.ts';
 
 export interface Pair {
   /** `here` leads to the server, and `refused` to a place that the second relay does not accept. */
@@ -81,14 +82,14 @@ export async function startPair(
     server.close();
     rmSync(folder, { recursive: true });
   });
-  await until('the link stands', () => links >= 2);
+  await until(() => links >= 2, 'the link stands', { withinMs: 300_000 });
   return {
     here,
     refused,
     first,
     dial: (path = here) => kept(connect({ path, allowHalfOpen: true })),
     ended: async () => {
-      await until('a connection ends', () => ends.length > 0);
+      await until(() => ends.length > 0, 'a connection ends', { withinMs: 300_000 });
       return ends.shift() as Required<RelayLine>;
     },
   };

@@ -6,6 +6,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, disarmFailPoint, isArmed } from '../integration/faults/fail-point.ts';
 import { differenceOfEnding } from '../util/no-difference.ts';
+import { until, WaitTimeout } from '../util/until.ts';
 import { monotonicNs } from './beat.ts';
 import type { Cell } from './cells.ts';
 import { describe } from './judge.ts';
@@ -54,7 +55,7 @@ export async function soakRun(
   const path = soak.failPointFile(standing);
   armFailPoint(path, { step: cell.step, action: 'stop', skip: 0, delayMs: cell.delayMs });
   const move = startMove(soak, roles);
-  const isReached = await until(
+  const isReached = await holdsWithin(
     () => (!isArmed(path) && isStopped(soak.pidOf(standing))) || isLongOver(move),
     REACHED_WITHIN_MS,
   );
@@ -68,7 +69,7 @@ export async function soakRun(
   }
   await harm(soak, cell, { roles, victim, standing, holdMs });
   const healedNs = monotonicNs();
-  const runs = await until(
+  const runs = await holdsWithin(
     () => runningNow(soak, healedNs).length === 1 || soak.witness.judge.violation !== null,
     runsAgainWithinMs,
   );
@@ -172,7 +173,7 @@ function runningNow(soak: SoakCluster, sinceNs: bigint): readonly string[] {
 async function settled(soak: SoakCluster, draw: Draw): Promise<Roles | string> {
   let source: Host | null = null;
   let missing = 'nobody was asked';
-  const isSettled = await until(async () => {
+  const isSettled = await holdsWithin(async () => {
     if (soak.witness.judge.violation !== null) return true;
     const running = runningNow(soak, 0n);
     const at = running.length === 1 ? soak.witness.nodeOf(running[0] ?? '') : null;
@@ -217,21 +218,12 @@ async function whyNot(soak: SoakCluster, ending: string | null): Promise<string>
 /** Null when the group finds none in time. */
 async function leaderOf(soak: SoakCluster): Promise<Host | null> {
   let leader: Host | null = null;
-  await until(async () => {
+  await holdsWithin(async () => {
     const { group } = await soak.client('a').status();
     leader = HOSTS.find((host) => host === group.leader) ?? null;
     return leader !== null;
   }, SETTLED_WITHIN_MS);
   return leader;
-}
-
-async function until(holds: () => boolean | Promise<boolean>, withinMs: number): Promise<boolean> {
-  const untilMs = performance.now() + withinMs;
-  while (!(await holds())) {
-    if (performance.now() > untilMs) return false;
-    await delay(POLL_MS);
-  }
-  return true;
 }
 
 function isStopped(pid: number | null): boolean {
@@ -241,5 +233,17 @@ function isStopped(pid: number | null): boolean {
     return stat.slice(stat.lastIndexOf(')') + 2, stat.lastIndexOf(')') + 3) === 'T';
   } catch {
     return false;
+  }
+}
+/** A time-out is a result of the run, which the caller reports. */
+async function holdsWithin(
+  holds: () => boolean | Promise<boolean>,
+  withinMs: number,
+): Promise<boolean> {
+  try {
+    return await until(holds, 'a step of the run', { withinMs, everyMs: POLL_MS });
+  } catch (error) {
+    if (error instanceof WaitTimeout) return false;
+    throw error;
   }
 }

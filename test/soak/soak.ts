@@ -5,6 +5,7 @@
 import { cleanedUp } from '../../bench/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
+import { until } from '../util/until.ts';
 import { type Cell, type GuestKind, nameOf, shuffledCells } from './cells.ts';
 import { SoakCluster } from './soak-cluster.ts';
 import { type RunResult, soakRun } from './soak-run.ts';
@@ -104,13 +105,7 @@ async function begin(guest: GuestKind): Promise<Current> {
 
 /** Just started agents may have no majority yet: then nothing starts, and says so. */
 async function startGuest(cluster: SoakCluster): Promise<void> {
-  const untilMs = performance.now() + 20_000;
-  for (;;) {
-    try {
-      return await cluster.startGuest();
-    } catch (error) {
-      const isEarly = error instanceof DwcpError && String(error.code) === 'ERR_DWCP_NO_QUORUM';
-      if (!isEarly || performance.now() > untilMs) throw error;
-    }
-  }
+  const isEarly = (error: unknown): boolean =>
+    error instanceof DwcpError && String(error.code) === 'ERR_DWCP_NO_QUORUM';
+  await until(() => cluster.startGuest().then(() => true), 'the VM starts', { retriesOn: isEarly });
 }

@@ -254,11 +254,3 @@ export function assertEqualMemory(moved: Omit<Moved, 'toldPages'>): void {
   assert.ok(Buffer.from(moved.sourceDigests).equals(moved.landedMemory), 'memory differs');
   assert.ok(Buffer.from(moved.sourceDigests).equals(moved.landedDigests), 'digests differ');
 }
-
-export async function until(condition: () => boolean, timeoutMs = 30_000): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
-  while (!condition()) {
-    assert.ok(performance.now() < endMs, `not in time: ${condition}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-}

@@ -24,7 +24,8 @@ import {
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { PageSendCounters } from '../../src/ports/transport.ts';
 import { openContentCache } from '../../src/transports/content-cache.ts';
-import { assertEqualMemory, MIB, type Pair, pairUp, until } from './bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { assertEqualMemory, MIB, type Pair, pairUp } from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
@@ -222,8 +223,8 @@ function countersOf(cache: NativeContentCache): ContentCacheCounters {
   return counters;
 }
 
-function filled(cache: NativeContentCache): Promise<void> {
-  return until(() => !countersOf(cache).isFilling, 30_000);
+async function filled(cache: NativeContentCache): Promise<void> {
+  await until(() => !countersOf(cache).isFilling);
 }
 
 function sizeOf(dir: string): number {

@@ -12,7 +12,7 @@ import { type IdentityFiles, loadNode, saveNode } from '../../src/identity/files
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { until } from './bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { dial, dialled, events, host, listening } from './control-ends.ts';
 
 let directory = '';

@@ -19,7 +19,8 @@ import {
   fillRegion,
 } from '../../src/native.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { MIB, type Pair, pairUp, until } from './bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { MIB, type Pair, pairUp } from './bulk-pair.ts';
 
 const PAGES = (4 * MIB) / 4096;
 const NAME = { transferId: 5, epoch: 1 };

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { agreedRdma, rdmaFeatures, rdmaPlan, rdmaRequired } from '../../src/actors/link/rdma.ts';
 import type { LinkAgreement } from '../../src/protocols/link/handshake.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { assertEqualMemory, MIB, move, pairUp, until } from './bulk-pair.ts';
+import { until } from '../util/until.ts';
+import { assertEqualMemory, MIB, move, pairUp } from './bulk-pair.ts';
 
 // No RDMA device, emulated or not, has the address of loopback.
 test('streams that prefer RDMA are carried by their connections where there is none, and say why', async () => {

@@ -28,7 +28,7 @@ import { watchRevoked } from '../../src/identity/revocation-watch.ts';
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { until } from './bulk-pair.ts';
+import { until } from '../util/until.ts';
 import { dial, dialled, events, type Listening, listening } from './control-ends.ts';
 
 let directory = '';

@@ -11,6 +11,7 @@ import type {
 } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
+import { until } from '../util/until.ts';
 import { listening } from './control-ends.ts';
 
 const host = '127.0.0.1';
@@ -202,12 +203,4 @@ async function take<T>(start: (done: (outcome: Outcome<T>) => void) => void): Pr
 function errorOf<T>(outcome: Outcome<T>): DwcpError {
   assert.ok(!outcome.ok, 'expected a failure');
   return outcome.error;
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  const endMs = Date.now() + 30_000;
-  while (!condition()) {
-    assert.ok(Date.now() < endMs, `not in time: ${condition}`);
-    await new Promise((resolve) => setTimeout(resolve, 2));
-  }
 }

@@ -16,6 +16,7 @@ import { systemRandom } from '../../../src/system/random.ts';
 import { createNativeBulkTransport } from '../../../src/transports/native-bulk.ts';
 import { createTlsControlTransport } from '../../../src/transports/tls-control.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
+import { until } from '../../util/until.ts';
 
 const anyPort: HostPort = { host: '127.0.0.1', port: 0 };
 const hosts: ActorHost[] = [];
@@ -95,25 +96,21 @@ function streamsOf(node: RealNode): number {
   return lastUp(node)?.bulk.counters().streams ?? 0;
 }
 
-async function until(condition: () => boolean, describe: () => unknown): Promise<void> {
-  const endMs = Date.now() + 30_000;
-  while (!condition()) {
-    assert.ok(Date.now() < endMs, `not in time: ${JSON.stringify(describe())}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
-}
-
 test('two nodes join over TLS and native streams, talk, and notice a restart', async () => {
   const b = await start('b', [{ id: 'a', address: anyPort }]);
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const a = await start('a', [{ id: 'b', address }]);
   const seen = (): unknown => [a.reports, b.reports];
-  await until(() => streamsOf(a) === 3 && streamsOf(b) === 3, seen);
+  await until(() => streamsOf(a) === 3 && streamsOf(b) === 3, 'both ends have three streams', {
+    seen,
+  });
   for (let count = 0; count < 10; count += 1) {
     lastUp(a)?.link.tell({ type: 'send', envelope: { from: `a${count}`, to: 'node' } });
     lastUp(b)?.link.tell({ type: 'send', envelope: { from: `b${count}`, to: 'node' } });
   }
-  await until(() => a.reports.length === 11 && b.reports.length === 11, seen);
+  await until(() => a.reports.length === 11 && b.reports.length === 11, 'all messages arrive', {
+    seen,
+  });
   const texts = b.reports.map((report) => report.type === 'envelope' && report.envelope.from);
   assert.deepEqual(
     texts.slice(1),
@@ -121,9 +118,13 @@ test('two nodes join over TLS and native streams, talk, and notice a restart', a
   );
 
   await stop(b.host);
-  await until(() => a.reports.at(-1)?.type === 'linkDown', seen);
+  await until(() => a.reports.at(-1)?.type === 'linkDown', 'a sees the link go down', { seen });
   const again = await start('b', [{ id: 'a', address: anyPort }], address);
-  await until(() => streamsOf(a) === 3 && streamsOf(again) === 3, seen);
+  await until(
+    () => streamsOf(a) === 3 && streamsOf(again) === 3,
+    'the restarted link has three streams',
+    { seen },
+  );
   assert.equal(lastUp(a)?.peerRestarted, true);
 });
 
@@ -131,10 +132,9 @@ test('with streams auto, a busy native link tries a further stream or drops one 
   const b = await start('b', [{ id: 'a', address: anyPort }], anyPort, { streams: 'auto' });
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const a = await start('a', [{ id: 'b', address }], anyPort, { streams: 'auto' });
-  await until(
-    () => streamsOf(a) === 4 && streamsOf(b) === 4,
-    () => [a.reports, b.reports],
-  );
+  await until(() => streamsOf(a) === 4 && streamsOf(b) === 4, 'both ends have four streams', {
+    seen: () => [a.reports, b.reports],
+  });
   const sizeBytes = 64 * 2 ** 20;
   const region = createRegion({ name: 'climb-a', sizeBytes });
   const landed = createRegion({ name: 'climb-b', sizeBytes });
@@ -162,12 +162,12 @@ test('with streams auto, a busy native link tries a further stream or drops one 
         isJudged && up[0]?.bulk.lanes().lanes.every(({ ackedBytes }) => ackedBytes > 0) === true
       );
     },
-    () => [sent, acked, up[0]?.bulk.lanes(), failures],
+    'the stream count is judged',
+    { seen: () => [sent, acked, up[0]?.bulk.lanes(), failures] },
   );
-  await until(
-    () => acked === sent,
-    () => [sent, acked, failures],
-  );
+  await until(() => acked === sent, 'every page is acknowledged', {
+    seen: () => [sent, acked, failures],
+  });
   const [first, second] = a.decisions;
   if (first === '5: trying 5 streams') {
     assert.match(second ?? '', /: the last stream changed goodput by|% of the best$/);
@@ -199,7 +199,10 @@ test('a bulk port that refuses is told with the reason of the kernel and what to
   };
   await until(
     () => troubleOf(a) !== null && troubleOf(b) !== null,
-    () => [a.reports, b.reports],
+    'both ends report the trouble',
+    {
+      seen: () => [a.reports, b.reports],
+    },
   );
   const port = b.ports.bulkPort;
   assert.match(troubleOf(a)?.message ?? '', new RegExp(`port ${port} stands: .*ECONNREFUSED`));

@@ -6,7 +6,8 @@ import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { textOf } from '../../../src/hypervisors/qemu/find-process.ts';
-import { namespacesLeft, processesWith, until } from '../../lab/host-state.ts';
+import { namespacesLeft, processesWith } from '../../lab/host-state.ts';
+import { until } from '../../util/until.ts';
 
 const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
@@ -41,8 +42,8 @@ async function startDemo(sizeBytes: number): Promise<InternetDemo> {
 }
 
 async function assertNothingLeft(guardian: number, sizeBytes: number): Promise<void> {
-  await until('processes are left', () => processesWith(`${sizeBytes}`).length === 0);
-  await until('namespaces are left', () => namespacesLeft(guardian).length === 0);
+  await until(() => processesWith(`${sizeBytes}`).length === 0, 'no processes are left');
+  await until(() => namespacesLeft(guardian).length === 0, 'no namespaces are left');
 }
 
 describe('the demo in internet mode', { skip: needsRoot, timeout: 240_000 }, () => {

@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { GuestStatus } from '../../../src/api.ts';
-import { comesTo, countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts';
+import { until } from '../../util/until.ts';
+import { countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts';
 
 const CAUSE = 'this host does not tell what QEMU writes: .*PTRACE_SEIZE';
 
@@ -23,7 +24,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     execFileSync('g++', ['-o', program, 'test/integration/qemu/tracer.cc']);
     await start(hosts, LOUD);
     const isListed = (dataPath: string) => async () => (await a.guests())[0]?.memory === dataPath;
-    await comesTo(isListed('direct'), 'the agent has tried the direct road');
+    await until(isListed('direct'), 'the agent has tried the direct road');
     const tracer = spawn(program, [String((await a.guests())[0]?.pid)]);
     t.after(() => tracer.kill('SIGKILL'));
     const [said] = await once(tracer.stdout, 'data');
@@ -33,7 +34,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     await a.setMaxBandwidth('b', 10_000);
     const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
     const moving = dwcp(hosts, 'a', ...move, 'b');
-    await Promise.race([moving, comesTo(isListed('stream'), 'the move has chosen its road')]);
+    await Promise.race([moving, until(isListed('stream'), 'the move has chosen its road')]);
     // The fence refuses a traced process.
     tracer.kill('SIGKILL');
     await once(tracer, 'exit');

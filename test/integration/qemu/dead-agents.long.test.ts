@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { ready } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
 import {
   AGENT_BACK_WITHIN_MS,
-  comesTo,
   countsOn,
   type DataPathName,
   type Hosts,
   LOUD,
-  linked,
   NOISY,
   PAGES,
   processesOf,
@@ -58,7 +58,7 @@ function isNoted({ cluster }: Hosts, folder: string, migrationId: string): boole
 }
 
 async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
-  await linked(a);
+  await ready(cluster);
   const receipt = await a.migrate('vm', { to: 'b' }, () => {});
   assert.equal(receipt.verified, true);
   await countsOn(watch, 10);
@@ -74,7 +74,7 @@ async function destinationDies(hosts: Hosts, dataPath: DataPathName): Promise<vo
   assert.doesNotMatch(saidWhileStopped.join('\n'), /is down for \S+ s of [1-9]/);
   await countsOn(hosts.watch, 10);
   await hosts.cluster.restart('b');
-  await comesTo(
+  await until(
     () => qemuFolders(hosts.cluster, 1).length === 0,
     'the destination QEMU and its folder are gone',
   );
@@ -88,11 +88,11 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   const [destination] = processesOf(hosts.cluster, 1);
   // A guest that QEMU had stopped by then stands until its agent is back and the group says that it is ours.
   await hosts.cluster.restart('a');
-  await comesTo(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
+  await until(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
   await countsOn(hosts.watch, 10);
   const [guest] = await hosts.b.guests();
   assert.notEqual(guest?.pid, destination, 'the first destination QEMU ended with its stream');
-  await comesTo(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
+  await until(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first destination QEMU');
 }
 
@@ -111,7 +111,7 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
     if (dataPath === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
-  await comesTo(() => crashing !== null, 'pages come');
+  await until(() => crashing !== null, 'pages come');
   await crashing;
   const ram = dataPath === 'direct' ? ramOf(processesOf(cluster, 1)[0]) : null;
   await countsOn(watch, 10);
@@ -151,5 +151,5 @@ test("a guest whose agent died right after its start is its operator's to pause"
     const pauseNote = join(cluster.dataDirs[0] ?? '', 'qemu-guests', folder, 'standing');
     writeFileSync(pauseNote, 'stopped');
     await cluster.restart('a');
-    await comesTo(() => readFileSync(pauseNote, 'utf8') === 'own', 'the agent settles the guest');
+    await until(() => readFileSync(pauseNote, 'utf8') === 'own', 'the agent settles the guest');
   }));

@@ -13,17 +13,8 @@ import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
-import {
-  comesTo,
-  countsOn,
-  type Hosts,
-  LOUD,
-  PAGES,
-  processesOf,
-  start,
-  WAYS,
-  withHosts,
-} from './hosts.ts';
+import { until } from '../../util/until.ts';
+import { countsOn, type Hosts, LOUD, PAGES, processesOf, start, WAYS, withHosts } from './hosts.ts';
 
 const MIB = 2 ** 20;
 /** The guest never touches its noise, which begins here. */
@@ -57,7 +48,7 @@ async function disturbed<T>(
   await a.setMaxBandwidth('b', SLOW_BYTES_PER_SEC);
   const ending = migrate();
   ending.catch(() => {});
-  await comesTo(async () => {
+  await until(async () => {
     const running = (await a.migrations()).find(({ phase }) => phase === 'precopy');
     return (running?.wireBytes ?? 0) >= EARLY_BYTES;
   }, 'the first pages arrive');
@@ -104,7 +95,7 @@ test('a strict comparison finds a write by another process to the RAM at the des
       const path = ramFileOf(processesOf(hosts.cluster, 1)[0]);
       const hasLanded = () =>
         readFileSync(path).readBigUInt64LE((FIRST_NOISE_PAGE + 1) * PAGE_BYTES) !== 0n;
-      await comesTo(hasLanded, 'the page lands');
+      await until(hasLanded, 'the page lands');
       damage(path, FIRST_NOISE_PAGE);
     };
     await assert.rejects(

@@ -6,8 +6,8 @@ import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { descriptorLinks, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
+import { until } from '../../util/until.ts';
 import {
-  comesTo,
   countsOn,
   type DataPathName,
   endlessMove,
@@ -41,7 +41,7 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   const isNext = (pid: number) =>
     !killed.includes(pid) && (dataPath === 'stream' || isConnected(pid));
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
-  await Promise.race([moving, comesTo(thirdWaits, 'the third destination QEMU waits')]);
+  await Promise.race([moving, until(thirdWaits, 'the third destination QEMU waits')]);
   await a.setMaxBandwidth('b', 0);
   const receipt = await moving;
   assert.equal(killed.length, 2, 'both were killed in its midst');
@@ -60,7 +60,7 @@ for (const dataPath of ['direct', 'stream'] as const) {
 
 async function killDestinations(cluster: DemoCluster, count: number): Promise<readonly number[]> {
   const killed: number[] = [];
-  await comesTo(() => {
+  await until(() => {
     const pid = processesOf(cluster, 1).find((each) => !killed.includes(each));
     if (pid !== undefined && process.kill(pid, 'SIGKILL')) killed.push(pid);
     return killed.length === count;
@@ -83,11 +83,11 @@ test('a destination QEMU may die ten times; a destination QEMU that dies every t
     await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
     await countsOn(watch, 10);
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
-    await comesTo(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
+    await until(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
     const { moving } = await endlessMove(a);
     const killed = await killDestinations(cluster, 10);
     const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
-    await comesTo(() => processesOf(cluster, 1).some(isNext), 'the next destination QEMU waits');
+    await until(() => processesOf(cluster, 1).some(isNext), 'the next destination QEMU waits');
     await a.setMaxBandwidth('b', 0);
     assert.equal((await moving).verified, true);
     await countsOn(watch, 10);
@@ -122,7 +122,7 @@ test('a RAM file that is truncated during its move fails the move by name, and t
     await assert.rejects(moving, /a RAM file of "vm" was truncated/);
     await countsOn(hosts.watch, 10);
     // The agent's last look at the guest may date from the move's pause.
-    await comesTo(
+    await until(
       async () => (await states(hosts.a)).join() === 'running',
       'it is listed as running',
     );

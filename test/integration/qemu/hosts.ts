@@ -6,14 +6,15 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../../src/hypervisors/qemu/find-process.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/qemu/launch.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
+import { startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
@@ -91,7 +92,7 @@ export async function withHosts(
   resumeGraceMs: number = 2000,
 ): Promise<void> {
   // Small chunks tell progress in the midst of a small guest. Spinning guests keep a leader from its heartbeats.
-  const cluster = await startDemoCluster({
+  const cluster = await startCluster({
     settings: {
       qemu,
       migrations: { resumeGraceMs },
@@ -103,7 +104,6 @@ export async function withHosts(
   try {
     const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
     assert.ok(a !== undefined && b !== undefined);
-    await linked(a);
     await work({ cluster, a, b, watch });
   } finally {
     watch.close();
@@ -114,23 +114,13 @@ export async function withHosts(
   }
 }
 
-export async function linked(client: AdminClient): Promise<void> {
-  for (let tries = 0; tries < 1200; tries += 1) {
-    const { peers } = await client.status();
-    if (peers.some((peer) => peer.id !== 'c' && peer.connected)) return;
-    await delay(50);
-  }
-  assert.fail('a and b did not link');
-}
-
 /** Resolves when the guest counted on by so much; its counts so far had no gap. */
 export async function countsOn(watch: TickWatch, by: number): Promise<void> {
   const from = watch.report().operations;
-  for (let tries = 0; tries < 2400; tries += 1) {
-    if (watch.report().operations >= from + by) return assert.equal(watch.fault, null);
-    await delay(25);
-  }
-  assert.fail(`the guest stands at ${watch.report().operations}, was at ${from}`);
+  await until(() => watch.report().operations >= from + by, `the guest counts to ${from + by}`, {
+    seen: () => watch.report(),
+  });
+  assert.equal(watch.fault, null);
 }
 
 export async function states(client: AdminClient): Promise<readonly string[]> {
@@ -141,17 +131,6 @@ function withNoise(sizeBytes: number): readonly string[] {
   const noise = join(folder, `noise-${sizeBytes}.bin`);
   writeFileSync(noise, randomBytes(sizeBytes));
   return [...GUEST, '-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
-}
-
-export async function comesTo(
-  holds: () => boolean | Promise<boolean>,
-  what: string,
-): Promise<void> {
-  for (let tries = 0; tries < 2400; tries += 1) {
-    if (await holds()) return;
-    await delay(25);
-  }
-  assert.fail(`not in time: ${what}`);
 }
 
 /** Where no agent looks for guests of its own. */
@@ -171,7 +150,7 @@ export async function endlessMove(a: AdminClient): Promise<{ moving: Promise<Mig
     isUnderWay ||= wireBytes > 0;
   });
   moving.catch(() => {});
-  await comesTo(() => isUnderWay, 'pages go');
+  await until(() => isUnderWay, 'pages go');
   return { moving };
 }
 

@@ -2,16 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import {
-  type DemoClient,
-  type DemoCluster,
-  startDemoCluster,
-} from '../../../src/cli/demo/cluster.ts';
+import type { DemoClient, DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { type LinuxGuest, linuxMachine } from '../../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
+import { startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
 import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';
 
 const MIB = 2 ** 20;
@@ -38,7 +35,7 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
   );
   const failPoint = (directory: string, node: string): string => join(directory, `fail-${node}`);
   let directory = '';
-  const cluster = await startDemoCluster({
+  const cluster = await startCluster({
     settings: { qemu: busy.qemu, link: { mode: 'datacenter' } },
     program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (of, node) => {
@@ -50,7 +47,6 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
   try {
     const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
     assert.ok(a !== undefined && b !== undefined);
-    await until(async () => (await a.status()).peers.every(({ connected }) => connected));
     await a.startGuest('qemu', GUEST, { args: busy.args });
     await watch.ready();
     const fail: Hosts['fail'] = (point, witness = 'a') => {
@@ -63,14 +59,6 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
     watch.close();
     await cluster.stop();
   }
-}
-
-async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (let tries = 0; tries < 600; tries += 1) {
-    if (await holds()) return;
-    await delay(50);
-  }
-  assert.fail(`it did not come to be: ${holds}`);
 }
 
 async function states(client: DemoClient): Promise<readonly string[]> {

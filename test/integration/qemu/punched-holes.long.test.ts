@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
-import { comesTo, endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
+import { until } from '../../util/until.ts';
+import { endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
 
 test('pages punched after, while and before they are sent all arrive as zeros', () =>
   withHosts(async (hosts) => {
@@ -13,7 +14,7 @@ test('pages punched after, while and before they are sent all arrive as zeros', 
     const { moving } = await endlessMove(a);
     await a.setMaxBandwidth('b', 400_000);
     const landedBytes = (): number => filledBytes(processesOf(cluster, 1)[0] ?? 0);
-    await comesTo(() => landedBytes() >= 2 ** 19, 'some of the noise has landed');
+    await until(() => landedBytes() >= 2 ** 19, 'some of the noise has landed');
     execFileSync('fallocate', ['--punch-hole', '-o', '16M', '-l', '16M', ram?.path ?? '']);
     await a.setMaxBandwidth('b', 0);
     const { memory, comparedPages, differentPages } = await moving;

@@ -6,11 +6,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { commandLine, socketOwner } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { comesTo } from '../operator.ts';
+import { ready, startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
@@ -41,11 +42,10 @@ let a: AdminClient;
 let b: AdminClient;
 
 before(async () => {
-  cluster = await startDemoCluster({ settings: { qemu: { binary, args, env } } });
+  cluster = await startCluster({ settings: { qemu: { binary, args, env } } });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first !== undefined && second !== undefined);
   [a, b] = [first, second];
-  await comesTo(areLinked, 'the hosts are linked');
 });
 
 after(async () => {
@@ -68,10 +68,6 @@ function endVm(): void {
   if (pid !== null) process.kill(pid, 'SIGKILL');
 }
 
-async function areLinked(): Promise<boolean> {
-  return (await b.status()).peers.every(({ connected }) => connected);
-}
-
 async function statusBy(path: string): Promise<string> {
   const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
   const { status } = await qmp.ask<{ readonly status: string }>('query-status');
@@ -86,7 +82,7 @@ test('a disk that QEMU could not open again to hand it over is refused by name',
   const move = a.migrate('back', { to: 'b' }, () => {});
   await assert.rejects(move, { code: 'ERR_DWCP_UNSUPPORTED', message: /disk\.raw/ });
   endVm();
-  await comesTo(async () => (await a.status()).owners.length === 0, 'it has ended');
+  await until(async () => (await a.status()).owners.length === 0, 'it has ended');
 });
 
 test('a disk that was forgotten is declared by adopting the VM again', async () => {
@@ -115,10 +111,10 @@ test('one that is released runs on without its agent, is not ended by the next, 
   const pid = guest?.pid ?? 0;
   await b.releaseGuest('vm');
   assert.deepEqual(await b.guests(), []);
-  await comesTo(async () => (await b.status()).owners.length === 0, 'its name is free');
+  await until(async () => (await b.status()).owners.length === 0, 'its name is free');
   await cluster.crash('b');
   await cluster.restart('b');
-  await comesTo(areLinked, 'the hosts are linked');
+  await ready(cluster);
   assert.equal(await statusBy(join(folder, 'own.qmp')), 'running');
   const word = commandLine(pid).find((each) => each.includes('/qmp,server=on')) ?? '';
   const qmpPath = /^unix:([^,]+)/.exec(word)?.[1] ?? '';

@@ -5,14 +5,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { linuxMachine } from '../../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { isAlive } from '../../../src/hypervisors/process-fence.ts';
 import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { kill, until } from '../../hypervisors/waiting.ts';
+import { kill } from '../../hypervisors/waiting.ts';
+import { startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
 import { readerDisk } from './reader-disk.ts';
 
 const MEMORY_BYTES = 192 * 2 ** 20;
@@ -36,7 +37,7 @@ async function reader() {
 test(`a guest that reads its disk past the page cache all the time is moved ${MOVES} times, and no page differs`, async () => {
   const { qemu, args } = await reader();
   const disk = readerDisk(join(folder, 'moved.raw'));
-  const cluster = await startDemoCluster({
+  const cluster = await startCluster({
     settings: { qemu, link: { mode: 'datacenter' } },
   });
   const watch = new TickWatch(cluster.dataDirs);
@@ -82,7 +83,7 @@ test(`a QEMU with an iothread and a busy disk outlives that its writes are track
       await new Promise((resolve) => setImmediate(resolve));
     }
     const { operations } = watch.report();
-    await until(() => watch.report().operations > operations + 5, 'the guest does not count on');
+    await until(() => watch.report().operations > operations + 5, 'the guest counts on');
     assert.equal(watch.fault, null);
     assert.ok(isAlive(running.process));
   } finally {

@@ -9,10 +9,12 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { comesTo, OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
+import { startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
+import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
@@ -44,12 +46,10 @@ const dirOf = (host: 0 | 1): string => cluster.dataDirs[host] ?? '';
 before(async () => {
   // Progress is told by chunks, and all that this guest has touched would fit into a large one.
   const settings = { qemu: { binary, args, env }, link: { chunkBytes: 2 ** 16 } };
-  cluster = await startDemoCluster({ settings });
+  cluster = await startCluster({ settings });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first !== undefined && second !== undefined);
   [a, b] = [first, second];
-  const isLinked = async () => (await a.status()).peers.every(({ connected }) => connected);
-  await comesTo(isLinked, 'the hosts are linked');
 });
 
 after(async () => {
@@ -82,8 +82,8 @@ function destinations(): readonly number[] {
 
 async function end(client: AdminClient, host: 0 | 1): Promise<void> {
   await tell(dirOf(host), 'quit').catch(() => {});
-  await comesTo(async () => (await client.guests()).length === 0, 'the VM has ended');
-  await comesTo(async () => (await a.status()).owners.length === 0, 'nobody owns it');
+  await until(async () => (await client.guests()).length === 0, 'the VM has ended');
+  await until(async () => (await a.status()).owners.length === 0, 'nobody owns it');
 }
 
 test('one that was paused, or never let run, arrives so, moves on, and runs when its operator says so', async () => {
@@ -100,10 +100,7 @@ test('one that was paused, or never let run, arrives so, moves on, and runs when
     await cluster.crash('b');
     await cluster.restart('b');
     assert.equal(await statusOf(dirOf(1)), before, 'an agent that comes back wakes nobody');
-    await comesTo(
-      async () => (await b.status()).peers.every(({ connected }) => connected),
-      'linked',
-    );
+    await until(async () => (await b.status()).peers.every(({ connected }) => connected), 'linked');
     await b.migrate(vm, { to: 'a' }, () => {});
     assert.equal(await statusOf(dirOf(0)), before);
     await tell(dirOf(0), 'cont');
@@ -156,10 +153,10 @@ test('one that ends in the midst of its move is gone from both hosts, and the mo
   await a.startGuest('qemu', 'ends', { args: GUEST });
   const error = await meanwhile('ends', async () => {
     await tell(dirOf(0), 'quit');
-    await comesTo(async () => (await a.guests()).length === 0, 'the VM has ended');
+    await until(async () => (await a.guests()).length === 0, 'the VM has ended');
   });
   assert.equal((error as { readonly code?: string }).code, 'ERR_DWCP_GUEST_FAILED');
-  await comesTo(async () => (await a.status()).owners.length === 0, 'nobody owns it');
+  await until(async () => (await a.status()).owners.length === 0, 'nobody owns it');
   assert.deepEqual([await a.guests(), await b.guests()], [[], []]);
 });
 
@@ -173,7 +170,7 @@ test('a snapshot in the midst of a move ends it, and the VM runs on with its ove
   assert.match(String(error), /drive d0 is .*disk\.raw\.q over .*disk\.raw/);
   assert.equal(await statusOf(dirOf(0)), 'running');
   // The destination removes the failed move's destination QEMU after the source has answered.
-  await comesTo(() => destinations().length === 0, 'the first destination QEMU has ended');
+  await until(() => destinations().length === 0, 'the first destination QEMU has ended');
   await a.migrate('snap', { to: 'b' }, () => {});
   const [block] = await tell<readonly { readonly inserted: { readonly file: string } }[]>(
     dirOf(1),

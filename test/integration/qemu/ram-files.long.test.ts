@@ -8,8 +8,8 @@ import { type TestContext, test } from 'node:test';
 import { hugePages } from '../../../src/hypervisors/host-memory.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import { HUGETLBFS } from '../../../src/hypervisors/qemu/ram-words.ts';
+import { until } from '../../util/until.ts';
 import {
-  comesTo,
   countsOn,
   endlessMove,
   type Hosts,
@@ -108,7 +108,7 @@ test('RAM in a folder moves directly, and gives its room back', { skip: needsRoo
     const isEmpty = (): boolean => statfsSync(folder).bfree === statfsSync(folder).blocks;
     assert.ok(!isEmpty());
     await arrives(hosts);
-    await comesTo(isEmpty, 'the file is gone');
+    await until(isEmpty, 'the file is gone');
   }),
 );
 
@@ -135,6 +135,6 @@ test("a destination QEMU's tmpfs that fills up fails the move by name", { skip: 
     await assert.rejects(moving, /incoming QEMU was truncated, or its file system is full/);
     await countsOn(watch, 10);
     const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
-    await comesTo(isHome, 'only the source lists the guest');
+    await until(isHome, 'only the source lists the guest');
   }),
 );

@@ -12,9 +12,11 @@ import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { comesTo, OPERATORS_MONITOR, tell } from '../operator.ts';
+import { startCluster } from '../../util/cluster.ts';
+import { until } from '../../util/until.ts';
+import { OPERATORS_MONITOR, tell } from '../operator.ts';
 import { folder, GUEST, qemu, qemuFolders } from './hosts.ts';
 
 /** Host b stands in for an older processor. */
@@ -30,17 +32,12 @@ const client = (host: Host): AdminClient => cluster.clients.get(host) ?? assert.
 const dirOf = (host: Host): string => cluster.dataDirs[HOSTS.indexOf(host)] ?? '';
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: { group: { electionMs: 1000 } },
     settingsOf: (_, host) => ({
       qemu: { ...qemu, args: [...qemu.args, ...(host === 'b' ? LESSER : [])] },
     }),
   });
-  for (const host of HOSTS) {
-    const isLinked = async () =>
-      (await client(host).status()).peers.every((peer) => peer.connected);
-    await comesTo(isLinked, 'the hosts are linked');
-  }
 });
 after(() => cluster.stop());
 
@@ -108,7 +105,7 @@ test('a guest keeps its CPU on better hosts, and so can come back', async () => 
     await client(from).checkMove(vm, { to });
     await client(from).migrate(vm, { to }, () => {});
     assert.deepEqual(await cpuOn(to), cpu, `on ${to}`);
-    await comesTo(async () => (await refusalsOf('b')) === '', 'b may have the VM');
+    await until(async () => (await refusalsOf('b')) === '', 'b may have the VM');
   }
 });
 
@@ -117,7 +114,7 @@ test("a device that blocks QEMU's migration is named, from the moment it is plug
   assert.equal(await refusalsOf('c'), '');
   await tell(dirOf('a'), 'device_add', { driver: 'nvme', id: 'fast', serial: '1', bus: 'p0' });
   await isRefused({ to: 'c' }, 'ERR_DWCP_UNSUPPORTED', /QEMU cannot migrate .*nvme/);
-  await comesTo(async () => /^state: .*nvme/.test(await refusalsOf('c')), 'placement knows');
+  await until(async () => /^state: .*nvme/.test(await refusalsOf('c')), 'placement knows');
   const { moves, stays } = await client('c').proposePlan({ type: 'evacuate', subject: 'a' });
   assert.deepEqual([moves, stays.map(({ conflict }) => conflict)], [[], [['state']]]);
 });

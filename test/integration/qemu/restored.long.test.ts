@@ -8,11 +8,13 @@ import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
+import { ready, startCluster } from '../../util/cluster.ts';
+import { anyError, until } from '../../util/until.ts';
 import { armFailPoint, isArmed } from '../faults/fail-point.ts';
-import { comesTo, OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
-import { folder, GUEST, linked, NOISY, qemu, qemuFolders, states } from './hosts.ts';
+import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
+import { folder, GUEST, NOISY, qemu, qemuFolders, states } from './hosts.ts';
 
 type Host = 'a' | 'b';
 
@@ -43,7 +45,7 @@ const migrate = (from: Host, options: MigrateOptions): Promise<MigrationReceipt>
   client(from).migrate(vm, options, () => {});
 
 before(async () => {
-  cluster = await startDemoCluster({
+  cluster = await startCluster({
     settings: { qemu, link: { chunkBytes: 2 ** 16 }, group: { electionMs: 1000 } },
     program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (directory, host) => ({ DWCP_FAIL_POINT: failPoint(directory, host) }),
@@ -57,17 +59,14 @@ afterEach(async () => {
   const stops = () =>
     client('a')
       .stopVm(vm, true)
-      .then(
-        () => true,
-        () => false,
-      );
-  await comesTo(stops, 'the VM is stopped');
+      .then(() => true);
+  await until(stops, 'the VM is stopped', { retriesOn: anyError });
 });
 
 async function start(args: readonly string[]): Promise<void> {
   count += 1;
   vm = `vm${count}`;
-  await linked(client('a'));
+  await ready(cluster);
   await client('a').startGuest('qemu', vm, { args: [...args, ...OPERATORS_MONITOR, ...CARD] });
 }
 
@@ -86,7 +85,7 @@ async function settingsOn(host: Host): Promise<unknown> {
 
 async function comesBack(host: Host, settings: unknown): Promise<void> {
   const isBack = async () => isDeepStrictEqual(await settingsOn(host), settings);
-  await comesTo(isBack, `the settings are back on ${host}`);
+  await until(isBack, `the settings are back on ${host}`);
 }
 
 function fileOf(host: Host, name: string): string {
@@ -101,7 +100,7 @@ async function migrateThroughDeath(host: Host, step: string, more: object = {}):
   const path = failPoint(cluster.directory, host);
   armFailPoint(path, { step, action: 'kill', skip: 0, delayMs: 0 });
   const ended = migrate('a', { to: 'b', maxDowntimeMs: 5_000, ...more }).catch(() => {});
-  await comesTo(() => !isArmed(path), `${host} reaches "${step}"`);
+  await until(() => !isArmed(path), `${host} reaches "${step}"`);
   await cluster.exited(host);
   await cluster.restart(host);
   await ended;
@@ -116,7 +115,7 @@ async function settlesOn(host: Host): Promise<void> {
     const isOver = migrations.every(({ phase }) => ENDED.includes(phase));
     return owner === host && movingTo === null && isOver && guests[0]?.state === 'running';
   };
-  await comesTo(() => hasSettled().catch(() => false), `the VM runs on ${host}`);
+  await until(hasSettled, `the VM runs on ${host}`, { retriesOn: anyError });
 }
 
 /** The guest's memory is different after a while, and `loadvm` must bring it back. */
@@ -130,7 +129,7 @@ async function snapshotsWork(host: Host): Promise<void> {
   const saved = await memory();
   assert.equal(await say(host, 'savevm s'), '');
   await tell(dirOf(host), 'cont');
-  await comesTo(async () => !saved.equals(await memory()), 'the guest writes');
+  await until(async () => !saved.equals(await memory()), 'the guest writes');
   await tell(dirOf(host), 'stop');
   assert.equal(await say(host, 'loadvm s'), '');
   assert.ok(saved.equals(await memory()), 'the memory is that of the snapshot');
@@ -162,14 +161,14 @@ test('a cancelled migration leaves the settings as they were, and announces the 
       if (wireBytes > 0) id = migrationId;
     });
     const refused = assert.rejects(migration, { code: 'ERR_DWCP_CANCELLED' });
-    await comesTo(() => id !== '', 'pages are sent');
+    await until(() => id !== '', 'pages are sent');
     // A `savevm` during the rounds must store the RAM too.
     assert.match(await say('a', 'info migrate_capabilities'), /x-ignore-shared: off/);
     await client('a').cancel(id);
     await refused;
     assert.deepEqual(await settingsOn('a'), settings);
     const isAnnounced = () => readFileSync(fileOf('a', 'frames')).includes(RARP, before);
-    await comesTo(isAnnounced, 'the VM announces itself');
+    await until(isAnnounced, 'the VM announces itself');
   }
 });
 
@@ -219,7 +218,7 @@ test('snapshots work after a migration with a disk, and the way back sends what 
   await migrateThroughDeath('a', 'after put fence', options);
   await settlesOn('a');
   const nodes = async () => JSON.stringify(await tell(dirOf('a'), 'query-named-block-nodes'));
-  await comesTo(async () => !(await nodes()).includes('dwcp-pass'), 'the bitmaps are gone');
+  await until(async () => !(await nodes()).includes('dwcp-pass'), 'the bitmaps are gone');
   await snapshotsWork('a');
   await migrate('a', { to: 'b', ...options });
   await snapshotsWork('b');
@@ -236,7 +235,7 @@ test('snapshots work after a migration with a disk, and the way back sends what 
     format: 'raw',
     target: copy,
   });
-  await comesTo(
+  await until(
     async () => (await tell<unknown[]>(dirOf('a'), 'query-block-jobs')).length === 0,
     'the copy',
   );

@@ -3,8 +3,11 @@ import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
-import { DWCP, until } from '../../../bench/libvirt/hosts.ts';
+import { DWCP } from '../../../bench/libvirt/hosts.ts';
 import { imageOf, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import { until } from '../../util/until.ts';
+
+const IN_THE_LAB = { withinMs: 300_000 };
 
 test('a VM of libvirt', (t) =>
   withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
@@ -15,7 +18,7 @@ test('a VM of libvirt', (t) =>
       const { error } = await lab.move('ports');
       assert.equal(error, null);
       const ended = () => relayLog.filter(({ msg }) => msg === 'a connection ended');
-      await until('disk and memory have ended', () => ended().length === 2);
+      await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
       for (const line of ended()) t.diagnostic(JSON.stringify(line));
       const { earlyWrites = 0, unchangedPages = 0 } =
         ended().find(({ stage }) => stage === 'disk') ?? {};
@@ -33,7 +36,11 @@ test('a VM of libvirt', (t) =>
       const { source, destination } = lab;
       const midway = (await lab.linkBytes()) + 2 ** 20;
       const moving = lab.move('ports', ['--bandwidth', '2']);
-      await until('the disk is on its way', async () => (await lab.linkBytes()) > midway);
+      await until(
+        async () => (await lab.linkBytes()) > midway,
+        'the disk is on its way',
+        IN_THE_LAB,
+      );
       await source.killRelay();
       assert.notEqual((await moving).error, null);
       await lab.startRelay(source);
@@ -46,8 +53,10 @@ test('a VM of libvirt', (t) =>
         (await lab.move('sockets', ['--postcopy', '--postcopy-after-precopy'])).error,
         null,
       );
-      await until('memory has ended with known pages', () =>
-        relayLog.some(({ stage, knownPages = 0 }) => stage === 'stream' && knownPages > 0),
+      await until(
+        () => relayLog.some(({ stage, knownPages = 0 }) => stage === 'stream' && knownPages > 0),
+        'memory has ended with known pages',
+        IN_THE_LAB,
       );
     });
 
@@ -60,7 +69,11 @@ test('a VM of libvirt', (t) =>
       ]);
       assert.equal(error, null);
       const ended = () => relayLog.slice(earlier).filter(({ reason }) => reason !== undefined);
-      await until('disk, memory and two channels have ended', () => ended().length === 4);
+      await until(
+        () => ended().length === 4,
+        'disk, memory and two channels have ended',
+        IN_THE_LAB,
+      );
       for (const line of ended()) t.diagnostic(JSON.stringify(line));
       const known = (wanted: string): number =>
         ended().reduce(
@@ -77,15 +90,23 @@ test('a VM of libvirt', (t) =>
       const midway = (await lab.linkBytes()) + 2 ** 20;
       // The limit keeps the move from ending between two looks.
       const moving = lab.move('ports', ['--bandwidth', '12']);
-      await until('the disk is on its way', async () => (await lab.linkBytes()) > midway);
+      await until(
+        async () => (await lab.linkBytes()) > midway,
+        'the disk is on its way',
+        IN_THE_LAB,
+      );
       const earlier = relayLog.length;
       const events = () => relayLog.slice(earlier).map(({ msg }) => msg);
       await lab.wan.set({ cut: true });
-      await until('the relay has lost its link', () => events().includes('a link is down'));
+      await until(
+        () => events().includes('a link is down'),
+        'the relay has lost its link',
+        IN_THE_LAB,
+      );
       await lab.wan.set({ cut: false });
       assert.equal((await moving).error, null);
       const ended = () => events().filter((msg) => msg === 'a connection ended');
-      await until('disk and memory have ended', () => ended().length === 2);
+      await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
       assert.equal(
         events().find((msg) => msg === 'a link stands' || msg === 'a connection ended'),
         'a link stands',

@@ -7,7 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { checkout } from '../../../bench/harness.ts';
-import { processesWith, until } from '../host-state.ts';
+import { until } from '../../util/until.ts';
+import { processesWith } from '../host-state.ts';
 
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
 const timeout = 480_000;
@@ -47,7 +48,7 @@ function qemusOf({ exchange }: RunningLab): readonly number[] {
 }
 
 async function assertNothingLeft(lab: RunningLab): Promise<void> {
-  await until('a QEMU is left', () => qemusOf(lab).length === 0);
+  await until(() => qemusOf(lab).length === 0, 'no QEMU is left');
 }
 
 describe('the RDMA lab', () => {
@@ -85,7 +86,7 @@ describe('the RDMA lab', () => {
 
   it('leaves no QEMU when it is killed', { timeout }, async () => {
     const lab = startLab(600, 'sleep 86400');
-    await until('QEMU runs', () => qemusOf(lab).length > 0);
+    await until(() => qemusOf(lab).length > 0, 'QEMU runs');
     lab.process.kill('SIGKILL');
     await lab.status;
     await assertNothingLeft(lab);
