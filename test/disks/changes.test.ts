@@ -14,7 +14,7 @@ import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { complete, promised } from '../../src/util/promised.ts';
-import { kill } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/kill.ts';
 import { pairUp } from '../transports/bulk-pair.ts';
 import { type Copy, CopySource } from './copying.ts';
 import { asGuest, MIB, makeQcow2, testQemu } from './images.ts';

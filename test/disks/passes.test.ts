@@ -11,7 +11,7 @@ import { createPageSet, createRegion } from '../../src/native.ts';
 import type { Holding } from '../../src/ports/qemu/disk-terms.ts';
 import { proveShared } from '../../src/protocols/qemu/disks/targets.ts';
 import { promised } from '../../src/util/promised.ts';
-import { kill } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/kill.ts';
 import { type Pair, pairUp } from '../transports/bulk-pair.ts';
 import { type Copy, CopySource } from './copying.ts';
 import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';

@@ -11,7 +11,7 @@ import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import { DiskImage } from '../../src/native.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { promised } from '../../src/util/promised.ts';
-import { kill } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/kill.ts';
 
 const SIZE_BYTES = 2 ** 20;
 const qemu = JSON.parse(

@@ -11,7 +11,7 @@ import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { ImageRecord } from '../../src/ports/qemu/disk-images.ts';
 import { promised } from '../../src/util/promised.ts';
-import { kill } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/kill.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
 import { MIB, makeQcow2, testQemu } from './images.ts';
 

@@ -16,7 +16,7 @@ import { after, before, describe, it } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { until } from '../util/until.ts';
-import { kill } from './waiting.ts';
+import { kill } from './kill.ts';
 
 const PAGE_BYTES = 4096;
 const RAM_BYTES = 256 * 2 ** 20;

@@ -13,7 +13,7 @@ import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qem
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { until } from '../util/until.ts';
-import { kill } from './waiting.ts';
+import { kill } from './kill.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-arguments-'));
 const started: RunningQemu[] = [];

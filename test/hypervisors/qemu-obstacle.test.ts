@@ -12,7 +12,7 @@ import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { promised } from '../../src/util/promised.ts';
-import { kill } from './waiting.ts';
+import { kill } from './kill.ts';
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),

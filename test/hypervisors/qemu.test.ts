@@ -24,7 +24,7 @@ import { ReturnPath } from '../../src/protocols/qemu/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
-import { kill } from './waiting.ts';
+import { kill } from './kill.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-qemu-'));
 const started: RunningQemu[] = [];

@@ -57,7 +57,6 @@ async function operations(): Promise<number> {
     // A new guest is listed before its first report.
     return vm?.state === 'running' && vm.workload !== null && vm;
   }, 'the VM runs and reports');
-  assert.equal(guest?.state, 'running');
   assert.equal(guest.workload?.invariantHeld, true);
   return guest.workload.operations;
 }

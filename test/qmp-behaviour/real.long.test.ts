@@ -10,7 +10,7 @@ import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import type { QemuProcess } from '../../src/ports/qemu/process.ts';
-import { kill } from '../hypervisors/waiting.ts';
+import { kill } from '../hypervisors/kill.ts';
 import { until } from '../util/until.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 import { qmpBehaviour } from './suite.ts';

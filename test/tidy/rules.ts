@@ -78,6 +78,18 @@ export function syntaxProblems(file: SourceFile): string[] {
   return problems;
 }
 
+/** A loop that repeats until a condition holds or a count of tries runs out, with its indented body. */
+const WAITING_LOOP =
+  /^( *)(?:while \((?:!|.*\bawait\b)|for \((?:;;|let (?:tries|attempt)\b)|do\b).*(?:\n\1 +.*)*/gm;
+const SLEEP = /\bawait (?:delay|sleep)\(|\bsetTimeout\(/;
+
+export function pollingProblems({ path, code }: SourceFile): string[] {
+  if (!path.startsWith('test/') || path === 'test/util/until.ts') return [];
+  return [...code.matchAll(WAITING_LOOP)]
+    .filter(([loop]) => SLEEP.test(loop))
+    .map(({ index }) => `${path}:${lineOf(code, index)}: wait with until() of test/util/until.ts`);
+}
+
 function stringsOf(file: SourceFile): string[] {
   return [...file.text.matchAll(/(['"`])([^'"`\n]*)\1/g)].map((match) => match[2] ?? '');
 }

@@ -5,6 +5,7 @@ import { cyclesBelow, importCycles, layerProblems, packagesAtStart } from './lay
 import {
   leftoverProblems,
   nativeBoundaryProblems,
+  pollingProblems,
   purityProblems,
   sizeProblems,
   syntaxProblems,
@@ -156,6 +157,21 @@ describe('protocol cores', () => {
       // biome-ignore lint/suspicious/noTemplateCurlyInString: a sample of code
       'const text = `Date ${name} Buffer`;',
       'const quote = /[\'"]/; const more = 1;',
+    ]);
+  });
+});
+
+describe('tests', () => {
+  it('poll only through until()', () => {
+    assertClean(pollingProblems, typescript);
+    assertRefused(pollingProblems, 'test/a.ts', [
+      'while (!isReady()) await delay(10);',
+      'while ((await count()) < 3) {\n  await new Promise((resolve) => setTimeout(resolve, 5));\n}',
+      'for (let tries = 0; tries < 9; tries += 1) {\n  if (isReady()) return;\n  await sleep(5);\n}',
+    ]);
+    assertAllowed(pollingProblems, 'test/a.ts', [
+      'while (performance.now() < endMs) {\n  assert.ok(isFrozen());\n  await delay(10);\n}',
+      'while (!queue.isEmpty()) queue.pop();\nawait delay(10);',
     ]);
   });
 });

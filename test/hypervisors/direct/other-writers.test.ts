@@ -13,7 +13,7 @@ import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { kill } from '../waiting.ts';
+import { kill } from '../kill.ts';
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),

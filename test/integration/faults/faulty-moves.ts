@@ -8,9 +8,11 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { clientOf, ready, startCluster } from '../../util/cluster.ts';
 import { assertNoDifference } from '../../util/no-difference.ts';
+import { until } from '../../util/until.ts';
 import type { Arm } from './arms.ts';
 import type { Census, SeenGuest } from './census.ts';
 import type { Draw } from './draw.ts';
@@ -51,7 +53,7 @@ export class FaultyMoves {
   }
 
   static async start(arm: Arm): Promise<FaultyMoves> {
-    const cluster = await startDemoCluster({
+    const cluster = await startCluster({
       settings: arm.settings,
       program: fileURLToPath(new URL('./faulty-agent.js', import.meta.url)),
       environment: (directory, node) => ({ DWCP_FAIL_POINT: failPointFile(directory, node) }),
@@ -73,7 +75,7 @@ export class FaultyMoves {
     const home = await this.#settled();
     const others = NODES.filter((node) => node !== home.node);
     const away = others[draw.below(others.length)] ?? 'a';
-    await this.#linked(home.node, away);
+    await ready(this.#cluster);
     await this.#census.resetGap(home);
     const victim = scenario.victim === 'source' ? home.node : away;
     const witness = scenario.seenBy === 'source' ? home.node : away;
@@ -288,31 +290,22 @@ export class FaultyMoves {
       });
   }
 
-  async #linked(from: string, to: string): Promise<void> {
-    await this.#until(async () => {
-      const { peers } = await this.#client(from).status();
-      return peers.some((peer) => peer.id === to && peer.connected);
-    }, `${from} finds ${to}`);
-  }
-
   #client(node: string): AdminClient {
-    const client = this.#cluster.clients.get(node);
-    assert.ok(client !== undefined);
-    return client;
+    return clientOf(this.#cluster, node);
   }
 
   async #until(
     holds: () => boolean | Promise<boolean>,
     what: string | (() => string | Promise<string>),
   ): Promise<void> {
-    const untilMs = performance.now() + SETTLED_WITHIN_MS;
-    while (!(await holds())) {
+    const look = async (): Promise<boolean> => {
+      if (await holds()) return true;
       assert.equal(this.#splitBrain, null);
-      if (performance.now() > untilMs) {
-        assert.fail(`not in time: ${typeof what === 'string' ? what : await what()}`);
-      }
-      await delay(POLL_MS);
-    }
+      return false;
+    };
+    const options = { withinMs: SETTLED_WITHIN_MS, everyMs: POLL_MS };
+    if (typeof what === 'string') await until(look, what, options);
+    else await until(look, 'the next stage of the migration', { ...options, seen: what });
   }
 
   async #watch(): Promise<void> {

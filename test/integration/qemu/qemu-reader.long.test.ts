@@ -11,7 +11,7 @@ import { isAlive } from '../../../src/hypervisors/process-fence.ts';
 import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { kill } from '../../hypervisors/waiting.ts';
+import { kill } from '../../hypervisors/kill.ts';
 import { startCluster } from '../../util/cluster.ts';
 import { until } from '../../util/until.ts';
 import { readerDisk } from './reader-disk.ts';

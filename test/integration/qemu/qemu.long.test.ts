@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { launchQemu } from '../../../src/hypervisors/qemu/launch.ts';
 import { filledBytes } from '../../../src/hypervisors/qemu/memory.ts';
-import { kill } from '../../hypervisors/waiting.ts';
+import { kill } from '../../hypervisors/kill.ts';
 import {
   COUNTER,
   countsOn,
