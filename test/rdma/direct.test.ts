@@ -11,7 +11,7 @@ import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { dialJoined, MIB, someKeys } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
-import { NO_RDMA, TIMEOUT_MS, RDMA_ADDRESS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 import { DirectTransfer, directPair, granted } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 

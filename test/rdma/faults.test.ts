@@ -9,7 +9,7 @@ import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { assertEqualMemory, MIB, move, pairUp, someKeys } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
-import { NO_RDMA, TIMEOUT_MS, RDMA_ADDRESS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
 import { upgraded } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 

@@ -65,7 +65,7 @@ async function isRefused(options: MigrateOptions, code: string, message: RegExp)
 /** The helper QEMU of a qcow2 image ends in the background, after the answer. */
 function isCleanedUp(host: Host): Promise<unknown> {
   const isEmpty = () => qemuFolders(cluster, HOSTS.indexOf(host)).length === 0;
-  return comesTo(isEmpty, `${host} has no QEMU left`);
+  return until(isEmpty, `${host} has no QEMU left`);
 }
 
 async function refusalsOf(host: Host): Promise<string> {
