@@ -128,7 +128,7 @@ Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
     const uint8_t* records = decoder.Decode(header, map.data(), out.data());
     const uint64_t decoded_us = ThreadUs();
     if (records == nullptr || !Same(map, built, records, bytes.Data())) {
-      throw Napi::Error::New(env, "a sample did not survive its codec");
+      throw Napi::Error::New(env, "the decoded sample differs from the original");
     }
     if (!built.random && built.raw_bytes >= chunk_bytes / 2) {
       const uint64_t cpu_us = encoded_us - start_us;
@@ -155,7 +155,7 @@ Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
 Napi::Uint8Array Page(const Napi::CallbackInfo& info, size_t index) {
   const auto bytes = info[index].As<Napi::Uint8Array>();
   if (bytes.ByteLength() != kPageBytes) {
-    throw Napi::RangeError::New(info.Env(), "a page is 4096 bytes");
+    throw Napi::RangeError::New(info.Env(), "a page must be 4096 bytes long");
   }
   return bytes;
 }

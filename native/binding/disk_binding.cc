@@ -62,7 +62,8 @@ uint64_t Wide(const Napi::Value& value) {
 disk::DiskSecret SecretFrom(const Napi::Value& value) {
   const auto bytes = value.As<Napi::Uint8Array>();
   disk::DiskSecret secret;
-  if (bytes.ByteLength() != secret.size()) throw Napi::RangeError::New(value.Env(), "no secret");
+  if (bytes.ByteLength() != secret.size())
+    throw Napi::RangeError::New(value.Env(), "the disk secret has the wrong length");
   std::copy_n(bytes.Data(), secret.size(), secret.begin());
   return secret;
 }
@@ -73,7 +74,7 @@ std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page
   const auto object = value.As<Napi::Object>();
   const auto hashes = RegionWrap::From(object.Get("hashes")).region();
   if (hashes->page_count() * disk::kHashesPerPage < page_count) {
-    throw Napi::RangeError::New(value.Env(), "the survey of a smaller disk");
+    throw Napi::RangeError::New(value.Env(), "the page hashes cover fewer pages than the disk has");
   }
   const disk::DiskSecret secret = SecretFrom(object.Get("secret"));
   return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes});
@@ -82,7 +83,7 @@ std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page
 PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
   PageSet* pages = &PageSetWrap::From(value).set();
   if (pages->page_count() == page_count) return pages;
-  throw Napi::RangeError::New(value.Env(), "a page set of another region");
+  throw Napi::RangeError::New(value.Env(), "the page set and the region differ in size");
 }
 
 // new DiskImage(sizeBytes, digestKey, fd) or (sizeBytes, digestKey, socketPath, exportName)
@@ -126,7 +127,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   uint64_t EndOf(const Napi::CallbackInfo& info) const {
     const uint64_t first = Wide(info[0]), count = Wide(info[1]), all = image_->page_count();
     if (first <= all && count <= all - first) return first + count;
-    throw Napi::RangeError::New(info.Env(), "pages outside of the disk");
+    throw Napi::RangeError::New(info.Env(), "the page range is outside the disk");
   }
 
   Napi::Value Landing(const Napi::CallbackInfo& info) {
@@ -138,9 +139,10 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     const uint64_t first = Wide(info[0]), end = EndOf(info);
     const auto survey = SurveyFrom(info[2], image_->page_count());
     PageSet* filled = survey ? PagesFrom(info[3], survey->hashes->page_count()) : nullptr;
-    Work* work = WorkOf(info[4], "reading an image", [image = image_, first, end, survey, filled] {
-      return image->Scan(first, end, survey.get(), filled);
-    });
+    Work* work =
+        WorkOf(info[4], "reading a disk image", [image = image_, first, end, survey, filled] {
+          return image->Scan(first, end, survey.get(), filled);
+        });
     if (survey) work->Hold(info[3].As<Napi::Object>());
     work->Queue();
   }
@@ -157,14 +159,14 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   void ForgetDigests(const Napi::CallbackInfo&) { image_->ForgetDigests(); }
 
   void Flush(const Napi::CallbackInfo& info) {
-    WorkOf(info[0], "flushing an image", [image = image_] { return image->Flush(); })->Queue();
+    WorkOf(info[0], "flushing a disk image", [image = image_] { return image->Flush(); })->Queue();
   }
 
   // close(flushes, done)
   void Close(const Napi::CallbackInfo& info) {
     const bool flushes = info[0].As<Napi::Boolean>();
     const auto close = [image = image_, flushes] { return image->Close(flushes); };
-    WorkOf(info[1], "closing an image", close)->Queue();
+    WorkOf(info[1], "closing a disk image", close)->Queue();
   }
 
   std::shared_ptr<disk::OpenImage> image_;

@@ -98,7 +98,7 @@ Napi::Value QemuSourceWrap::TakeDirty(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[0]).set();
   if (closed_) return Napi::Number::New(info.Env(), 0);
   if (pages.page_count() != source_->page_count()) {
-    throw Napi::RangeError::New(info.Env(), "a page set of another region");
+    throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
   }
   return Napi::Number::New(info.Env(), static_cast<double>(source_->TakeDirty(&pages)));
 }

@@ -121,7 +121,7 @@ ContentStore::~ContentStore() {
 
 void ContentStore::Lock() {
   if (mkdir(directory_.c_str(), 0700) != 0 && errno != EEXIST) {
-    Throw(errno, "cannot make the content cache " + directory_);
+    Throw(errno, "cannot create the content cache directory " + directory_);
   }
   const std::string path = directory_ + "/lock";
   lock_fd_ = open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
@@ -173,8 +173,10 @@ void ContentStore::LoadSegment(uint64_t id) {
   std::vector<SegmentSlot> slots;
   const SegmentState state = ReadSegmentIndex(bytes.data(), bytes.size(), *key_, id, &slots);
   // These files are intact but belong to another version or tenant, so fail and do not delete them.
-  if (state == SegmentState::kOtherVersion) Throw(EMEDIUMTYPE, index_path + " has another format");
-  if (state == SegmentState::kOtherTenant) Throw(EACCES, index_path + " is of another secret");
+  if (state == SegmentState::kOtherVersion)
+    Throw(EMEDIUMTYPE, index_path + " has an unsupported format version");
+  if (state == SegmentState::kOtherTenant)
+    Throw(EACCES, index_path + " was written with a different cache secret");
   const uint64_t pages_bytes = segment->pages_fd < 0 ? 0 : SizeOf(segment->pages_fd);
   const auto is_torn = [&](const SegmentSlot& slot) {
     return (uint64_t{slot.slot} + 1) * kPageBytes > pages_bytes;

@@ -16,7 +16,7 @@ Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDig
           std::min(region_->page_count(), bytes_max / kPageBytes) / kStripes)),
       slot_of_(region_->page_count()),
       slots_(size_t{slots_per_stripe_} * kStripes) {
-  DWCP_CHECK(digester_.keyed(), "no delta or copy is checked by a CRC alone");
+  DWCP_CHECK(digester_.keyed(), "deltas and duplicate pages require keyed digests");
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }

@@ -35,7 +35,7 @@ void SendCore::Built(uint64_t seq, uint64_t bytes) {
 }
 
 void SendCore::Bind(uint64_t seq) {
-  DWCP_CHECK(Is(seq, State::kBuilding), "a chunk is bound before it leaves");
+  DWCP_CHECK(Is(seq, State::kBuilding), "a chunk is marked zero-copy before it is sent");
   at(seq).bound = true;
 }
 
@@ -55,7 +55,7 @@ uint64_t SendCore::PullReinjection(int stream) {
   for (uint64_t seq = cumulative_ + 1; seq < next_; seq++) {
     Slot& slot = at(seq);
     if (slot.state != State::kReinject) continue;
-    DWCP_CHECK(!slot.bound, "no card still writes a chunk that goes another way");
+    DWCP_CHECK(!slot.bound, "a chunk is not resent while its RDMA writes may be in flight");
     slot.state = State::kCarried;
     slot.stream = stream;
     reinject_count_--;
@@ -133,7 +133,7 @@ bool ReceiveCore::AdmitPage(uint64_t page, uint64_t seq) {
 
 void ReceiveCore::Landed(uint64_t seq) {
   DWCP_CHECK(seq > cumulative_ && seq <= cumulative_ + kOutstandingMax && IsClaimed(seq),
-             "a claimed chunk lands once");
+             "a claimed chunk is written only once");
   slots_[seq % kOutstandingMax].state = State::kLanded;
   highest_ = std::max(highest_, seq);
   while (slots_[(cumulative_ + 1) % kOutstandingMax].state == State::kLanded) {

@@ -7,8 +7,8 @@
 namespace dwcp {
 
 void PageBatches::Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq) {
-  DWCP_CHECK(pages.page_count() == page_count_, "a batch is of its sender's region");
-  DWCP_CHECK(!full(), "a batch has room");
+  DWCP_CHECK(pages.page_count() == page_count_, "a batch has the size of its sender's region");
+  DWCP_CHECK(!full(), "the batch queue is not full");
   const uint64_t size = pages.Size();
   pending_pages_ += size;
   batches_.emplace_back(pages, share_pages);
@@ -36,7 +36,7 @@ PageBatches::Batch* PageBatches::Next() {
 
 PageBatches::Share PageBatches::Take(uint64_t pages_max) {
   Batch* batch = Next();
-  DWCP_CHECK(batch != nullptr, "a share is taken only where pages wait");
+  DWCP_CHECK(batch != nullptr, "a slice is taken only when pages are queued");
   batch->building++;
   if (!batch->left.empty()) {
     const Share share = batch->left.back();
@@ -53,8 +53,8 @@ PageBatches::Share PageBatches::Take(uint64_t pages_max) {
 
 void PageBatches::Built(const Share& share, uint64_t page, uint64_t named, uint64_t last_seq) {
   Batch* batch = share.batch;
-  DWCP_CHECK(batch != nullptr && batch->building > 0, "a taken share is built once");
-  DWCP_CHECK(page >= share.first && page <= share.end, "a chunk ends within its share");
+  DWCP_CHECK(batch != nullptr && batch->building > 0, "a taken slice is built only once");
+  DWCP_CHECK(page >= share.first && page <= share.end, "a chunk ends within its slice");
   batch->building--;
   named_pages_ += named;
   if (page < share.end) batch->left.push_back({batch, page, share.end, share.is_resend});
@@ -78,7 +78,7 @@ size_t PageBatches::TakeLanded(uint64_t cumulative) {
   size_t landed = 0;
   for (; staged_ > 0 && batches_.front().last_seq <= cumulative; landed++) {
     DWCP_CHECK(batches_.front().handed_out() && batches_.front().building == 0,
-               "a batch lands with all its pages");
+               "a batch completes only when all its pages are in chunks");
     batches_.pop_front();
     staged_--;
   }
@@ -111,12 +111,12 @@ bool PageBatches::MayWriteDirectly() {
 }
 
 void PageBatches::DirectBegins() {
-  DWCP_CHECK(MayWriteDirectly(), "a card writes only pages that are on no other way");
+  DWCP_CHECK(MayWriteDirectly(), "zero-copy pages are not in flight in another chunk");
   direct_chunks_++;
 }
 
 void PageBatches::DirectEnded() {
-  DWCP_CHECK(direct_chunks_ > 0, "a direct chunk ends once");
+  DWCP_CHECK(direct_chunks_ > 0, "a zero-copy chunk ends only once");
   direct_chunks_--;
 }
 

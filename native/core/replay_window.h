@@ -53,7 +53,7 @@ class SeenNonces {
   // Marks the nonce of an authenticated frame as seen. Returns false if it was seen before.
   bool Mark(uint32_t generation, uint32_t lane, uint64_t counter) {
     Key& key = keys_[generation % kKeysKept];
-    DWCP_CHECK(lane < key.windows.size(), "only an opened frame is marked");
+    DWCP_CHECK(lane < key.windows.size(), "only an authenticated frame is marked as seen");
     if (key.generation > generation) return false;
     if (key.generation < generation) {
       key.generation = generation;

@@ -14,7 +14,7 @@ namespace {
 // could send plaintext.
 void Require(int result) {
   if (result == 1) return;
-  std::fputs("dwcp: OpenSSL refused an AES-GCM operation\n", stderr);
+  std::fputs("dwcp: an OpenSSL AES-GCM operation failed\n", stderr);
   std::abort();
 }
 

@@ -61,7 +61,7 @@ GcmContext& Sealer::ContextFor(Lane* lane, uint64_t bytes) {
   const bool lane_is_full = is_current && lane->frames >= limits_.frames_per_lane_and_key;
   if (bytes_ > 0 && (bytes_ + bytes > limits_.bytes_per_key || lane_is_full)) {
     if (keys_.size() == kGenerationsMax) {
-      std::fputs("dwcp: a link used up all of its keys\n", stderr);
+      std::fputs("dwcp: a link has exhausted its encryption key generations\n", stderr);
       std::abort();
     }
     keys_.push_back(chain_.Next());

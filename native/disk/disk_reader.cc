@@ -20,7 +20,8 @@ DiskReader::DiskReader(Pass pass)
               pass_.bitmap.empty() ? kAllocation : "qemu:dirty-bitmap:" + pass_.bitmap),
       buffer_(Region::Scratch(kReadPagesMax * kPageBytes)) {
   if (PagesOf(client_.size_bytes()) != pass_.region->page_count()) {
-    throw std::system_error(EINVAL, std::generic_category(), "the disk has another size");
+    throw std::system_error(EINVAL, std::generic_category(),
+                            "the size of the NBD export differs from the expected disk size");
   }
 }
 

@@ -24,7 +24,7 @@ off_t OffsetOf(uint64_t page, size_t within = 0) {
 
 ImageFile::ImageFile(int fd, uint64_t size_bytes)
     : Image(size_bytes), fd_(fcntl(fd, F_DUPFD_CLOEXEC, 0)) {
-  if (fd_ < 0) Throw(errno, "an image's descriptor");
+  if (fd_ < 0) Throw(errno, "duplicating a disk image's descriptor");
 }
 
 ImageFile::~ImageFile() { close(fd_); }
@@ -35,7 +35,7 @@ void ImageFile::Read(uint64_t first, uint64_t count, uint8_t* to) {
   while (done < wanted) {
     const ssize_t got = pread(fd_, to + done, wanted - done, OffsetOf(first, done));
     if (got < 0 && errno == EINTR) continue;
-    if (got < 0) Throw(errno, "reading an image");
+    if (got < 0) Throw(errno, "reading a disk image");
     if (got == 0) break;  // past the end of the file, read zeros
     done += static_cast<size_t>(got);
   }
@@ -48,7 +48,7 @@ void ImageFile::Write(uint64_t page, const uint8_t* bytes) {
   for (size_t done = 0; done < wanted;) {
     const ssize_t put = pwrite(fd_, bytes + done, wanted - done, OffsetOf(page, done));
     if (put < 0 && errno == EINTR) continue;
-    if (put <= 0) Throw(put < 0 ? errno : EIO, "writing an image");
+    if (put <= 0) Throw(put < 0 ? errno : EIO, "writing a disk image");
     done += static_cast<size_t>(put);
   }
 }
@@ -71,7 +71,7 @@ uint64_t ImageFile::SkipZeros(uint64_t first, uint64_t end) {
 }
 
 void ImageFile::Flush() {
-  if (fdatasync(fd_) != 0) Throw(errno, "flushing an image");
+  if (fdatasync(fd_) != 0) Throw(errno, "flushing a disk image");
 }
 
 }  // namespace dwcp::disk

@@ -111,7 +111,8 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
   const bool known = be64toh(At<uint64_t>(greeting)) == kServerMagic &&
                      be64toh(At<uint64_t>(greeting + 8)) == kOptionMagic;
   // Bit 0 is NBD_FLAG_FIXED_NEWSTYLE, the only negotiation that this client supports.
-  if (!known || (greeting[17] & 1) == 0) Broken("not a server of this protocol");
+  if (!known || (greeting[17] & 1) == 0)
+    Broken("the server does not support fixed newstyle negotiation");
   const uint32_t flags = htobe32(3);  // NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES
   Put(&flags, sizeof flags);
 
@@ -123,8 +124,10 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
   Append(&asked, &one, sizeof one);
   AppendText(&asked, context);
   const Replies chosen = Option(kOptionContext, asked);
-  if (chosen.size() != 1 || chosen[0].size() < 4) Broken("it does not know that context");
-  if (std::string(chosen[0].begin() + 4, chosen[0].end()) != context) Broken("another context");
+  if (chosen.size() != 1 || chosen[0].size() < 4)
+    Broken("the server does not support the requested metadata context");
+  if (std::string(chosen[0].begin() + 4, chosen[0].end()) != context)
+    Broken("the server selected a different metadata context");
   context_id_ = be32toh(At<uint32_t>(chosen[0].data()));
 
   asked.clear();
@@ -135,7 +138,7 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
     const bool has_size = info.size() == 12 && At<uint16_t>(info.data()) == 0;
     if (has_size) size_bytes_ = be64toh(At<uint64_t>(info.data() + 2));
   }
-  if (size_bytes_ == 0) Broken("it tells no size");
+  if (size_bytes_ == 0) Broken("the server did not report the export's size");
 }
 
 NbdClient::Replies NbdClient::Option(uint32_t option, const std::vector<uint8_t>& payload) {
@@ -155,12 +158,12 @@ NbdClient::Replies NbdClient::Option(uint32_t option, const std::vector<uint8_t>
     const uint32_t bytes = be32toh(At<uint32_t>(head + 16));
     const bool fits = be64toh(At<uint64_t>(head)) == kReplyMagic &&
                       be32toh(At<uint32_t>(head + 8)) == option && bytes <= kOptionBytesMax;
-    if (!fits) Broken("a reply to another option");
+    if (!fits) Broken("the server sent an invalid option reply");
     std::vector<uint8_t> body(bytes);
     Take(body.data(), bytes);
     if (type & kReplyError) Throw(ENOENT, "refused: " + std::string(body.begin(), body.end()));
     if (type == kReplyAck) return replies;
-    if (replies.size() == kRepliesMax) Broken("it does not come to an end");
+    if (replies.size() == kRepliesMax) Broken("the server sent too many replies to one option");
     replies.push_back(std::move(body));
   }
 }
@@ -172,23 +175,24 @@ std::vector<Extent> NbdClient::Extents(uint64_t offset, uint64_t bytes) {
     const Chunk chunk = NextChunk();
     if (chunk.type == kChunkStatus) {
       if (chunk.bytes < 12 || chunk.bytes % 8 != 4 || chunk.bytes > kStatusBytesMax) {
-        Broken("a status of no extents");
+        Broken("a block status reply has an invalid length");
       }
       std::vector<uint8_t> body(chunk.bytes);
       Take(body.data(), body.size());
-      if (be32toh(At<uint32_t>(body.data())) != context_id_) Broken("a status of another context");
+      if (be32toh(At<uint32_t>(body.data())) != context_id_)
+        Broken("a block status reply has the wrong context id");
       for (size_t at = 4; at < body.size(); at += 8) {
         const uint32_t length = be32toh(At<uint32_t>(&body[at]));
-        if (length == 0) Broken("an extent of nothing");
+        if (length == 0) Broken("a block status reply has an empty extent");
         extents.push_back({offset, length, be32toh(At<uint32_t>(&body[at + 4]))});
         offset += length;
       }
     } else if (chunk.type != kChunkNone || chunk.bytes != 0) {
-      Broken("no answer to a status");
+      Broken("unexpected reply to a block status request");
     }
     if (chunk.flags & kChunkDone) break;
   }
-  if (extents.empty()) Broken("a status without extents");
+  if (extents.empty()) Broken("a block status reply has no extents");
   return extents;
 }
 
@@ -200,12 +204,13 @@ void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
     if (chunk.type == kChunkData || chunk.type == kChunkHole) {
       uint8_t head[12];
       const uint32_t head_bytes = chunk.type == kChunkData ? 8 : 12;
-      if (chunk.bytes < head_bytes) Broken("a piece without a place");
+      if (chunk.bytes < head_bytes) Broken("a read reply is too short to contain its offset");
       Take(head, head_bytes);
       const uint64_t place = be64toh(At<uint64_t>(head)) - offset;
       const uint32_t count =
           chunk.type == kChunkData ? chunk.bytes - head_bytes : be32toh(At<uint32_t>(head + 8));
-      if (place > bytes || count > bytes - place || count > missing) Broken("unasked-for bytes");
+      if (place > bytes || count > bytes - place || count > missing)
+        Broken("a read reply is outside the requested range");
       if (chunk.type == kChunkData) {
         Take(to + place, count);
       } else {
@@ -213,11 +218,11 @@ void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
       }
       missing -= count;
     } else if (chunk.type != kChunkNone || chunk.bytes != 0) {
-      Broken("no answer to a read");
+      Broken("unexpected reply to a read request");
     }
     if (chunk.flags & kChunkDone) break;
   }
-  if (missing != 0) Broken("a read that ends early");
+  if (missing != 0) Broken("a read reply is incomplete");
 }
 
 void NbdClient::Write(uint64_t offset, uint32_t bytes, const uint8_t* from) {
@@ -234,7 +239,7 @@ void NbdClient::Flush() {
 void NbdClient::AwaitDone() {
   const Chunk chunk = NextChunk();
   const bool is_done = chunk.type == kChunkNone && chunk.bytes == 0 && (chunk.flags & kChunkDone);
-  if (!is_done) Broken("no answer to a write");
+  if (!is_done) Broken("unexpected reply to a write or flush request");
 }
 
 void NbdClient::Request(uint16_t type, uint64_t offset, uint32_t bytes) {
@@ -255,10 +260,11 @@ NbdClient::Chunk NbdClient::NextChunk() {
   Take(head, 16);
   const uint32_t magic = be32toh(At<uint32_t>(head));
   const bool is_reply = magic == kChunkMagic || magic == kSimpleMagic;
-  if (!is_reply || be64toh(At<uint64_t>(head + 8)) != cookie_) Broken("an answer to no question");
+  if (!is_reply || be64toh(At<uint64_t>(head + 8)) != cookie_)
+    Broken("a reply does not match the pending request");
   if (magic == kSimpleMagic) {
     const auto error = static_cast<int>(be32toh(At<uint32_t>(head + 4)));
-    if (error != 0) Throw(error, "QEMU cannot use its disk");
+    if (error != 0) Throw(error, "QEMU reported an I/O error on the disk");
     return {kChunkDone, kChunkNone, 0};
   }
   Take(head + 16, 4);
@@ -266,9 +272,9 @@ NbdClient::Chunk NbdClient::NextChunk() {
                     be32toh(At<uint32_t>(head + 16))};
   if (chunk.type & kChunkError) {
     uint8_t error[4];
-    if (chunk.bytes < sizeof error) Broken("an error without a number");
+    if (chunk.bytes < sizeof error) Broken("an error reply has no error code");
     Take(error, sizeof error);
-    Throw(static_cast<int>(be32toh(At<uint32_t>(error))), "QEMU cannot use its disk");
+    Throw(static_cast<int>(be32toh(At<uint32_t>(error))), "QEMU reported an I/O error on the disk");
   }
   return chunk;
 }
@@ -280,7 +286,7 @@ void NbdClient::Put(const void* bytes, size_t count) {
     if (put < 0 && errno == EINTR) continue;
     const int error = errno == EAGAIN ? ETIMEDOUT : errno;
     if (put < 0 && error == ETIMEDOUT && MayStillAnswer(++silences)) continue;
-    if (put < 0) Throw(cancelled_ ? ECANCELED : error, "the server does not listen");
+    if (put < 0) Throw(cancelled_ ? ECANCELED : error, "cannot send to the server");
     from += put;
     count -= static_cast<size_t>(put);
   }
@@ -291,11 +297,11 @@ void NbdClient::Take(void* bytes, size_t count) {
   for (int silences = 0; count > 0;) {
     const ssize_t got = recv(fd_, to, count, 0);
     if (got < 0 && errno == EINTR) continue;
-    if (cancelled_) Throw(ECANCELED, "the reading was given up");
+    if (cancelled_) Throw(ECANCELED, "the request was cancelled");
     const int error = errno == EAGAIN ? ETIMEDOUT : errno;
     if (got < 0 && error == ETIMEDOUT && MayStillAnswer(++silences)) continue;
     if (got < 0) Throw(error, "the server does not answer");
-    if (got == 0) Throw(ECONNRESET, "the server is gone");
+    if (got == 0) Throw(ECONNRESET, "the server closed the connection");
     to += got;
     count -= static_cast<size_t>(got);
   }

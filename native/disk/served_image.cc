@@ -17,7 +17,8 @@ ServedImage::ServedImage(const std::string& socket_path, const std::string& expo
       client_(socket_path, export_name, kAllocation),
       flusher_(socket_path, export_name, kAllocation) {
   if (client_.size_bytes() != size_bytes) {
-    throw std::system_error(EINVAL, std::generic_category(), "the image has another size");
+    throw std::system_error(EINVAL, std::generic_category(),
+                            "the size of the disk image differs from the expected size");
   }
 }
 

@@ -1,5 +1,5 @@
 // Threads that build expensive chunks before the streams pull them. The threads serve any sender
-// that has work and room. The sender bounds the number of chunks built ahead.
+// that has work and an open window. The sender limits the number of chunks built ahead.
 #pragma once
 #include <atomic>
 #include <condition_variable>

@@ -61,7 +61,8 @@ class Listener final : public Pollable {
       }
       // Out of descriptors: rest until the next tick instead of spinning on a ready listener.
       if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-        engine_->Refused("ERR_DWCP_LIMIT", "no descriptor is left to accept a bulk stream", errno);
+        engine_->Refused("ERR_DWCP_LIMIT",
+                         "cannot accept a bulk stream: out of file descriptors or memory", errno);
         Rest(true);
       }
       return;
@@ -195,8 +196,9 @@ void Engine::Accepted(int fd, const std::string& remote) {
   }
   // Drop the oldest connection. Refusing new ones would let idle connections lock out real peers.
   if (unjoined >= kUnjoinedMax) {
-    oldest->Close("ERR_DWCP_LIMIT",
-                  "too many connections that do not join, one from " + oldest->remote());
+    oldest->Close(
+        "ERR_DWCP_LIMIT",
+        "too many unauthenticated bulk connections; dropped the oldest, from " + oldest->remote());
   }
   const int id = next_id_++;
   streams_.emplace(id, std::make_unique<Stream>(this, LeastLoadedLoop(), id, fd, false, remote,

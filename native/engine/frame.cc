@@ -141,7 +141,7 @@ const char* FrameErrorText(FrameError error) {
     case FrameError::kNone:
       return "no error";
     case FrameError::kMagic:
-      return "wrong magic";
+      return "wrong magic number in the frame header";
     case FrameError::kVersion:
       return "unknown frame version";
     case FrameError::kCheck:

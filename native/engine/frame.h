@@ -90,7 +90,7 @@ struct DirectGrant {
   uint32_t key = 0;
   uint32_t zero = 0;
 };
-static_assert(sizeof(DirectGrant) == 24, "it travels as it lies in memory");
+static_assert(sizeof(DirectGrant) == 24, "this struct is the wire format");
 
 struct FrameHeader {
   FrameType type;

@@ -93,7 +93,9 @@ Stream* Link::FindByToken(const RdmaToken& token) const {
 void Link::CloseRdmaStreams() {
   const std::vector<Stream*> streams = streams_;
   for (Stream* stream : streams) {
-    if (stream->by_rdma()) stream->Close("ERR_DWCP_NATIVE", "a device kept a revoked key");
+    if (stream->by_rdma())
+      stream->Close("ERR_DWCP_NATIVE",
+                    "closed the queue pair because its RDMA memory could not be deregistered");
   }
 }
 
@@ -227,7 +229,9 @@ Buffer* Link::Pull(Stream* stream) {
       // Wake the streams that held back in LeavesOut to let this stream have a chunk.
       Kick();
     }
-    if (!Renew(buffer)) sender.Fail("ERR_DWCP_CORRUPT", "a chunk was damaged while it waited");
+    if (!Renew(buffer))
+      sender.Fail("ERR_DWCP_CORRUPT",
+                  "a chunk was corrupted in this host's memory before it was sent");
     return buffer;
   }
   if (!wants_room) {

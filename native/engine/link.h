@@ -137,7 +137,7 @@ class Link {
   // How many chunks a sender may have built, or be building, ahead of the streams.
   size_t ahead_max() const { return streams_.size() + 2 * encoders_; }
   uint32_t encoders() const { return encoders_; }
-  // The sender that an encode worker serves next; null when no sender has both work and room.
+  // The sender that an encode worker serves next; null if none has work and an open window.
   Sender* NextToEncode();
   // Returns the next chunk for this stream, or null. Transfers take turns, and each sends its
   // retransmissions first.

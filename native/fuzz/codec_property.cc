@@ -188,7 +188,8 @@ void KernelsAgree(Random& random, uint64_t seed) {
   for (uint64_t i = random() % 600; i > 0; i--) b[random() % kPageBytes] ^= 1;
   const dwcp::WordSet fast = dwcp::DifferentWords(a, b);
   const dwcp::WordSet slow = dwcp::scalar::DifferentWords(a, b);
-  if (std::memcmp(&fast, &slow, sizeof fast) != 0) Die("a kernel differs from its twin", seed);
+  if (std::memcmp(&fast, &slow, sizeof fast) != 0)
+    Die("the SIMD and scalar versions disagree", seed);
 }
 
 }  // namespace

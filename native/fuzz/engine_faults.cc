@@ -1,9 +1,7 @@
 // Two real engines on loopback transfer regions and byte streams while their streams are killed and
-// rogue clients, some of them joined, send corrupt frames. Every page and byte must arrive. The
-// file is long because it is a whole program, including the part that JavaScript normally does.
-// Built with sanitizers by scripts/sanitize.mjs.
-//
-// Usage: engine_faults SECONDS [SEED]
+// rogue clients, some of them joined, send corrupt frames. Every page and byte must arrive.
+// The file is long because it is a whole program, including the part that JavaScript normally does.
+// Built with sanitizers by scripts/sanitize.mjs. Usage: engine_faults SECONDS [SEED]
 #include <arpa/inet.h>
 #include <poll.h>
 #include <signal.h>
@@ -314,7 +312,7 @@ class Round {
         sender_end->Send(all);
         sent_batches++;
       }
-      if (Engine::NowUs() > end_us) Die("both sides wait: " + Describe(with_bytes), seed_);
+      if (Engine::NowUs() > end_us) Die("deadlock: " + Describe(with_bytes), seed_);
       Listen();
       Dial();
       Harm();

@@ -195,7 +195,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
       usleep(20000);
       tally->rests++;
       if (!ComesToRest()) {
-        fprintf(stderr, "qemu_relay_faults: it does not rest (seed %llu)\n",
+        fprintf(stderr, "qemu_relay_faults: a relay is busy-looping (seed %llu)\n",
                 static_cast<unsigned long long>(seed));
         abort();
       }

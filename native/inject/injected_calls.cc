@@ -35,8 +35,9 @@ int AwaitFirstStop(pid_t pid) {
     int status = 0;
     const pid_t told = waitpid(pid, &status, __WALL | WNOHANG);
     if (told == pid && WIFSTOPPED(status)) return status;
-    if (told != 0) Refused(ESRCH, "hold of the process");
-    if (std::chrono::steady_clock::now() > deadline) Refused(ETIMEDOUT, "hold of the process");
+    if (told != 0) Refused(ESRCH, "stopping the process with ptrace");
+    if (std::chrono::steady_clock::now() > deadline)
+      Refused(ETIMEDOUT, "stopping the process with ptrace");
     nanosleep(&kBetweenLooks, nullptr);
   }
 }
@@ -45,9 +46,9 @@ int AwaitFirstStop(pid_t pid) {
 int AwaitStop(pid_t pid) {
   int status = 0;
   while (waitpid(pid, &status, __WALL) < 0) {
-    if (errno != EINTR) Refused(errno, "hold of the process");
+    if (errno != EINTR) Refused(errno, "stopping the process with ptrace");
   }
-  if (!WIFSTOPPED(status)) Refused(ESRCH, "hold of the process");
+  if (!WIFSTOPPED(status)) Refused(ESRCH, "stopping the process with ptrace");
   return status;
 }
 
@@ -71,7 +72,7 @@ InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
     if (is_held) return;
     nanosleep(&kBetweenTries, nullptr);
   }
-  Refused(EAGAIN, "its first thread was never found in a system call");
+  Refused(EAGAIN, "the process's main thread was never found in a system call");
 }
 
 // Detaches and returns false unless the thread stopped right after a `syscall` instruction.
@@ -128,7 +129,7 @@ InjectedCalls::~InjectedCalls() {
 #else
 
 InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
-  Refused(ENOTSUP, "calls in another process need an x86-64 machine");
+  Refused(ENOTSUP, "system call injection requires x86-64");
 }
 bool InjectedCalls::Hold() { return false; }
 long InjectedCalls::Call(long, uint64_t) { return -ENOTSUP; }

@@ -62,7 +62,8 @@ BusGuard::BusGuard(uint8_t* data, uint64_t size_bytes) {
     slots[slot_].size_bytes = size_bytes;
     return;
   }
-  throw std::system_error(EMFILE, std::generic_category(), "too many guests' RAM is mapped");
+  throw std::system_error(EMFILE, std::generic_category(),
+                          "the RAM of too many VMs is mapped at once");
 }
 
 BusGuard::~BusGuard() {

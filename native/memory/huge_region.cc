@@ -29,11 +29,12 @@ std::shared_ptr<Region> CreateHugeRegion(const std::string& name, uint64_t size_
   const auto flags =
       static_cast<unsigned>(MFD_CLOEXEC | MFD_HUGETLB | (exponent << kPageSizeShift));
   const int fd = memfd_create(name.c_str(), flags);
-  if (fd < 0) throw std::system_error(errno, std::generic_category(), "memfd of huge pages");
+  if (fd < 0)
+    throw std::system_error(errno, std::generic_category(), "memfd_create with huge pages");
   const int error = Reserve(fd, size_bytes);
   if (error != 0) {
     close(fd);
-    throw std::system_error(error, std::generic_category(), "huge pages of the pool");
+    throw std::system_error(error, std::generic_category(), "reserving huge pages");
   }
   try {
     const std::shared_ptr<Region> region = Region::Map(fd, size_bytes, 0);

@@ -38,7 +38,8 @@ using Key = PageDigester::Key;
 
 void Require(bool succeeded) {
   if (succeeded) return;
-  throw std::system_error(ENOTSUP, std::generic_category(), "OpenSSL gave no key for page digests");
+  throw std::system_error(ENOTSUP, std::generic_category(),
+                          "OpenSSL failed to generate a key for page digests");
 }
 
 // The long key is the AES-CTR key stream of the short one.

@@ -19,7 +19,8 @@ class PageDigests {
   void Clear() { inverted_.Clear(); }
 
  private:
-  static_assert(kNeverLanded == ~PageDigest{0}, "zeros stand for it");
+  static_assert(kNeverLanded == ~PageDigest{0},
+                "an all-zero table must mean that no page has a digest");
   PageTable<PageDigest> inverted_;
 };
 

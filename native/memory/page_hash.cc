@@ -11,7 +11,7 @@ namespace {
 
 void Require(int result) {
   if (result == 1) return;
-  throw std::system_error(ENOTSUP, std::generic_category(), "OpenSSL refused to hash a page");
+  throw std::system_error(ENOTSUP, std::generic_category(), "OpenSSL failed to hash a page");
 }
 
 }  // namespace

@@ -21,7 +21,7 @@ constexpr uint64_t kHugestPageBytes = uint64_t{1} << 30;
 
 void RequireWholePages(uint64_t size_bytes, uint64_t offset_bytes) {
   if (size_bytes == 0 || size_bytes % kPageBytes != 0 || offset_bytes % kPageBytes != 0) {
-    ThrowErrno(EINVAL, "a region is a whole number of pages");
+    ThrowErrno(EINVAL, "a region must be a whole number of pages");
   }
 }
 
@@ -97,7 +97,8 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
   uint64_t size_bytes = 0;
   for (const Part& part : parts) {
     RequireWholePages(part.size_bytes, 0);
-    if (IsShorter(part.fd, part.size_bytes)) ThrowErrno(EINVAL, "a part is longer than its file");
+    if (IsShorter(part.fd, part.size_bytes))
+      ThrowErrno(EINVAL, "a RAM file is shorter than its part of the region");
     size_bytes += part.size_bytes;
   }
   RequireWholePages(size_bytes, 0);
@@ -105,7 +106,7 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
   // trimmed.
   void* reserved = mmap(nullptr, size_bytes + kHugestPageBytes, PROT_NONE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-  if (reserved == MAP_FAILED) ThrowErrno(errno, "mmap of room for the region");
+  if (reserved == MAP_FAILED) ThrowErrno(errno, "mmap to reserve address space for the region");
   const auto from = reinterpret_cast<uint64_t>(reserved);
   const uint64_t start = (from + kHugestPageBytes - 1) / kHugestPageBytes * kHugestPageBytes;
   if (start > from) munmap(reserved, start - from);

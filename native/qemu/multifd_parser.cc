@@ -22,7 +22,7 @@ size_t MultifdParser::ReadHello(FieldReader* in) {
   const uint32_t magic = in->Be32();
   const uint32_t version = in->Be32();
   if (in->complete() && (magic != kMultifdMagic || version != kMultifdVersion)) {
-    return BecomeOpaque("it does not begin as a channel of pages");
+    return BecomeOpaque("the connection does not begin with a multifd header");
   }
   Token token;
   token.kind = TokenKind::kMultifdHello;
@@ -41,10 +41,11 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
   const uint32_t flags = in.Be32();
   if (!in.complete()) return 0;
   if (magic != kMultifdMagic || version != kMultifdVersion) {
-    return BecomeOpaque("a packet of something else");
+    return BecomeOpaque("a multifd packet has the wrong magic number or version");
   }
   if (flags == kMultifdDeviceState) return ReadState(flags, &in);
-  if ((flags & ~(kFlagSync | kFlagsMethod)) != 0) return BecomeOpaque("an unknown kind of packet");
+  if ((flags & ~(kFlagSync | kFlagsMethod)) != 0)
+    return BecomeOpaque("a multifd packet has unknown flags");
   Token token;
   token.kind = TokenKind::kMultifdPacket;
   token.flags = flags;
@@ -56,7 +57,7 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
   if (!in.complete()) return 0;
   const uint64_t pages = uint64_t{token.normal_pages} + token.zero_pages;
   if (token.pages_allocated > kPagesMax || pages > token.pages_allocated) {
-    return BecomeOpaque("a packet of impossible length");
+    return BecomeOpaque("a multifd packet has an invalid page count");
   }
   // The offset array has a fixed size, even in a sync packet that carries no pages.
   token.text = in.Text(kPacketUnusedBytes + kBlockNameBytes + kPagesMax * 8);
@@ -65,7 +66,8 @@ size_t MultifdParser::Read(const uint8_t* bytes, size_t count) {
     const bool compressed = (flags & kFlagsMethod) != 0;
     const uint64_t raw_bytes = uint64_t{token.normal_pages} * kTargetPageBytes;
     token.payload_bytes = compressed ? token.next_bytes : raw_bytes;
-    if (token.payload_bytes > kPayloadBytesMax) return BecomeOpaque("pages of impossible length");
+    if (token.payload_bytes > kPayloadBytesMax)
+      return BecomeOpaque("a multifd packet's payload is too large");
   }
   return Emit(token, in.used());
 }
@@ -79,7 +81,8 @@ size_t MultifdParser::ReadState(uint32_t flags, FieldReader* in) {
   token.next_bytes = in->Be32();
   if (!in->complete()) return 0;
   token.payload_bytes = token.next_bytes;
-  if (token.payload_bytes > kStateBytesMax) return BecomeOpaque("an impossible state of a device");
+  if (token.payload_bytes > kStateBytesMax)
+    return BecomeOpaque("a multifd device state packet is too large");
   return Emit(token, in->used());
 }
 

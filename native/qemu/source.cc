@@ -179,7 +179,8 @@ void Source::ReadQemu() {
   if (got < 0) {
     qemu_ended_ = true;
     parser_.Finish();
-    if (mode_ == Mode::kUndecided) PassThrough("it ended before its first page");
+    if (mode_ == Mode::kUndecided)
+      PassThrough("QEMU's migration stream ended before its first page");
   }
   if (mode_ == Mode::kPassThrough || (ram_ended_ && !held_)) {
     if (mode_ == Mode::kPages) SeekEnd();
@@ -237,8 +238,10 @@ void Source::Decide() {
     first_pages_.push_back(pages);
     pages += block.bytes / kTargetPageBytes;
   }
-  if (pages > shadow_->page_count()) return PassThrough("its RAM is larger than its shadow");
-  if (writer_.bytes().size() > kControlBytesMax) return PassThrough("its beginning is too long");
+  if (pages > shadow_->page_count())
+    return PassThrough("the VM's RAM blocks are larger than the buffer reserved for them");
+  if (writer_.bytes().size() > kControlBytesMax)
+    return PassThrough("QEMU's migration stream has too much data before its first page");
   mode_ = Mode::kPages;
   ByteOutput layout;
   layout.Be32(parser_.ram_section());
@@ -265,7 +268,7 @@ void Source::OnToken(const Token& token) {
   if (mode_ == Mode::kUndecided && begins) Decide();
   // Shared memory is not in the stream, so there are no pages to take from it.
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kGuestAddress) {
-    PassThrough("its memory is shared");
+    PassThrough("the VM's RAM is shared and is not in the migration stream");
   }
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kOpaque) PassThrough(token.text);
   if (mode_ == Mode::kFailed) return;
@@ -289,7 +292,7 @@ void Source::PageToken(const Token& token) {
       writer_.bytes().clear();
       return;
     case TokenKind::kZero:
-      if (token.fill != 0) return Fail("a page of one byte that is not zero");
+      if (token.fill != 0) return Fail("a zero-page record has a non-zero fill byte");
       return TakePage(first_pages_[token.block] + token.offset / kTargetPageBytes, true);
     case TokenKind::kPage:
       page_ = first_pages_[token.block] + token.offset / kTargetPageBytes;
@@ -299,7 +302,9 @@ void Source::PageToken(const Token& token) {
     default:
       // Pages were already extracted into the shadow, so it is too late to fall back to
       // pass-through.
-      return Fail(token.kind == TokenKind::kOpaque ? token.text : "a record that nobody asked for");
+      return Fail(token.kind == TokenKind::kOpaque
+                      ? token.text
+                      : "QEMU's migration stream has an unsupported record type");
   }
 }
 

@@ -64,8 +64,10 @@ size_t StreamParser::ReadHeader(FieldReader* in) {
   token.kind = TokenKind::kFileHeader;
   token.value = in->Be32();
   if (!in->complete()) return 0;
-  if (magic != kFileMagic) return BecomeOpaque("it does not begin as a migration");
-  if (token.value != kFileVersion) return BecomeOpaque("another version of the stream");
+  if (magic != kFileMagic)
+    return BecomeOpaque("the data does not begin with QEMU's migration header");
+  if (token.value != kFileVersion)
+    return BecomeOpaque("the migration stream has an unsupported version");
   return Become(State::kConfiguration, token, *in);
 }
 
@@ -73,7 +75,7 @@ size_t StreamParser::ReadConfiguration(FieldReader* in) {
   in->U8();
   const uint32_t length = in->Be32();
   if (in->complete() && length > kNameBytesMax) {
-    return BecomeOpaque("a machine type of impossible length");
+    return BecomeOpaque("the machine type's name is too long");
   }
   Token token;
   token.kind = TokenKind::kConfiguration;
@@ -93,14 +95,15 @@ size_t StreamParser::ReadSubsection(FieldReader* in) {
     return Become(State::kCapabilityCount, token, *in);
   }
   if (token.text == "configuration/uuid") return Become(State::kUuid, token, *in);
-  return BecomeOpaque("an unknown part of the configuration");
+  return BecomeOpaque("the migration stream has an unknown configuration subsection");
 }
 
 size_t StreamParser::ReadPageBits(FieldReader* in) {
   Token token;
   token.kind = TokenKind::kWord;
   token.value = in->Be32();
-  if (in->complete() && token.value != kPageBits) return BecomeOpaque("pages of another size");
+  if (in->complete() && token.value != kPageBits)
+    return BecomeOpaque("the VM's page size is not 4 KiB");
   return Become(State::kSubsection, token, *in);
 }
 
@@ -109,7 +112,8 @@ size_t StreamParser::ReadCapabilityCount(FieldReader* in) {
   token.kind = TokenKind::kWord;
   token.value = in->Be32();
   if (!in->complete()) return 0;
-  if (token.value > kCapabilitiesMax) return BecomeOpaque("too many capabilities");
+  if (token.value > kCapabilitiesMax)
+    return BecomeOpaque("the migration stream lists too many capabilities");
   capabilities_left_ = static_cast<uint32_t>(token.value);
   return Become(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
 }
@@ -123,7 +127,7 @@ size_t StreamParser::ReadCapability(FieldReader* in) {
     shares_memory_ = true;
   } else {
     // mapped-ram lays pages out in a file. Newer capabilities are unknown to this parser.
-    return BecomeOpaque("a capability that changes the stream");
+    return BecomeOpaque("the migration stream uses an unsupported capability");
   }
   capabilities_left_--;
   return Become(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
@@ -141,8 +145,9 @@ size_t StreamParser::ReadSection(FieldReader* in) {
     case kTypeSectionEnd:
       return ReadSectionRest(in, TokenKind::kSectionEnd);
     default:
-      return BecomeOpaque(ram_ended_ ? "the state of devices"
-                                     : "a section that cannot be measured");
+      return BecomeOpaque(ram_ended_
+                              ? "device state, which is not parsed"
+                              : "the migration stream has a non-RAM section of unknown length");
   }
 }
 
@@ -156,7 +161,9 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
   const bool known = token.value == kCommandOpenReturnPath || token.value == kCommandPing ||
                      token.value == kCommandSwitchoverStart ||
                      (token.value == kCommandPostcopyAdvise && reads_until_postcopy_);
-  if (!known) return BecomeOpaque("a command that changes the stream");
+  if (!known)
+    return BecomeOpaque(
+        "the migration stream has an unsupported command, such as one for post-copy");
   return Become(State::kSection, token, *in);
 }
 
@@ -169,7 +176,8 @@ size_t StreamParser::ReadSectionStart(FieldReader* in) {
   token.version = in->Be32();
   if (!in->complete()) return 0;
   const bool is_ram = token.text == "ram" && token.instance == 0 && token.version == kRamVersion;
-  if (!is_ram || ram_started_) return BecomeOpaque("a section that cannot be measured");
+  if (!is_ram || ram_started_)
+    return BecomeOpaque("the migration stream has a non-RAM section of unknown length");
   ram_started_ = true;
   ram_section_ = token.section;
   return Become(State::kRecord, token, *in);
@@ -181,7 +189,7 @@ size_t StreamParser::ReadSectionRest(FieldReader* in, TokenKind kind) {
   token.section = in->Be32();
   if (!in->complete()) return 0;
   if (!ram_started_ || ram_ended_ || token.section != ram_section_) {
-    return BecomeOpaque("a section that was not started");
+    return BecomeOpaque("the migration stream continues a section that is not open");
   }
   ram_ending_ = kind == TokenKind::kSectionEnd;
   return Become(State::kRecord, token, *in);
@@ -194,7 +202,7 @@ size_t StreamParser::ReadRecord(FieldReader* in) {
   const uint64_t offset = word - flags;
   if (flags == kFlagRamSize) return ReadRamSize(offset, in);
   if (flags == kFlagEndOfRecords || flags == kFlagMultifdFlush) {
-    if (offset != 0) return BecomeOpaque("a mark that carries an address");
+    if (offset != 0) return BecomeOpaque("a RAM marker record has a non-zero address");
     Token token;
     const bool ends = flags == kFlagEndOfRecords;
     token.kind = ends ? TokenKind::kEndOfRecords : TokenKind::kMultifdFlush;
@@ -205,7 +213,7 @@ size_t StreamParser::ReadRecord(FieldReader* in) {
 
 size_t StreamParser::ReadRamSize(uint64_t total, FieldReader* in) {
   if (blocks_listed_ || total == 0 || total > kRamBytesMax) {
-    return BecomeOpaque("an impossible size of RAM");
+    return BecomeOpaque("the migration stream has an invalid RAM size record");
   }
   blocks_listed_ = true;
   unlisted_bytes_ = total;
@@ -223,11 +231,12 @@ size_t StreamParser::ReadBlock(FieldReader* in) {
   if (!in->complete()) return 0;
   token.block = static_cast<uint32_t>(blocks_.size());
   for (const RamBlock& block : blocks_) {
-    if (block.name == token.text) return BecomeOpaque("a block of RAM listed twice");
+    if (block.name == token.text) return BecomeOpaque("a RAM block is listed twice");
   }
   const bool possible = blocks_.size() < kRamBlocksMax && token.value > 0 &&
                         token.value % kTargetPageBytes == 0 && token.value <= unlisted_bytes_;
-  if (!possible) return BecomeOpaque("an impossible block of RAM");
+  if (!possible)
+    return BecomeOpaque("a RAM block has an invalid size, or there are too many blocks");
   blocks_.push_back({token.text, token.value});
   unlisted_bytes_ -= token.value;
   if (shares_memory_) return Become(State::kGuestAddress, token, *in);
@@ -258,7 +267,7 @@ size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader
       token.kind = TokenKind::kCompressed;
       break;
     default:
-      return BecomeOpaque("an unknown record of RAM");
+      return BecomeOpaque("the RAM section has an unknown record type");
   }
   token.named = (flags & kFlagContinue) == 0;
   token.offset = offset;
@@ -272,7 +281,7 @@ size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader
     }
   }
   if (block < 0 || offset >= blocks_[block].bytes) {
-    return BecomeOpaque("a page that no block of RAM has");
+    return BecomeOpaque("a page is outside every RAM block");
   }
   token.block = static_cast<uint32_t>(block);
   if (token.kind == TokenKind::kZero) token.fill = in->U8();
@@ -281,13 +290,13 @@ size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader
     token.payload_bytes = in->Be16();
     if (!in->complete()) return 0;
     if (encoding != 1 || token.payload_bytes > kXbzrleBytesMax) {
-      return BecomeOpaque("an impossible delta");
+      return BecomeOpaque("an XBZRLE record is invalid");
     }
   }
   if (token.kind == TokenKind::kCompressed) {
     token.payload_bytes = in->Be32();
     if (in->complete() && token.payload_bytes > kCompressedBytesMax) {
-      return BecomeOpaque("a compressed page of impossible length");
+      return BecomeOpaque("a compressed page is too large");
     }
   }
   if (!in->complete()) return 0;
@@ -302,7 +311,7 @@ size_t StreamParser::ReadFooter(FieldReader* in) {
   token.section = in->Be32();
   if (!in->complete()) return 0;
   if (type != kTypeFooter || token.section != ram_section_ || !blocks_listed_) {
-    return BecomeOpaque("a section that ends as another one");
+    return BecomeOpaque("the RAM section has an invalid footer");
   }
   ram_ended_ = ram_ending_;
   return Become(State::kSection, token, *in);

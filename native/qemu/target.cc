@@ -128,7 +128,7 @@ void Target::Turn(const std::vector<pollfd>& ready) {
     int error = 0;
     const int fd = AcceptOnce(&listen_fd_, listen_path_, &error);
     if (fd >= 0) control_.Adopt(fd);
-    if (error != 0) Fail("the carried stream could not be accepted");
+    if (error != 0) Fail("cannot accept the control stream's connection");
   }
   if ((EventsOf(ready, qemu_.fd()) & (POLLIN | POLLHUP | POLLERR)) != 0 && control_.open()) {
     const ssize_t got = qemu_.Read(piece_.data(), piece_.size());
@@ -168,7 +168,7 @@ bool Target::ReadFrame() {
   const uint32_t count = in.Be32();
   if (!in.complete()) return false;
   if (count > kControlBytesMax + kControlHeaderBytes) {
-    Fail("a frame of impossible length");
+    Fail("a frame of the control stream is too large");
     return false;
   }
   const uint8_t* bytes = in.Take(count);
@@ -185,14 +185,15 @@ bool Target::ReadFrame() {
   } else if (type == kControlRamEnded && has_layout) {
     EndRam(bytes, count);
   } else {
-    Fail("a frame that does not belong there");
+    Fail("the control stream has an unexpected frame");
   }
   unread_.erase(unread_.begin(), unread_.begin() + kControlHeaderBytes + count);
   return mode_ == Mode::kControl;
 }
 
 void Target::TakeLayout(const uint8_t* bytes, size_t count) {
-  if (!ram_.ReadLayout(bytes, count)) return Fail("an impossible layout of RAM");
+  if (!ram_.ReadLayout(bytes, count))
+    return Fail("the RAM layout from the source is invalid or too large");
   {
     std::lock_guard<std::mutex> lock(mutex_);
     counters_.pages = ram_.page_count();
@@ -201,7 +202,8 @@ void Target::TakeLayout(const uint8_t* bytes, size_t count) {
 }
 
 void Target::EndRam(const uint8_t* bytes, size_t count) {
-  if (count != 0 && count != sizeof(uint64_t)) return Fail("an end of RAM that names no chunk");
+  if (count != 0 && count != sizeof(uint64_t))
+    return Fail("the control frame for the end of RAM is malformed");
   {
     std::lock_guard<std::mutex> lock(mutex_);
     counters_.last_sequence = count == 0 ? 0 : FieldReader(bytes, count).Be64();
@@ -310,7 +312,7 @@ void Target::TakeFresh() {
   }
   if (!is_lost || !is_kept_ || mode_ == Mode::kFailed) {
     close(fd);
-    return Fail("it came too far for another QEMU to take it over");
+    return Fail("the migration has gone too far to restart the destination QEMU");
   }
   qemu_.Adopt(fd);
   later_ = kept_;

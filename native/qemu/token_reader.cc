@@ -19,7 +19,7 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
       if (used == 0 && !opaque_) {
         held_.assign(bytes, bytes + std::min(count, kTokenBytesMax));
         if (count < kTokenBytesMax) return;
-        BecomeOpaque("a token without end");
+        BecomeOpaque("a record header in the migration stream is too long");
       }
       if (!held_.empty()) {
         sink_->OnBytes(held_.data(), held_.size());
@@ -37,7 +37,7 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
     const size_t used = Read(held_.data(), held_.size());
     if (used == 0 && !opaque_) {
       if (held_.size() < kTokenBytesMax) return;
-      BecomeOpaque("a token without end");
+      BecomeOpaque("a record header in the migration stream is too long");
     }
     if (opaque_ && used == 0) sink_->OnBytes(held_.data(), held_.size());
     held_.clear();
@@ -50,7 +50,7 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
 
 void TokenReader::Finish() {
   if (held_.empty()) return;
-  BecomeOpaque("it ended within a token");
+  BecomeOpaque("the migration stream ended in the middle of a record");
   sink_->OnBytes(held_.data(), held_.size());
   held_.clear();
 }

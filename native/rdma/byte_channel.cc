@@ -35,7 +35,7 @@ bool ByteChannel::MapRing(std::string* why) {
   for (;; limits_.ring_bytes /= 2) {
     ring_ = Map(limits_.ring_bytes);
     if (ring_ == nullptr) {
-      *why = "no memory for the ring of a queue pair";
+      *why = "cannot allocate the RDMA ring buffer";
       return false;
     }
     ring_region_ = MemoryRegion::Register(domain_, ring_.get(), limits_.ring_bytes,
@@ -51,7 +51,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   // Reject iWARP now, while the stream can still fall back to TCP: it would connect, but every
   // write with immediate data would fail.
   if (connection->device()->device->transport_type == IBV_TRANSPORT_IWARP) {
-    *why = "the RDMA device speaks iWARP, which has no write with immediate data";
+    *why = "the RDMA device uses iWARP, which does not support RDMA WRITE with immediate data";
     return nullptr;
   }
   std::unique_ptr<ByteChannel> made(new ByteChannel);
@@ -68,7 +68,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   self.bounce_ = Map(kBounceBytes);
   self.slots_ = Map(slot_bytes);
   if (self.bounce_ == nullptr || self.slots_ == nullptr) {
-    *why = "no memory for a queue pair";
+    *why = "cannot allocate the buffers of an RDMA queue pair";
     return nullptr;
   }
   const auto enroll = [&](const Mapping& memory, size_t bytes, MemoryRegion::Use use) {
@@ -91,7 +91,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   for (uint32_t slot = 0; slot < limits.receives; slot++) self.taken_slots_.push_back(slot);
   self.Repost();
   if (self.broken() || !self.completions_->Arm()) {
-    *why = "a queue pair takes no receives";
+    *why = "cannot post receives to a new RDMA queue pair";
     return nullptr;
   }
   self.reader_.Open(self.limits_.ring_bytes, limits.receives);
@@ -213,7 +213,7 @@ bool ByteChannel::Flush(bool wants_completion) {
   counters_.doorbells++;
   pending_ = 0;
   const int result = pair_->PostSends(&requests_[0]);
-  if (result != 0) Break(std::string("the card takes no writes: ") + std::strerror(-result));
+  if (result != 0) Break(std::string("cannot post RDMA writes: ") + std::strerror(-result));
   return !broken();
 }
 
@@ -232,7 +232,7 @@ void ByteChannel::Repost() {
   }
   const int result = pair_->PostReceives(&receives_[0]);
   if (result != 0) {
-    Break(std::string("the card takes no receives: ") + std::strerror(-result));
+    Break(std::string("cannot post RDMA receives: ") + std::strerror(-result));
     return;
   }
   reader_.Posted(count);
@@ -273,18 +273,18 @@ bool ByteChannel::Poll() {
   do {
     count = completions_->Poll(done);
     counters_.polls++;
-    if (count < 0) Break("a completion queue failed");
+    if (count < 0) Break("cannot poll the RDMA completion queue");
     for (int i = 0; i < count; i++) {
       const ibv_wc& each = done[i];
       if (each.status != IBV_WC_SUCCESS) {
         // The first failed completion gives the cause. All later requests complete as flushed.
         if (each.status == IBV_WC_WR_FLUSH_ERR) counters_.flushed++;
         if ((each.wr_id & kReceiveBit) == 0) completed_ = std::max(completed_, each.wr_id + 1);
-        Break(std::string("a queue pair failed: ") + pair_->StatusText(each.status));
+        Break(std::string("an RDMA work request failed: ") + pair_->StatusText(each.status));
       } else if ((each.wr_id & kReceiveBit) == 0) {
         OnCompletion(each);
       } else if (!OnArrival(each)) {
-        Break("the peer of a queue pair wrote what it was not granted");
+        Break("the peer violated RDMA flow control");
       }
     }
     if (!broken()) Repost();
@@ -312,7 +312,8 @@ void ByteChannel::Credit() {
   counters_.work_requests++;
   counters_.doorbells++;
   const int result = pair_->PostSends(&request);
-  if (result != 0) Break(std::string("the card takes no credit: ") + std::strerror(-result));
+  if (result != 0)
+    Break(std::string("cannot post an RDMA credit message: ") + std::strerror(-result));
 }
 
 size_t ByteChannel::Read(const iovec* parts, int count) {
@@ -335,7 +336,7 @@ size_t ByteChannel::Read(const iovec* parts, int count) {
 }
 
 uint64_t ByteChannel::Abort() {
-  Break("the queue pair was given up");
+  Break("the RDMA connection was aborted");
   // Requests that Flush has not posted never reached the NIC.
   posted_ -= pending_;
   pending_ = 0;

@@ -67,7 +67,7 @@ class ByteChannel {
   // Like Post, but copies the bytes, so that the caller may reuse them at once.
   size_t PostCopy(const uint8_t* bytes, size_t count);
   // Queues a write into memory that the peer granted under `key`, bypassing the ring. The peer gets
-  // no notice, but later posts arrive after this write. Returns false if there is no room now.
+  // no notice, but later posts arrive after it. Returns false if the send queue is full.
   bool PostDirect(const Piece& piece, uint64_t address, uint32_t key);
   // Posts the queued work requests. Without `wants_completion` they may be unsignalled, and then
   // complete only with a later batch. Returns false if the channel is broken.

@@ -19,14 +19,14 @@ std::unique_ptr<CompletionQueue> CompletionQueue::Create(std::shared_ptr<Protect
   const VerbsLibrary& verbs = domain->verbs();
   ibv_comp_channel* channel = verbs.create_comp_channel(domain->device());
   if (channel == nullptr) {
-    *why = std::string("no completion channel: ") + std::strerror(errno);
+    *why = std::string("cannot create an RDMA completion channel: ") + std::strerror(errno);
     return nullptr;
   }
   fcntl(channel->fd, F_SETFL, fcntl(channel->fd, F_GETFL) | O_NONBLOCK);
   fcntl(channel->fd, F_SETFD, FD_CLOEXEC);
   ibv_cq* queue = verbs.create_cq(domain->device(), entries, nullptr, channel, 0);
   if (queue == nullptr) {
-    *why = std::string("no completion queue: ") + std::strerror(errno);
+    *why = std::string("cannot create an RDMA completion queue: ") + std::strerror(errno);
     verbs.destroy_comp_channel(channel);
     return nullptr;
   }

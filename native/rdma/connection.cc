@@ -42,7 +42,7 @@ std::shared_ptr<ConnectionEvents> ConnectionEvents::Open(std::string* why) {
   if (verbs == nullptr) return nullptr;
   rdma_event_channel* channel = verbs->create_event_channel();
   if (channel == nullptr) {
-    *why = std::string("rdma_cm does not answer (modprobe rdma_ucm): ") + std::strerror(errno);
+    *why = std::string("cannot open rdma_cm (try modprobe rdma_ucm): ") + std::strerror(errno);
     return nullptr;
   }
   fcntl(channel->fd, F_SETFL, fcntl(channel->fd, F_GETFL) | O_NONBLOCK);
@@ -73,7 +73,7 @@ std::shared_ptr<Connection> Connection::Create(std::shared_ptr<ConnectionEvents>
                                                void* owner, std::string* why) {
   rdma_cm_id* id = nullptr;
   if (events->verbs().create_id(events->get(), &id, nullptr, RDMA_PS_TCP) != 0) {
-    *why = std::string("no connection of rdma_cm: ") + std::strerror(errno);
+    *why = std::string("rdma_create_id failed: ") + std::strerror(errno);
     return nullptr;
   }
   return std::make_shared<Connection>(std::move(events), id, owner);

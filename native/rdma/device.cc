@@ -91,7 +91,7 @@ std::vector<RdmaPort> ListRdmaPorts(std::string* why) {
 std::vector<RdmaPort> ListRdmaPorts(std::string* why) {
   *why =
       "dwcp was built without RDMA: apt-get install libibverbs-dev librdmacm-dev, and build it "
-      "anew";
+      "again";
   return {};
 }
 

@@ -41,7 +41,8 @@ std::shared_ptr<MemoryRegion> MemoryRegion::Register(std::shared_ptr<ProtectionD
                                                      std::string* why) {
   PinBudget& budget = PinBudget::Process();
   if (!budget.Take(bytes)) {
-    *why = "more than " + std::to_string(budget.limit_bytes() >> 20) + " MiB would be pinned";
+    *why = "more than " + std::to_string(budget.limit_bytes() >> 20) +
+           " MiB would be pinned for RDMA, which is this process's limit";
     return nullptr;
   }
   int access = 0;

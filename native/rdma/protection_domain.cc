@@ -23,7 +23,7 @@ std::shared_ptr<ProtectionDomain> ProtectionDomain::Of(std::shared_ptr<Connectio
   if (std::shared_ptr<ProtectionDomain> domain = known.lock()) return domain;
   ibv_pd* made = connection->verbs().alloc_pd(device);
   if (made == nullptr) {
-    *why = std::string("no protection domain: ") + std::strerror(errno);
+    *why = std::string("cannot allocate an RDMA protection domain: ") + std::strerror(errno);
     return nullptr;
   }
   auto domain = std::make_shared<ProtectionDomain>(std::move(connection), made);

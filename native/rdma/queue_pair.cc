@@ -20,7 +20,7 @@ std::unique_ptr<QueuePair> QueuePair::Create(std::shared_ptr<Connection> connect
   wanted.cap.max_recv_sge = 1;
   wanted.cap.max_inline_data = depth.inline_bytes;
   if (domain->verbs().create_qp(connection->id(), domain->get(), &wanted) != 0) {
-    *why = std::string("no queue pair: ") + std::strerror(errno);
+    *why = std::string("cannot create an RDMA queue pair: ") + std::strerror(errno);
     return nullptr;
   }
   return std::unique_ptr<QueuePair>(

@@ -25,7 +25,7 @@ struct RingGrant {
            receives >= kReceivesMin && receives <= kReceivesMax && address + ring_bytes > address;
   }
 };
-static_assert(sizeof(RingGrant) == 24, "it travels as it lies in memory");
+static_assert(sizeof(RingGrant) == 24, "this struct is the wire format");
 
 // The counts are totals, so a newer credit replaces all older credits.
 struct RingCredit {
@@ -35,6 +35,6 @@ struct RingCredit {
   uint64_t taken_bytes = 0;  // bytes read from the ring
   uint64_t receives = 0;     // receives posted
 };
-static_assert(sizeof(RingCredit) == 24, "it travels as it lies in memory");
+static_assert(sizeof(RingCredit) == 24, "this struct is the wire format");
 
 }  // namespace dwcp

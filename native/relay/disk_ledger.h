@@ -47,7 +47,8 @@ class DiskLedger {
 
   static std::array<uint8_t, kPageHashKeyBytes> DrawKey() {
     std::array<uint8_t, kPageHashKeyBytes> key;
-    Require(RAND_bytes(key.data(), key.size()) == 1, "this host has no random numbers");
+    Require(RAND_bytes(key.data(), key.size()) == 1,
+            "OpenSSL cannot generate random bytes on this host");
     return key;
   }
 

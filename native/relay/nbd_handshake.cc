@@ -75,7 +75,7 @@ bool NbdHandshake::TakeReply() {
   const uint32_t option = in.Be32(), type = in.Be32(), bytes = in.Be32();
   if (!in.complete()) return false;
   Require(magic == kReplyMagic && option == option_ && bytes <= kBodyBytesMax,
-          "the NBD server answers an option that nobody asked for");
+          "the NBD server sent an invalid option reply");
   FieldReader body(in.Take(bytes), bytes);
   if (!in.complete()) return false;
   const uint16_t info = body.Be16();

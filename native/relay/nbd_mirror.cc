@@ -47,7 +47,7 @@ bool NbdMirror::TakeRequest() {
   const Request request{in.Be16(), in.Be16(), in.Be64(), in.Be64(), in.Be32()};
   if (!in.complete()) return false;
   Require(magic == kRequestMagic && request.type <= kWriteZeroes && request.offset <= INT64_MAX,
-          "the NBD client sent a request that the handshake does not allow");
+          "the NBD client sent an invalid or unnegotiated request");
   ways_.from_client->Drop(in.used());
   // QEMU's mirror flushes when its first copy is complete, so later traffic may affect the
   // downtime.
@@ -141,7 +141,8 @@ bool NbdMirror::TakeReply() {
   const uint64_t cookie = in.Be64();
   if (!in.complete()) return false;
   const auto asked = unanswered_.extract(cookie);
-  Require(magic == kReplyMagic && !asked.empty(), "the NBD server answers no request");
+  Require(magic == kReplyMagic && !asked.empty(),
+          "the NBD server sent a reply that matches no request");
   ways_.from_server->Drop(in.used());
   const Request& request = asked.mapped();
   if (error != 0 && !request.may_fail()) {

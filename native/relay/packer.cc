@@ -162,7 +162,7 @@ CodecCost Packer::TryCodec(CodecChoice choice) {
 }
 
 void Packer::OnHello(bool peer_caches) {
-  Require(!greeted_, "the peer says hello twice");
+  Require(!greeted_, "the peer relay sent a second hello frame");
   greeted_ = true;
   peer_caches_ = peer_caches;
   // An empty batch measures the round trip before any queue builds up.
@@ -172,7 +172,8 @@ void Packer::OnHello(bool peer_caches) {
 void Packer::OnHeld(const uint8_t* answers, size_t count) {
   const auto batch = std::find_if(waiting_.begin(), waiting_.end(),
                                   [](const Batch& each) { return each.unanswered > 0; });
-  Require(batch != waiting_.end() && batch->unanswered == count, "the peer answers no offer");
+  Require(batch != waiting_.end() && batch->unanswered == count,
+          "the peer relay answered a cache query that was not sent");
   batch->unanswered = 0;
   for (Page& page : batch->pages) {
     if (page.state != Page::kOffered || *answers++ == 0) continue;
@@ -182,7 +183,7 @@ void Packer::OnHeld(const uint8_t* answers, size_t count) {
 }
 
 void Packer::OnDelivered(uint64_t now_us) {
-  Require(!sent_.empty(), "the peer confirms what was never sent");
+  Require(!sent_.empty(), "the peer relay confirmed a batch that was never sent");
   const Sent sent = sent_.front();
   sent_.pop_front();
   sent_raw_bytes_ -= sent.raw_bytes;

@@ -23,7 +23,7 @@ int Checked(int result, const char* what) {
 
 size_t Moved(ssize_t result) {
   if (result < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
-  return Checked(static_cast<int>(result), "the program's connection broke");
+  return Checked(static_cast<int>(result), "the relay's local connection broke");
 }
 
 // A socket with no events of interest is left out, or its hang-up would wake the thread for ever.
@@ -107,7 +107,7 @@ bool Pump::Turn() {
                     Interest(peer_.fd, peer_room, ours.to_peer),
                     {stop_.fd, POLLIN, 0}};
   Require(ready[0].fd >= 0 || ready[1].fd >= 0 || ready[2].fd >= 0,
-          "the peer ended within the stream");
+          "the peer relay disconnected in the middle of the stream");
   const int wait_ms = ours.awaits_time() ? kBrakedWaitMs : -1;
   if (poll(ready, 4, wait_ms) < 0 && errno != EINTR) Checked(-1, "poll");
   if (ready[3].revents != 0) return false;

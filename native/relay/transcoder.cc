@@ -21,14 +21,14 @@ void Transcoder::Step(uint64_t now_us) {
   } while (Translate());
   packer_.Flush(now_us);
   Require(!program_ended_ || !unpacker_.HasBarrierBeyond(passed_bytes_ + from_program.size()),
-          "the NBD server ended before it had answered every request");
+          "the NBD server disconnected before it had answered every request");
 }
 
 bool Transcoder::TakeFrame(uint64_t now_us) {
   FieldReader in(from_peer.data(), from_peer.size());
   const auto kind = static_cast<FrameKind>(in.U8());
   const uint32_t bytes = in.Be32();
-  Require(bytes <= kFrameBytesMax, "the peer sent a frame of impossible length");
+  Require(bytes <= kFrameBytesMax, "the peer relay sent a frame that is too large");
   const uint8_t* body = in.Take(bytes);
   if (!in.complete()) return false;
   switch (kind) {
@@ -103,9 +103,9 @@ bool Transcoder::ShakeHands() {
 bool Transcoder::Mirror() {
   if (mirror_->Step()) return true;
   Require(!unpacker_.done() || (!mirror_->awaits_server() && unpacked_.empty()),
-          "the NBD server ended before it had answered every request");
+          "the NBD server disconnected before it had answered every request");
   if (program_ended_ && mirror_->TakesRequests()) {
-    Require(!mirror_->awaits_client(), "the NBD client ended within a request");
+    Require(!mirror_->awaits_client(), "the NBD client disconnected in the middle of a request");
     // End only after all replies: a server that sees end-of-file may drop writes that were already
     // acknowledged to the client.
     if (!mirror_->awaits_server()) packer_.End();

@@ -4,7 +4,7 @@ namespace dwcp::relay {
 namespace {
 
 constexpr char kDamaged[] = "the peer sent a damaged batch";
-constexpr char kTooMuch[] = "the peer sends beyond its window";
+constexpr char kTooMuch[] = "the peer relay sent more than its window allows";
 constexpr uint8_t kZeros[kPage] = {};
 
 const uint8_t* Copy(FieldReader* from, size_t count, ByteQueue* out) {
@@ -23,7 +23,8 @@ Unpacker::Unpacker(ByteQueue* to_peer, PageCache* cache) : to_peer_(to_peer), ca
 
 void Unpacker::OnOffer(const uint8_t* hashes, size_t bytes) {
   const size_t count = bytes / sizeof(ContentHash);
-  Require(cache_ != nullptr && bytes % sizeof(ContentHash) == 0, "the peer sent a damaged offer");
+  Require(cache_ != nullptr && bytes % sizeof(ContentHash) == 0,
+          "the peer relay sent an invalid cache query");
   Require((offered_.size() + count) * kPage <= 2 * kUndeliveredBytesMax, kTooMuch);
   BeginFrame(to_peer_, FrameKind::kHeld, count);
   for (size_t at = 0; at < bytes; at += sizeof(ContentHash)) {
@@ -49,7 +50,7 @@ void Unpacker::OnBatch(const uint8_t* body, size_t bytes) {
 }
 
 void Unpacker::OnEnd() {
-  Require(!ended_, "the peer ends its stream twice");
+  Require(!ended_, "the peer relay ended its stream twice");
   ended_ = true;
 }
 

@@ -102,11 +102,7 @@ test('a frame of any type with a bit flipped in header, nonce, body or tag ends 
         bytes.writeUInt8(bytes.readUInt8(at) ^ 0x10, at);
         // An attacker computes the check of the header as well as we do.
         bytes.writeUInt16LE(headerCheck(bytes.subarray(0, HEADER_BYTES)), 6);
-        assert.match(
-          await endOf(own, bytes),
-          /CORRUPT: .*not what the peer sealed/,
-          `${what} ${at}`,
-        );
+        assert.match(await endOf(own, bytes), /CORRUPT: .*failed authentication/, `${what} ${at}`);
         forged += 1;
       }
     }
@@ -127,19 +123,31 @@ test('frames that nobody sealed, or somebody else did, end their stream, and tou
     const other = new FrameSealer(someKeys().receiveSecret, 16);
     const ack = { type: FRAME_TYPE.ack, ...NAME, seq: 0, credit: 1e12 };
     const cases: readonly (readonly [string, Buffer, RegExp])[] = [
-      ['a plain chunk', pageChunk(FIRST, [RUN], 0xee), /PROTOCOL: .*nobody sealed/],
-      ['a plain acknowledgement', frame(ack), /PROTOCOL: .*nobody sealed/],
-      ['a plain reset', frame({ type: RESET, ...NAME }), /PROTOCOL: .*nobody sealed/],
-      ['a chunk of a stranger', sealedFrame(stranger, PAGE_FIELDS, PAGE_BODY), /CORRUPT: .*sealed/],
+      [
+        'a plain chunk',
+        pageChunk(FIRST, [RUN], 0xee),
+        /PROTOCOL: .*unencrypted frame on an encrypted link/,
+      ],
+      ['a plain acknowledgement', frame(ack), /PROTOCOL: .*unencrypted frame on an encrypted link/],
+      [
+        'a plain reset',
+        frame({ type: RESET, ...NAME }),
+        /PROTOCOL: .*unencrypted frame on an encrypted link/,
+      ],
+      [
+        'a chunk of a stranger',
+        sealedFrame(stranger, PAGE_FIELDS, PAGE_BODY),
+        /CORRUPT: .*failed authentication/,
+      ],
       [
         'a forged acknowledgement',
         sealedFrame(stranger, ack, Buffer.alloc(0)),
-        /CORRUPT: .*sealed/,
+        /CORRUPT: .*failed authentication/,
       ],
       [
         'our own direction, reflected',
         sealedFrame(other, PAGE_FIELDS, PAGE_BODY),
-        /CORRUPT: .*sealed/,
+        /CORRUPT: .*failed authentication/,
       ],
       ['less than a nonce and a tag', cutShort(), /PROTOCOL: .*length/],
       [
@@ -180,7 +188,7 @@ test('a link without keys takes no sealed frame', async () => {
     peer.send(sealedFrame(sealer, { type: RESET, ...NAME }, Buffer.alloc(0)));
     await peer.gone;
     await until(() => pair.lost.length > 0);
-    assert.match(pair.lost[0]?.message ?? '', /sealed frame on a link without keys/);
+    assert.match(pair.lost[0]?.message ?? '', /an encrypted frame on an unencrypted link/);
   } finally {
     pair.close();
   }
@@ -190,11 +198,11 @@ test('a small frame that was here before ends its stream, on whichever stream it
   const own = await field();
   try {
     const reset = sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0));
-    assert.match(await endOf(own, reset, reset), /PROTOCOL: .*was here before/);
-    assert.match(await endOf(own, reset), /PROTOCOL: .*was here before/);
+    assert.match(await endOf(own, reset, reset), /PROTOCOL: .*rejected as a replay/);
+    assert.match(await endOf(own, reset), /PROTOCOL: .*rejected as a replay/);
     const ack = { type: FRAME_TYPE.ack, ...NAME, credit: 9 };
     const credit = sealedFrame(own.sealer, ack, Buffer.alloc(0));
-    assert.match(await endOf(own, credit, credit), /PROTOCOL: .*was here before/);
+    assert.match(await endOf(own, credit, credit), /PROTOCOL: .*rejected as a replay/);
     assert.equal(own.pair.target.counters().framesReplayed, 3);
   } finally {
     own.close();
@@ -218,7 +226,7 @@ test('a chunk that comes again is a duplicate while its transfer lives, and neve
     // The transfer begins anew under its old name, on clean memory: what was recorded stays out.
     own.closeTransfer();
     const again = pair.target.receivePages({ ...NAME, region }, () => {});
-    assert.match(await endOf(own, chunk), /PROTOCOL: .*was here before/);
+    assert.match(await endOf(own, chunk), /PROTOCOL: .*rejected as a replay/);
     assert.equal(again.counters().landedPages, 0);
     assert.equal(pair.target.counters().framesReplayed, 1);
   } finally {

@@ -35,10 +35,10 @@ test('a later batch waits for the card, and no card writes beside an earlier bat
   const batches = sent(true);
   batches.add([2], 1);
   assert.ok(!batches.hasWork());
-  assert.throws(() => batches.take(1), /only where pages wait/);
+  assert.throws(() => batches.take(1), /only when pages are queued/);
   batches.directEnded();
   assert.ok(batches.hasWork());
-  assert.throws(() => batches.directBegins(), /on no other way/);
+  assert.throws(() => batches.directBegins(), /not in flight in another chunk/);
   assert.equal(batches.takeLanded(1), 1);
   assert.ok(batches.mayWriteDirectly());
 });

@@ -233,10 +233,10 @@ test('a caller that breaks a contract fails an assertion', () => {
   assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);
   assert.throws(() => land(receiver, 1, [PAGES]), /a page lies in its region/);
   receiver.landed(1);
-  assert.throws(() => receiver.landed(1), /lands once/);
+  assert.throws(() => receiver.landed(1), /written only once/);
   const sender = credited();
   assert.throws(() => sender.built(1, 1), /built once/);
   assert.throws(() => sender.built(sender.reserve(1, 0), 2), /fits its reservation/);
   sender.built(1, 1);
-  assert.throws(() => sender.bind(1), /bound before it leaves/);
+  assert.throws(() => sender.bind(1), /marked zero-copy before it is sent/);
 });

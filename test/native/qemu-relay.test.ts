@@ -153,7 +153,7 @@ for (const name of ['q35-return-path.0', 'pc-virtio.0', 'q35-blocks.0']) {
     const rebuilt = await fed(first.control, first.shadow);
     const [before, now] = [stream, rebuilt].map((bytes) => qemuRoundTrip(bytes, 65_536, 'main'));
     assert.ok(before !== undefined && now !== undefined);
-    assert.deepEqual([now.ramEnded, now.opaqueReason], [true, 'the state of devices']);
+    assert.deepEqual([now.ramEnded, now.opaqueReason], [true, 'device state, which is not parsed']);
     assert.equal(now.opaqueBytes, before.opaqueBytes);
     assert.deepEqual(now.blocks, before.blocks);
     const ramPages = Object.values(now.blocks).reduce((sum, bytes) => sum + bytes / 4096, 0);
@@ -439,7 +439,7 @@ test('a waiting QEMU that goes away when it may have its devices already is not 
   // Nobody takes the stream any more: its end hears of it.
   carried.resume().once('end', () => giveQemu(target, secondPath));
   carried.write(control);
-  assert.match(await failure, /too far for another QEMU/);
+  assert.match(await failure, /too far to restart the destination QEMU/);
   target.close();
   carried.destroy();
   second.close();

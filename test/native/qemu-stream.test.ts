@@ -39,7 +39,7 @@ test('captured streams of QEMU are written again byte for byte, however they arr
 test('all of RAM is read, and only the devices behind it are opaque', () => {
   const account = roundTrip(kept('q35-return-path.0.gz'));
   assert.equal(account.ramEnded, true);
-  assert.equal(account.opaqueReason, 'the state of devices');
+  assert.equal(account.opaqueReason, 'device state, which is not parsed');
   assert.equal(account.blocks['pc.ram'], 16 * 2 ** 20);
   const ramPages = Object.values(account.blocks).reduce((sum, bytes) => sum + bytes / 4096, 0);
   assert.ok(account.pages + account.zeroPages >= ramPages, 'every page was sent at least once');
@@ -63,7 +63,10 @@ test('channels of multifd are read to their last packet', () => {
 
 test('a section before RAM that cannot be measured makes the whole connection opaque', () => {
   const account = roundTrip(kept('q35-virtio-mem.0.gz'));
-  assert.equal(account.opaqueReason, 'a section that cannot be measured');
+  assert.equal(
+    account.opaqueReason,
+    'the migration stream has a non-RAM section of unknown length',
+  );
   assert.equal(account.pages + account.zeroPages, 0);
 });
 

@@ -123,7 +123,7 @@ describe('the return path over a cut', () => {
 describe('a destination that gives up', () => {
   it('is heard with its cause, also after the reset of its transfers', () => {
     const world = advanceTo('precopy', new MigrationWorld({ verify: 'off', pageCount: 100 }));
-    const reset = new DwcpError('ERR_DWCP_PROTOCOL', 'the peer knows no such transfer');
+    const reset = new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id');
     const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'the incoming QEMU is gone');
     world.stepSource({ type: 'outgoingFailed', error: reset });
     world.stepSource({ type: 'message', message: { type: 'migrationFailed', error } });

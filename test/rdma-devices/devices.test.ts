@@ -187,7 +187,7 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
     assert.deepEqual([streams, rdma.streams], [1, 0]);
     console.log(`removed: ${rdma.fallback}`);
     assert.match(rdma.fallback, /no RDMA device/);
-    for (const { message } of pair.lost) assert.match(message, /rdma_cm says|closed/);
+    for (const { message } of pair.lost) assert.match(message, /rdma_cm reported|closed/);
 
     // What was staged is still registered with the device that is gone.
     await dial(second);

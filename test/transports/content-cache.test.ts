@@ -172,7 +172,7 @@ test("another tenant's cache, another format and a directory in use are refused 
   cache.close();
   assert.throws(() => openCache(dir, 'w'.repeat(32), MIB), {
     code: 'ERR_DWCP_STORAGE',
-    message: /\.index is of another secret/,
+    message: /\.index was written with a different cache secret/,
   });
   const index = only(dir, '.index');
   const bytes = readFileSync(index);
@@ -181,7 +181,7 @@ test("another tenant's cache, another format and a directory in use are refused 
   writeFileSync(index, bytes);
   assert.throws(() => openCache(dir, secret, MIB), {
     code: 'ERR_DWCP_STORAGE',
-    message: /\.index has another format/,
+    message: /\.index has an unsupported format version/,
   });
   assert.equal(readdirSync(dir).length, 3, 'nothing was thrown away');
 });

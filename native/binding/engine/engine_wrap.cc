@@ -579,7 +579,7 @@ Napi::Value EngineWrap::TakeLanded(const Napi::CallbackInfo& info) {
   auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
   if (receiver == nullptr) return Napi::Boolean::New(info.Env(), false);
   if (pages.page_count() != receiver->digests().size()) {
-    throw Napi::RangeError::New(info.Env(), "a page set of another region");
+    throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
   }
   receiver->TakeLanded(&pages);
   return Napi::Boolean::New(info.Env(), true);

@@ -12,7 +12,7 @@ inline PageDigester DigesterOf(const Napi::Value& value) {
   if (value.IsNull()) return PageDigester::Unkeyed();
   const auto key = value.As<Napi::Uint8Array>();
   if (key.ByteLength() != kDigestKeyBytes) {
-    throw Napi::RangeError::New(value.Env(), "a digest key has 16 bytes");
+    throw Napi::RangeError::New(value.Env(), "a digest key must be 16 bytes long");
   }
   return WithNativeErrors(value.Env(), [&] { return PageDigester::Keyed(key.Data()); });
 }

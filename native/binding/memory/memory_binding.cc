@@ -91,7 +91,7 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   Napi::Uint8Array digests = Napi::Uint8Array::New(info.Env(), count * sizeof(PageDigest));
   const PageSet* holes = info[3].IsNull() ? nullptr : &PageSetWrap::From(info[3]).set();
   if (holes != nullptr && holes->page_count() != region->page_count()) {
-    throw Napi::RangeError::New(info.Env(), "holes of another region");
+    throw Napi::RangeError::New(info.Env(), "the set of holes and the region differ in size");
   }
   const PageDigester digester = DigesterOf(info[4]);
   for (size_t i = 0; i < count; i++) {
@@ -119,7 +119,7 @@ Napi::Value DigestPagesOfProcess(const Napi::CallbackInfo& info) {
 PageHasher HasherOf(const Napi::Value& value) {
   const auto key = value.As<Napi::Uint8Array>();
   if (key.ByteLength() != kPageHashKeyBytes) {
-    throw Napi::RangeError::New(value.Env(), "a key of 16 bytes");
+    throw Napi::RangeError::New(value.Env(), "a hash key must be 16 bytes long");
   }
   return PageHasher(key.Data());
 }
@@ -163,7 +163,7 @@ Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
     const size_t count = hashes.ByteLength() / kPageHashBytes;
     if (!(first_page >= 0 && first_page + count <= static_cast<double>(region->page_count())) ||
         hashes.ByteLength() % kPageHashBytes != 0 || set.page_count() != region->page_count()) {
-      throw Napi::RangeError::New(info.Env(), "hashes of pages outside of the region");
+      throw Napi::RangeError::New(info.Env(), "the hashes or the page set do not fit the region");
     }
     PageHasher hasher = HasherOf(info[3]);
     const auto first = static_cast<uint64_t>(first_page);
@@ -221,7 +221,7 @@ bool WantsScalar(const Napi::Value& value) { return value.As<Napi::Boolean>(); }
 Napi::Uint8Array PageArgument(const Napi::CallbackInfo& info, size_t index) {
   const auto bytes = info[index].As<Napi::Uint8Array>();
   if (bytes.ByteLength() != kPageBytes) {
-    throw Napi::RangeError::New(info.Env(), "a page is 4096 bytes");
+    throw Napi::RangeError::New(info.Env(), "a page must be 4096 bytes long");
   }
   return bytes;
 }

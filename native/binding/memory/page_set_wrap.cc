@@ -61,7 +61,7 @@ void PageSetWrap::Exclude(const Napi::CallbackInfo& info) { set_.Subtract(OtherA
 const PageSet& PageSetWrap::OtherArgument(const Napi::CallbackInfo& info) const {
   const PageSet& other = From(info[0]).set_;
   if (other.page_count() != set_.page_count()) {
-    throw Napi::RangeError::New(info.Env(), "a page set of another region");
+    throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
   }
   return other;
 }

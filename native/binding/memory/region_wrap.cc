@@ -46,7 +46,8 @@ RegionWrap& RegionWrap::From(const Napi::Value& value) {
 
 std::shared_ptr<Region> RegionWrap::region() const {
   std::shared_ptr<Region> region = pages();
-  if (!region->mapped()) throw Napi::TypeError::New(Env(), "a file, which only takes pages");
+  if (!region->mapped())
+    throw Napi::TypeError::New(Env(), "the region is a disk image and is not mapped into memory");
   return region;
 }
 

@@ -24,7 +24,7 @@ struct Caller {
   RdmaToken token;
   RingGrant grant;
 };
-static_assert(sizeof(Caller) == 40, "rdma_cm carries at most 56 bytes of it");
+static_assert(sizeof(Caller) == 40, "rdma_cm private data is limited to 56 bytes");
 
 uint16_t* PortOf(sockaddr_storage* address) {
   return address->ss_family == AF_INET6 ? &reinterpret_cast<sockaddr_in6*>(address)->sin6_port
@@ -110,13 +110,13 @@ class QueuePairPath final : public RdmaPath {
     connection_ = Connection::Adopt(events, caller, this);
     if (!MakeChannel(why)) return Reject();
     if (!channel_->Open(peer)) {
-      *why = "what the peer grants makes no sense";
+      *why = "the peer sent invalid RDMA ring buffer parameters";
       return Reject();
     }
     const RingGrant ours = channel_->grant();
     const int result = connection_->Accept(&ours, sizeof ours);
     if (result == 0) return true;
-    *why = std::string("the call was not accepted: ") + std::strerror(-result);
+    *why = std::string("rdma_accept failed: ") + std::strerror(-result);
     return false;
   }
 
@@ -124,22 +124,24 @@ class QueuePairPath final : public RdmaPath {
   void OnEvent(const ConnectionEvents& events, const ConnectionEvents::Event& event) {
     switch (event.type) {
       case RDMA_CM_EVENT_ADDR_RESOLVED:
-        if (connection_->ResolveRoute(kResolveTimeoutMs) != 0) Fail("no route by RDMA");
+        if (connection_->ResolveRoute(kResolveTimeoutMs) != 0)
+          Fail("cannot resolve an RDMA route to the peer");
         return;
       case RDMA_CM_EVENT_ROUTE_RESOLVED: {
         std::string why;
         if (!MakeChannel(&why)) return Fail(why);
         const Caller call{token_, channel_->grant()};
         const int result = connection_->Connect(&call, sizeof call);
-        if (result != 0) Fail(std::string("no call by RDMA: ") + std::strerror(-result));
+        if (result != 0) Fail(std::string("rdma_connect failed: ") + std::strerror(-result));
         return;
       }
       case RDMA_CM_EVENT_ESTABLISHED: {
         if (!dials_) return;
         RingGrant peer;
-        if (event.data_bytes < sizeof peer) return Fail("the peer grants nothing");
+        if (event.data_bytes < sizeof peer)
+          return Fail("the peer sent no RDMA ring buffer parameters");
         std::memcpy(&peer, event.data.data(), sizeof peer);
-        if (!channel_->Open(peer)) return Fail("what the peer grants makes no sense");
+        if (!channel_->Open(peer)) return Fail("the peer sent invalid RDMA ring buffer parameters");
         stream_->RdmaConnected();
         return;
       }
@@ -147,7 +149,7 @@ class QueuePairPath final : public RdmaPath {
       case RDMA_CM_EVENT_CONNECT_RESPONSE:
         return;
       default:
-        Fail(std::string("rdma_cm says ") + events.Name(event) + ", status " +
+        Fail(std::string("rdma_cm reported ") + events.Name(event) + ", status " +
              std::to_string(event.status));
     }
   }
@@ -273,7 +275,7 @@ class CmFabric final : public RdmaFabric {
   uint16_t Await(Stream* stream, const RdmaToken& token, const sockaddr_storage& local,
                  std::string* why) override {
     if (waiting_.size() >= kCallsWaitingMax) {
-      *why = "too many queue pairs are being made";
+      *why = "too many RDMA connections are being set up at once";
       return 0;
     }
     const sockaddr_storage address = WithPort(local, 0);

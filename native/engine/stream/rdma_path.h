@@ -59,7 +59,7 @@ class RdmaPath {
   virtual size_t Post(Buffer* buffer, size_t offset) = 0;
   virtual size_t PostCopy(const uint8_t* bytes, size_t count) = 0;
   // A one-sided write from a local region to the same offset in the peer's region. The write keeps
-  // its order among earlier and later posts. False when there is no room now.
+  // its order among earlier and later posts. Returns false if the send queue is full.
   virtual bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
                      const DirectGrant& to) = 0;
   // PinRegion registers the whole region, for local reads (kRead) or remote writes (kGranted). On

@@ -176,13 +176,14 @@ bool Stream::Refuse(const char* what) {
 
 bool Stream::Forged() {
   link_->counters().frames_forged++;
-  Close("ERR_DWCP_CORRUPT", "a frame from " + remote_ + " is not what the peer sealed");
+  Close("ERR_DWCP_CORRUPT", "a frame from " + remote_ +
+                                " failed authentication: it was corrupted or forged in transit");
   return false;
 }
 
 bool Stream::Replayed() {
   link_->counters().frames_replayed++;
-  Close("ERR_DWCP_PROTOCOL", "a frame from " + remote_ + " was here before");
+  Close("ERR_DWCP_PROTOCOL", "a frame from " + remote_ + " was rejected as a replay");
   return false;
 }
 
@@ -304,8 +305,8 @@ bool Stream::OnHeader() {
                : attached_type == (state_ == State::kAttached) && state_ != State::kUpgrading;
   if (!is_expected) return Refuse(FrameErrorText(FrameError::kType));
   if (attached_type && frame_.sealed() != (keys_ != nullptr)) {
-    return Refuse(frame_.sealed() ? "a sealed frame on a link without keys"
-                                  : "a frame that nobody sealed on a link with keys");
+    return Refuse(frame_.sealed() ? "received an encrypted frame on an unencrypted link"
+                                  : "received an unencrypted frame on an encrypted link");
   }
   in_body_ = true;
   body_got_ = 0;
@@ -336,7 +337,7 @@ bool Stream::OnBody() {
   if (frame_.type >= FrameType::kDirectGrant) return OnDirectFrame();
   Sender* sender = link_->FindSender(frame_.transfer_id, frame_.epoch);
   if (sender != nullptr) {
-    sender->Fail("ERR_DWCP_PROTOCOL", "the peer knows no such transfer");
+    sender->Fail("ERR_DWCP_PROTOCOL", "the peer has no open transfer with this id");
   }
   return true;
 }
@@ -369,7 +370,7 @@ bool Stream::OnJoinFrame() {
   }
   if (!dialled_) {
     if (engine_->Backlogged()) {
-      Close("ERR_DWCP_LIMIT", "this node is too busy for the bulk stream from " + remote_);
+      Close("ERR_DWCP_LIMIT", "this agent is too busy to accept the bulk stream from " + remote_);
       return false;
     }
     announced_ = true;

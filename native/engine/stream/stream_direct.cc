@@ -75,7 +75,8 @@ bool Stream::NextPathAsk() {
 }
 
 bool Stream::OnDirectFrame() {
-  if (!by_rdma_ || !link_->MayWriteDirectly()) return Refuse("grants what was not asked for");
+  if (!by_rdma_ || !link_->MayWriteDirectly())
+    return Refuse("the peer granted zero-copy RDMA access, which is not enabled on this stream");
   const TransferName name{frame_.transfer_id, frame_.epoch};
   const auto known = std::find_if(grants_.begin(), grants_.end(),
                                   [&name](const auto& each) { return each.first == name; });
@@ -86,14 +87,16 @@ bool Stream::OnDirectFrame() {
   }
   DirectGrant grant;
   std::memcpy(&grant, small_, sizeof grant);
-  if (grant.address + grant.bytes < grant.address) return Refuse("grants what cannot be");
+  if (grant.address + grant.bytes < grant.address)
+    return Refuse("the peer granted an invalid RDMA address range");
   if (grants_.size() == kReceiversMax) grants_.erase(grants_.begin());
   grants_.emplace_back(name, grant);
   return true;
 }
 
 bool Stream::OnPathFrame() {
-  if (!link_->is_direct()) return Refuse("speaks of queue pairs that write nowhere");
+  if (!link_->is_direct())
+    return Refuse("the peer sent a zero-copy RDMA frame, but zero-copy was not negotiated");
   RdmaToken token;
   std::memcpy(token.data(), small_, token.size());
   if (frame_.type == FrameType::kPathGone) {
@@ -101,7 +104,8 @@ bool Stream::OnPathFrame() {
     return true;
   }
   Stream* named = link_->FindByToken(token);
-  if (named == this) return Refuse("gives up the queue pair that says so");
+  if (named == this)
+    return Refuse("the peer asked to destroy the queue pair that carried the request");
   if (named != nullptr) {
     // The peer asks again, and gets the answer once the named stream is gone.
     named->GiveUp();

@@ -26,7 +26,7 @@ bool Stream::OnAckFrame() {
     link_->HeardEarly({frame_.transfer_id, frame_.epoch}, ack);
     return true;
   }
-  if (!sender->OnAck(ack)) return Refuse("acknowledges what was never sent");
+  if (!sender->OnAck(ack)) return Refuse("the peer acknowledged a chunk that was never sent");
   link_->KickOne();
   return true;
 }
@@ -54,7 +54,7 @@ bool Stream::OnRefusedFrame() {
   uint32_t pages[kRefusedBytesMax / sizeof(uint32_t)];
   std::memcpy(pages, small_, frame_.plain_bytes());
   if (!sender->OnRefused(frame_.seq, pages, frame_.plain_bytes() / sizeof pages[0])) {
-    return Refuse("refuses pages that were never named");
+    return Refuse("the peer refused pages that were not sent by reference");
   }
   FrameHeader heard{};
   heard.type = FrameType::kRefusalsHeard;
@@ -68,7 +68,7 @@ bool Stream::OnRefusedFrame() {
 bool Stream::OnHeardFrame() {
   Receiver* receiver = link_->FindReceiver(frame_.transfer_id, frame_.epoch);
   if (receiver == nullptr || receiver->refusals().Heard(frame_.seq)) return true;
-  return Refuse("heard of refusals that were never told");
+  return Refuse("the peer confirmed page refusals that were never sent");
 }
 
 bool Stream::OnContentFrame() {
@@ -76,7 +76,7 @@ bool Stream::OnContentFrame() {
     link_->Kick();
     return true;
   }
-  return Refuse("a piece of what a content cache holds makes no sense");
+  return Refuse("the peer sent an invalid content cache summary");
 }
 
 bool Stream::OnChunk() {
@@ -126,7 +126,7 @@ bool Stream::OnChunk() {
     if (landing.records == nullptr) {
       pool.Give(buffer);
       counters.chunks_corrupt++;
-      return Refuse("a chunk does not decode to what its header says");
+      return Refuse("a chunk's payload does not match its header");
     }
   }
   const Offer offer = receiver->core().Offered(frame_.seq, frame_.credit_bytes());

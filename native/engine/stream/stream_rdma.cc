@@ -67,14 +67,17 @@ void Stream::BeginRdma() {
 bool Stream::OnRdmaFrame() {
   switch (frame_.type) {
     case FrameType::kRdmaOffer:
-      return dialled_ && rdma_ == nullptr ? OnRdmaOffer() : Refuse("an offer to whom offers");
+      return dialled_ && rdma_ == nullptr ? OnRdmaOffer()
+                                          : Refuse("the peer sent an unexpected RDMA offer");
     case FrameType::kRdmaReady:
-      if (dialled_ || rdma_ == nullptr) return Refuse("a queue pair that nobody made");
+      if (dialled_ || rdma_ == nullptr)
+        return Refuse("the peer confirmed an RDMA connection that does not exist");
       EnterRdma();
       return true;
     default: {
       const std::string why = ReasonText();
-      if (dialled_ && rdma_connected_) return Refuse("gives up a queue pair that stands");
+      if (dialled_ && rdma_connected_)
+        return Refuse("the peer reported an RDMA failure after the connection was established");
       FallBack("the peer says: " + why);
       return state_ == State::kAttached;
     }
@@ -135,7 +138,7 @@ void Stream::RdmaFailed(const std::string& why) {
 
 void Stream::Late() {
   if (state_ == State::kUpgrading && dialled_ && !rdma_connected_) {
-    return RdmaFailed("no queue pair came about in time");
+    return RdmaFailed("the RDMA connection attempt timed out");
   }
   Close("ERR_DWCP_TIMEOUT", "bulk stream " + remote_ + " did not join in time", ETIMEDOUT);
 }
@@ -171,7 +174,7 @@ void Stream::EnterRdma() {
 bool Stream::SocketIsSilent() {
   uint8_t byte;
   const ssize_t got = recv(fd(), &byte, 1, MSG_DONTWAIT);
-  if (got > 0) return Refuse("speaks on the socket of a queue pair");
+  if (got > 0) return Refuse("the peer sent TCP data after the switch to RDMA");
   if (got < 0 && (errno == EAGAIN || errno == EINTR)) return true;
   const int error_number = got == 0 ? ECONNRESET : errno;
   Close("ERR_DWCP_PEER_UNREACHABLE", "the peer closed bulk stream " + remote_, error_number);
@@ -181,7 +184,8 @@ bool Stream::SocketIsSilent() {
 void Stream::OnRdma() {
   if (state_ != State::kAttached) return;
   if (given_up_) {
-    Close("ERR_DWCP_PEER_UNREACHABLE", "the peer gave up the queue pair of " + remote_, ECONNRESET);
+    Close("ERR_DWCP_PEER_UNREACHABLE",
+          "the peer asked to close the RDMA connection of bulk stream " + remote_, ECONNRESET);
     return;
   }
   if (!rdma_->Poll()) {

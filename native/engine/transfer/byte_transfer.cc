@@ -95,7 +95,7 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
       readable_ = false;
       local_->Watch(EPOLLIN, true);
     } else if (count < 0) {
-      Fail("ERR_DWCP_NATIVE", "the local side of a carried stream broke");
+      Fail("ERR_DWCP_NATIVE", "cannot read from the local socket of a forwarded stream");
       return false;
     }
     break;
@@ -130,7 +130,7 @@ void ByteSender::Advanced() {
 void ByteSender::WriteReturn(const uint8_t* bytes, size_t count) {
   if (failed_ || local_ == nullptr) return;
   if (return_.size() + count > kReturnBytesMax) {
-    Fail("ERR_DWCP_LIMIT", "the local side does not read what is written back to it");
+    Fail("ERR_DWCP_LIMIT", "the local process is not reading the replies of its forwarded stream");
     return;
   }
   return_.insert(return_.end(), bytes, bytes + count);
@@ -187,12 +187,13 @@ ByteReceiver::~ByteReceiver() {
 }
 
 const char* ByteReceiver::Check(const FrameHeader& header, Buffer*) {
-  return header.type == FrameType::kChunkBytes ? nullptr : "a chunk of pages for a byte stream";
+  return header.type == FrameType::kChunkBytes ? nullptr
+                                               : "received a chunk of pages for a byte stream";
 }
 
 bool ByteReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing&) {
   DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
-             "a chunk lands in the transfer that it names");
+             "a chunk's header matches the transfer that receives it");
   DWCP_CHECK(held_[header.seq % kOutstandingMax] == nullptr, "no waiting chunk is overwritten");
   if (failed_) return false;
   buffer->end = (header.flags & kEndOfBytes) != 0;
@@ -220,7 +221,7 @@ void ByteReceiver::Flush() {
         break;
       }
       if (sent < 0) {
-        Fail("ERR_DWCP_NATIVE", "the local side of a carried stream stopped reading");
+        Fail("ERR_DWCP_NATIVE", "cannot write to the local socket of a forwarded stream");
         break;
       }
       counters_.local_bytes += static_cast<uint64_t>(sent);
@@ -260,7 +261,7 @@ void ByteReceiver::ReadReturn() {
   return_ended_ = true;
   local_->Watch(EPOLLIN, false);
   if (got < 0) {
-    Fail("ERR_DWCP_GUEST_FAILED", "the local side of a carried stream broke");
+    Fail("ERR_DWCP_GUEST_FAILED", "cannot read from the local socket of a forwarded stream");
     return;
   }
   link_->engine()->Emit(Event{"localClosed", handle_, "", "", 0, {}, {}});

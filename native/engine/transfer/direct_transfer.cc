@@ -45,8 +45,9 @@ std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream) {
 // Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
 // between, the receiver's digest check fails, and the page is resent from a staging copy.
 void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin) {
-  DWCP_CHECK(&pin->region() == region_.get(), "a card reads the region of its transfer");
-  DWCP_CHECK(link_->keys() == nullptr, "no page of a sealed link goes past the cipher");
+  DWCP_CHECK(&pin->region() == region_.get(),
+             "the RDMA registration belongs to this transfer's region");
+  DWCP_CHECK(link_->keys() == nullptr, "zero-copy RDMA is never used on an encrypted link");
   batches_.DirectBegins();
   const Share share = TakeShare(link_->chunk_bytes());
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + link_->chunk_bytes(), stream->id());
@@ -97,7 +98,8 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
 void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
-  DWCP_CHECK(header.type == FrameType::kChunkDirect, "only a doorbell is turned into a copy");
+  DWCP_CHECK(header.type == FrameType::kChunkDirect,
+             "only a zero-copy chunk is converted to an ordinary one");
   PageCrc* page_crcs = stream->loop()->page_crcs();
   batches_.DirectEnded();
   buffer->direct.reset();
@@ -184,7 +186,7 @@ bool PageReceiver::Revoke() {
 // too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
-  DWCP_CHECK(takes_writes_, "cards write only where the caller allowed it");
+  DWCP_CHECK(takes_writes_, "zero-copy writes are enabled for this receiver");
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   for (uint64_t page = first; page < end; page++) {

@@ -18,11 +18,13 @@ bool MayLack(EntryKind kind) {
 
 const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
   const bool is_direct = header.type == FrameType::kChunkDirect;
-  if (is_direct && pins_.empty()) return "a doorbell for memory that nobody granted";
-  if (is_direct && !IsPlain(header, buffer->map())) return "a doorbell for what no card writes";
-  if (is_direct && core_.Holds(header.seq)) return "a second doorbell for the same pages";
+  if (is_direct && pins_.empty())
+    return "received a zero-copy chunk without having granted RDMA access";
+  if (is_direct && !IsPlain(header, buffer->map()))
+    return "received a zero-copy chunk with encoded pages";
+  if (is_direct && core_.Holds(header.seq)) return "received the same zero-copy chunk twice";
   if (!is_direct && header.type != FrameType::kChunkPages) {
-    return "a chunk of bytes for a transfer of pages";
+    return "received a chunk of bytes for a transfer of pages";
   }
   const FrameError error = CheckMap(header, buffer->map(), region_->page_count());
   if (error != FrameError::kNone) return FrameErrorText(error);
@@ -31,7 +33,9 @@ const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
     const MapEntry entry = buffer->map()[i];
     if (MayLack(entry.kind()) || (is_direct && !entry.zero())) named += entry.count();
   }
-  return refusals_.HasRoom(named) ? nullptr : "names more pages than it hears refusals of";
+  return refusals_.HasRoom(named)
+             ? nullptr
+             : "the peer sent too many page references without confirming earlier refusals";
 }
 
 std::mutex& PageReceiver::StripeOfRun(uint64_t first, uint64_t end) {
@@ -122,9 +126,9 @@ PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const C
 
 bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) {
   DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
-             "a chunk lands in the transfer that it names");
+             "a chunk's header matches the transfer that receives it");
   DWCP_CHECK(header.codec() == Codec::kNone || landing.records != nullptr,
-             "a chunk is decoded before it lands");
+             "a chunk is decoded before it is written");
   uint64_t named = 0;
   uint64_t admitted = 0;
   std::vector<uint32_t>& missing = landing.decoder->missing();
@@ -141,7 +145,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
       const uint64_t end = entry.first_page + uint64_t{entry.count()};
       named += entry.count();
       if (MayLack(entry.kind())) {
-        DWCP_CHECK(!is_plain, "records are checked before they land");
+        DWCP_CHECK(!is_plain, "records are checked before they are written");
         for (uint64_t page = entry.first_page; page < end; page++) {
           uint8_t* built = landing.decoder->page();
           Landed landed;
@@ -176,11 +180,13 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
         first = next;
       }
     }
-    DWCP_CHECK(source == source_end, "a chunk is acknowledged only with all its records taken");
+    DWCP_CHECK(source == source_end,
+               "all records of a chunk are consumed before it is acknowledged");
   }
   if (const int error = region_->error()) {
     // A write failed, so the chunk must not be acknowledged.
-    Fail("ERR_DWCP_STORAGE", std::string("the target of a disk: ") + std::strerror(error));
+    Fail("ERR_DWCP_STORAGE",
+         std::string("cannot write to the disk image at the destination: ") + std::strerror(error));
     return false;
   }
   counters_.landed_pages += admitted;

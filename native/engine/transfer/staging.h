@@ -57,7 +57,7 @@ struct Buffer {
   // Parts fills `parts` with the frame's bytes from `offset` on, and returns the number of iovecs.
   static constexpr int kPartsMax = 5;
   int Parts(size_t offset, iovec* parts) {
-    DWCP_CHECK(!pooled, "no stream sends a buffer of the pool");
+    DWCP_CHECK(!pooled, "a buffer that is being sent is not in the free pool");
     const bool sealed = sealer != nullptr;
     return PartsFrom<kPartsMax>(offset,
                                 {{{meta, kHeaderBytes},
@@ -70,7 +70,7 @@ struct Buffer {
   // Encrypts the body under the sealer's current key. The buffer holds ciphertext from then on, so
   // a resent chunk has identical bytes.
   void Seal(const std::shared_ptr<Sealer>& by) {
-    DWCP_CHECK(sealer == nullptr, "plain bytes are sealed once");
+    DWCP_CHECK(sealer == nullptr, "a chunk is encrypted only once");
     sealer = by;
     Encrypt();
   }

@@ -57,7 +57,8 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
 }
 
 void Sender::Keep(uint64_t seq, Buffer* buffer) {
-  DWCP_CHECK(staged_[seq % kOutstandingMax] == nullptr, "a sequence names one chunk");
+  DWCP_CHECK(staged_[seq % kOutstandingMax] == nullptr,
+             "a sequence number belongs to only one chunk");
   staged_[seq % kOutstandingMax] = buffer;
   buffer->tuning = link_->tuning_progress().number();
   buffer->writers++;

@@ -23,7 +23,8 @@ uint64_t Seek(int fd, uint64_t from, int whence, uint64_t end) {
 
 void AddHoles(int fd, uint64_t first_page, uint64_t page_count, PageSet* into) {
   if (first_page > into->page_count() || page_count > into->page_count() - first_page) {
-    throw std::system_error(EINVAL, std::generic_category(), "a file beyond the set of pages");
+    throw std::system_error(EINVAL, std::generic_category(),
+                            "the file has more pages than the page set");
   }
   const uint64_t end = page_count * kPageBytes;
   for (uint64_t at = 0; at < end;) {

@@ -31,7 +31,7 @@ std::string TaskFolder(pid_t pid) { return "/proc/" + std::to_string(pid) + "/ta
 
 std::vector<pid_t> ThreadsOf(pid_t pid) {
   const std::unique_ptr<DIR, int (*)(DIR*)> folder(opendir(TaskFolder(pid).c_str()), closedir);
-  if (!folder) Refused(errno, "threads of the process");
+  if (!folder) Refused(errno, "listing the threads of the process");
   std::vector<pid_t> threads;
   while (const dirent* entry = readdir(folder.get())) {
     const pid_t thread = std::atoi(entry->d_name);
@@ -65,7 +65,7 @@ ProcessHold::ProcessHold(pid_t pid) : pid_(pid) {
     Release();
     throw;
   }
-  if (threads_.empty()) Refused(ESRCH, "hold of the process");
+  if (threads_.empty()) Refused(ESRCH, "stopping the process with ptrace");
 }
 
 ProcessHold::~ProcessHold() { Release(); }
@@ -77,7 +77,7 @@ bool ProcessHold::HoldNewThreads() {
     if (std::any_of(threads_.begin(), threads_.end(), is_this)) continue;
     if (ptrace(PTRACE_SEIZE, thread, nullptr, nullptr) != 0) {
       if (errno == ESRCH) continue;
-      Refused(errno, "hold of the process");
+      Refused(errno, "stopping the process with ptrace");
     }
     threads_.push_back({thread, 0});
     ptrace(PTRACE_INTERRUPT, thread, nullptr, nullptr);
@@ -97,7 +97,8 @@ void ProcessHold::AwaitStop(Thread* thread) {
       return;
     }
     if (told != 0 && errno != EINTR) return;  // the thread ended
-    if (std::chrono::steady_clock::now() > deadline) Refused(ETIMEDOUT, "hold of the process");
+    if (std::chrono::steady_clock::now() > deadline)
+      Refused(ETIMEDOUT, "stopping the process with ptrace");
     nanosleep(&kBetweenLooks, nullptr);
   }
 }

@@ -75,7 +75,8 @@ class OtherProcess {
   void Write() const {
     char word = 0;
     if (send(ends_[0], &word, 1, MSG_NOSIGNAL) == 1 && read(ends_[0], &word, 1) == 1) return;
-    throw std::system_error(EIO, std::generic_category(), "the process that is tried on");
+    throw std::system_error(EIO, std::generic_category(),
+                            "communicating with the probe's child process");
   }
 
  private:

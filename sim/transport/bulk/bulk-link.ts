@@ -361,14 +361,14 @@ export class SimBulkLink implements BulkLink {
   /** Ends a stream whose frame failed authentication. */
   forged(stream: Carrier): void {
     this.#counts.framesForged += 1;
-    stream.fail('ERR_DWCP_CORRUPT', 'a frame is not what the peer sealed');
+    stream.fail('ERR_DWCP_CORRUPT', 'a frame failed authentication');
   }
 
   /** Ends a stream that carried a replayed frame. */
   replayed(stream: Carrier): void {
     this.#counts.framesReplayed += 1;
     this.#host.world.sometimes('a replayed frame ended its stream');
-    stream.fail('ERR_DWCP_PROTOCOL', 'a frame was here before');
+    stream.fail('ERR_DWCP_PROTOCOL', 'a frame was rejected as a replay');
   }
 
   #take(
@@ -413,21 +413,21 @@ export class SimBulkLink implements BulkLink {
   onHeard(stream: Carrier, name: ChunkName, refusals: number): void {
     const receiver = this.#receivers.find((each) => isSame(each.name, name));
     if (receiver === undefined || receiver.refusals.heard(refusals)) return;
-    stream.fail('ERR_DWCP_PROTOCOL', 'heard of refusals that were never told');
+    stream.fail('ERR_DWCP_PROTOCOL', 'the peer confirmed page refusals that were never sent');
   }
 
   onAck(stream: Carrier, name: ChunkName, ack: Ack): void {
     const sender = this.#senders.find((each) => isSame(each.name, name));
     if (sender === undefined) return;
     if (!sender.acked(ack)) {
-      return stream.fail('ERR_DWCP_PROTOCOL', 'acknowledges what was never sent');
+      return stream.fail('ERR_DWCP_PROTOCOL', 'the peer acknowledged a chunk that was never sent');
     }
     this.kick();
   }
 
   onReset(name: ChunkName): void {
     const sender = this.#senders.find((each) => isSame(each.name, name));
-    sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer knows no such transfer'));
+    sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id'));
   }
 
   /** Lets every stream with room pull chunks until none are left. */

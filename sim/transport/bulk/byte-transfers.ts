@@ -196,7 +196,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
       const chunk = this.#held.get(seq);
       if (chunk === undefined || this.#isOver) break;
       if (this.#local.isBroken) {
-        const message = 'the local side of a carried stream stopped reading';
+        const message = 'cannot write to the local socket of a forwarded stream';
         this.fail(new DwcpError('ERR_DWCP_NATIVE', message));
         break;
       }

@@ -121,7 +121,8 @@ class OutsideTracker : public DirtyTracker {
     };
     for (const auto& file : files_) {
       if (before + file->page_count() > into->page_count()) {
-        throw std::system_error(EINVAL, std::generic_category(), "a file beyond the set of pages");
+        throw std::system_error(EINVAL, std::generic_category(),
+                                "the file has more pages than the page set");
       }
       if (is_first_) {
         file->Begin();
