@@ -43,7 +43,7 @@ function enterScope(pid: number, finish: (problem: string | null) => void): void
     // Each hierarchy has a line, so this works with cgroup v1 too.
     const groups = groupsOf(pid);
     if (groups === null || groups.includes(`/${unit}`)) finish(null);
-    else if (looks === LOOKS_MAX) finish(`systemd did not move the guest into ${unit}`);
+    else if (looks === LOOKS_MAX) finish(`systemd did not move the VM into ${unit}`);
     else setTimeout(look, LOOK_EVERY_MS, looks + 1);
   };
   requestScope(unit, pid, (problem) => {

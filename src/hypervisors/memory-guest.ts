@@ -167,20 +167,20 @@ class MemoryHypervisor implements Hypervisor {
 function silent(reference: GuestReference, cause: DwcpError): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `the process of "${reference.name}" (pid ${reference.pid}) lives and does not answer: ${cause.message}`,
-    { hint: 'It is left as it is. Restart the agent when the host is less busy.', cause },
+    `the process of "${reference.name}" (pid ${reference.pid}) is alive but does not answer: ${cause.message}`,
+    { hint: 'The process was left running. Restart the agent when the host is less busy.', cause },
   );
 }
 
 function preflight(description: GuestDescription): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES || description.memoryBytes % PAGE_BYTES !== 0) {
-    const message = `page size ${description.pageBytes} of "${description.name}" is not ${PAGE_BYTES}`;
-    return new DwcpError('ERR_DWCP_INCOMPATIBLE', message);
+    const message = `page size ${description.pageBytes} of "${description.name}" is not the ${PAGE_BYTES} of this host`;
+    return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
   const architecture = description.machine['architecture'];
   if (architecture !== process.arch) {
-    const message = `architecture ${architecture} of "${description.name}" is not ${process.arch}`;
-    return new DwcpError('ERR_DWCP_INCOMPATIBLE', message);
+    const message = `architecture ${architecture} of "${description.name}" is not the ${process.arch} of this host`;
+    return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
   return lacksRoom(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }]);
 }
@@ -260,7 +260,7 @@ function note(socketPath: string, file: GuestFile): Outcome<void> {
 function unusable(path: string, cause: unknown): DwcpError {
   const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
   return new DwcpError('ERR_DWCP_STORAGE', `cannot write ${path}: ${errno}`, {
-    hint: 'Free some space in the data directory, and give this user the right to write there.',
+    hint: 'Free some space in the data directory, and make sure that this user may write there.',
     errno,
     cause,
   });

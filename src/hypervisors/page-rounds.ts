@@ -143,7 +143,7 @@ export class PageRounds {
 
   aborted(): DwcpError {
     const { guestName } = this.#memory;
-    return new DwcpError('ERR_DWCP_CANCELLED', `the move of "${guestName}" was aborted`);
+    return new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${guestName}" was aborted`);
   }
 
   close(): void {

@@ -61,8 +61,8 @@ export function allThreadsStopped(identity: ProcessIdentity): boolean {
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
   const tracer = tracerOf(identity.pid);
   if (tracer !== null) {
-    const what = `process ${identity.pid} cannot be stopped for good: process ${tracer} traces it`;
-    const hint = 'End that debugger or strace, and move the VM again.';
+    const what = `process ${identity.pid} cannot be frozen for switchover: process ${tracer} traces it`;
+    const hint = 'End that debugger or strace, and migrate the VM again.';
     setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }))));
     return;
   }
@@ -127,7 +127,7 @@ export function pollUntil(
       return done(
         failed(
           new DwcpError('ERR_DWCP_GUEST_FAILED', complaint, {
-            hint: 'Look at the process with ps; it may be gone, or stuck in the kernel.',
+            hint: 'Check the process with ps; it may be gone, or stuck in the kernel.',
           }),
         ),
       );

@@ -91,12 +91,12 @@ test('two definitions differ by the first thing that an operator would name', ()
   };
   assert.match(
     differenceBetween(after, withDisk) ?? '',
-    /^drive d0 is \/b\.raw over \/a\.raw, raw, .* at its source and \/a\.raw,/,
+    /^drive d0 is \/b\.raw over \/a\.raw, raw, .* at the source and \/a\.raw,/,
   );
-  assert.match(differenceBetween(withDisk, VM) ?? '', /^drive d0 .*is missing here$/);
+  assert.match(differenceBetween(withDisk, VM) ?? '', /^drive d0 .*is missing at the destination$/);
   assert.match(
     differenceBetween({ ...VM, devices: [] }, VM) ?? '',
-    /^device net1 .*not at its source$/,
+    /^device net1 .*not at the source$/,
   );
   assert.match(
     differenceBetween({ ...VM, cpuModel: 'host-cpu' }, VM) ?? '',

@@ -80,9 +80,13 @@ export class MemoryIncoming implements IncomingGuest {
     const outcome = isRevoked
       ? succeeded(undefined)
       : failed(
-          new DwcpError('ERR_DWCP_NATIVE', 'an RDMA device keeps its key of the guest memory', {
-            hint: 'Set link.transport to tcp, and see what the kernel says of the device.',
-          }),
+          new DwcpError(
+            'ERR_DWCP_NATIVE',
+            'cannot revoke the RDMA access of the source to the memory of the VM',
+            {
+              hint: 'Set link.transport to tcp, and check the kernel log (dmesg) for errors of the RDMA device.',
+            },
+          ),
         );
     this.#host.later(() => done(outcome));
   }
@@ -125,7 +129,7 @@ export class MemoryIncoming implements IncomingGuest {
     } catch (cause) {
       return failed(
         new DwcpError('ERR_DWCP_CLOSED', 'the link broke, and the page digests were lost with it', {
-          hint: 'The guest runs here; only the comparison is missing.',
+          hint: 'The VM runs at the destination; only its verification is missing.',
           cause,
         }),
       );

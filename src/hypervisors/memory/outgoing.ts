@@ -44,7 +44,7 @@ export class MemoryOutgoing implements OutgoingMigration {
 
   /** Always fails: a memory guest's writers keep their initial rate. */
   throttle(_percent: number, done: Completion<void>): void {
-    const what = 'a memory guest cannot be slowed down';
+    const what = 'a memory guest cannot be throttled';
     this.#process.host.later(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
   }
 
@@ -71,7 +71,9 @@ export class MemoryOutgoing implements OutgoingMigration {
       done(
         isStopped
           ? succeeded(undefined)
-          : failed(new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is not stopped`)),
+          : failed(
+              new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" could not be frozen for switchover`),
+            ),
       ),
     );
   }

@@ -51,11 +51,12 @@ export function differenceBetween(wanted: VmDefinition, found: VmDefinition): st
   const [theirs, ours] = [factsOf(wanted), factsOf(found)];
   for (const [name, value] of theirs) {
     const here = ours.get(name);
-    if (here === undefined) return `${name} (${value}) is missing here`;
-    if (here !== value) return `${name} is ${value} at its source and ${here} here`;
+    if (here === undefined) return `${name} (${value}) is missing at the destination`;
+    if (here !== value) return `${name} is ${value} at the source and ${here} at the destination`;
   }
   for (const [name, value] of ours) {
-    if (!theirs.has(name)) return `${name} (${value}) is here and not at its source`;
+    if (!theirs.has(name))
+      return `${name} (${value}) exists at the destination but not at the source`;
   }
   return null;
 }

@@ -1,4 +1,7 @@
-/** Parses the disk terms of a migration. The source sends them in `launch`, and the destination answers in the endpoint. */
+/**
+ * Parses the disk terms: which disks a migration copies and which are shared. The source sends them
+ * in `launch`, and the destination answers in its endpoint.
+ */
 import { z } from 'zod';
 import { DISK_SECRET_BYTES } from '../../native.ts';
 import type {
@@ -56,7 +59,7 @@ const offerSchema: z.ZodType<DiskOffer> = z.object({
   secret: secretSchema,
 });
 
-/** Throws `ERR_DWCP_PROTOCOL` unless the launch tells of exactly the disks that the session copies. */
+/** Throws `ERR_DWCP_PROTOCOL` unless `launch` lists exactly the disks that the migration copies. */
 export function readDiskTerms({
   launch,
   disks = [],
@@ -69,7 +72,10 @@ export function readDiskTerms({
   });
 }
 
-/** One offer for each copied disk. An earlier release makes none, and has proven nothing to be shared. */
+/**
+ * Reads the destination's offer for each copied disk. Throws for an older release, which sends no
+ * offers and has not checked the shared disks either.
+ */
 export function readOffers(endpoint: IncomingEndpoint, terms: DiskTerms): readonly DiskOffer[] {
   if (!concernsDestination(terms)) return [];
   const { data } = z.array(offerSchema).length(terms.copied.length).safeParse(endpoint['disks']);

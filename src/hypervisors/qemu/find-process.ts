@@ -1,15 +1,15 @@
-/** Finding a QEMU again from the outside: by a word of its command line, or by the socket it listens on. */
+/** Finds a running QEMU by an argument on its command line, or by the socket that it listens on. */
 import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 
-/** The words of a process's command line; empty when it is gone. */
+/** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {
   return textOf(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
 }
 
 /**
- * The folder against which a process resolved relative paths. A daemonized QEMU has left that folder, so `PWD` from its
- * environment is used.
+ * The directory against which a process resolved relative paths. A daemonized QEMU has left that
+ * directory, so `PWD` from its environment is used.
  */
 export function folderOf(pid: number): string {
   const folder = linkOf(`/proc/${pid}/cwd`);
@@ -17,14 +17,15 @@ export function folderOf(pid: number): string {
   return /(?:^|\0)PWD=([^\0]+)/.exec(textOf(`/proc/${pid}/environ`))?.[1] ?? folder;
 }
 
-/** Processes that have exactly this word on their command line. */
+/** The processes that have exactly this argument on their command line. */
 export function processesWith(word: string): readonly number[] {
   return allPids().filter((pid) => commandLine(pid).includes(word));
 }
 
 /**
- * The process that listens on a unix socket. Null when there is none, or it is not ours to look at. The kernel knows a
- * socket by the name that its process gave, which may begin in that process's folder or lead over a link.
+ * The process that listens on a Unix socket; null if there is none or we may not inspect it. The
+ * kernel lists a socket under the path that was bound, which may be relative or go through a
+ * symlink.
  */
 export function socketOwner(path: string): number | null {
   const file = realPath(path);
@@ -63,7 +64,7 @@ interface ListeningSocket {
 /** In `/proc/net/unix` the flag 00010000 marks a listening socket. */
 function listeningSockets(): readonly ListeningSocket[] {
   const read = (): string[] => readFileSync('/proc/net/unix', 'utf8').split('\n');
-  // The kernel may skip a line when another socket closes during a reading.
+  // Read twice, because the kernel may skip a line if another socket closes during a read.
   return [...new Set([...read(), ...read()])].flatMap((line) => {
     const [, , , flags, , , inode, ...name] = line.trim().split(/\s+/);
     return flags === '00010000' ? [{ name: name.join(' '), link: `socket:[${inode}]` }] : [];

@@ -134,7 +134,11 @@ test('RAM that the stream cannot compare is refused where the options need the s
   ]);
   assert.equal((await client('a').checkMove(vm, { to: 'c' })).memory, 'direct');
   for (const needsStream of [{ allowPostcopy: true }, { throttlePercentMax: 50 }]) {
-    await isRefused({ to: 'c', ...needsStream }, 'ERR_DWCP_UNSUPPORTED', /cannot be compared/);
+    await isRefused(
+      { to: 'c', ...needsStream },
+      'ERR_DWCP_UNSUPPORTED',
+      /cannot be read for verification/,
+    );
   }
 });
 

@@ -1,4 +1,7 @@
-/** The destination's end of a direct migration: pages land in the RAM of a QEMU that waits for its devices. */
+/**
+ * The destination side of the direct path: pages are written into the shared RAM of a QEMU that is
+ * still waiting for its device state.
+ */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/qemu/launch.ts';
@@ -15,14 +18,19 @@ export class ArrivingMemory {
   readonly #ram: DestinationRam;
   readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
-  /** Digests of the pages that an earlier attempt left. Null until the source asks for their hashes. */
+  /**
+   * Digests of the pages left by an earlier attempt. Null until the source asks for their hashes.
+   */
   #before: BigUint64Array | null = null;
-  /** The holes before anything landed, and after QEMU has loaded. A read of a hole would allocate its page. */
+  /**
+   * The untouched pages (holes) before the transfer began, and after QEMU has loaded. They are
+   * never read, because that would allocate them.
+   */
   readonly #firstHoles: PageSet;
   #lastHoles: PageSet | null = null;
   #isClosed = false;
 
-  /** Closes the region in the end, also after a throw. */
+  /** Takes ownership of the region, and closes it even if the constructor throws. */
   constructor(ram: DestinationRam, options: IncomingOptions) {
     const { link, transferId, epoch, digestKey, onFailure } = options;
     const { region } = ram;
@@ -43,7 +51,9 @@ export class ArrivingMemory {
     }
   }
 
-  /** Hashes of pages that an earlier attempt left. The source leaves out those that are equal. */
+  /**
+   * Hashes the pages left by an earlier attempt, so that the source can skip those that are equal.
+   */
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
     const holes = this.#firstHoles;
@@ -53,22 +63,30 @@ export class ArrivingMemory {
     return host.hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
-  /** Ends the peer's writes. Throws when a RAM file lost pages, or when an RDMA device can still write. */
+  /**
+   * Revokes the source's write access. Throws if a RAM file lost pages, or if an RDMA device can
+   * still write.
+   */
   revoke(): void {
     if (this.#ram.region.isLost) {
       const what = 'a RAM file of the incoming QEMU was truncated, or its file system is full';
       throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: 'The guest goes on at its source.' });
     }
     if (this.#receiver.revoke()) return;
-    throw new DwcpError('ERR_DWCP_NATIVE', 'an RDMA device keeps its key of the guest memory', {
-      hint: 'Set link.transport to tcp, and see what the kernel says of the device.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_NATIVE',
+      'cannot revoke the RDMA access of the source to the memory of the VM',
+      {
+        hint: 'Set link.transport to tcp, and check the kernel log (dmesg) for errors of the RDMA device.',
+      },
+    );
   }
 
   /**
-   * Digests of the RAM itself, valid once QEMU has loaded and until the guest runs. Loading the devices writes to RAM:
-   * KVM renews the wall clock of kvmclock, and vmgenid its identifier. So a page that QEMU has touched counts as it
-   * landed. Every other page counts as it is now, which also exposes a write by another process.
+   * Digests of the RAM itself, valid from when QEMU has loaded until the VM runs. Loading the
+   * device state writes to RAM: KVM updates kvmclock's wall clock, and vmgenid its identifier. So
+   * for a page that QEMU has touched, the digest of the received content is used. Every other page
+   * is hashed as it is now, which also exposes a write by another process.
    */
   digests(firstPage: number, pageCount: number): Uint8Array {
     const { host, region, holes, isTouchedByQemu } = this.#ram;
@@ -85,8 +103,9 @@ export class ArrivingMemory {
   }
 
   /**
-   * A snapshot of the digests of landed pages, for use once the guest runs. The snapshot outlives `close`. A lost link
-   * has taken the digests along, and only the snapshot's reader gets that error: the guest's arrival must not fail.
+   * Takes a snapshot of the received pages' digests, for use after the VM runs and after `close`.
+   * If they were lost with the link, the error is thrown only when the snapshot is read, because
+   * the VM's resume must not fail for that.
    */
   landedDigests(): LandedDigests {
     const landed = attempt(() =>
@@ -100,7 +119,10 @@ export class ArrivingMemory {
     };
   }
 
-  /** A page that never landed is as it was before: zeros in new RAM, or what an earlier attempt left. */
+  /**
+   * Fills in the digests of pages that were never received: they are zeros in new RAM, or else
+   * unchanged from an earlier attempt.
+   */
   #withEarlierPages(landed: Uint8Array, firstPage: number): Uint8Array {
     const ofZeros = this.wasEmpty ? digestOfZeros(this.#digestKey) : null;
     const filled = digestsIn(landed).map((digest, at) =>

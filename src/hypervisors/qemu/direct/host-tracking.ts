@@ -1,4 +1,7 @@
-/** Whether this host can track a QEMU's writes. `dwcp doctor` and every migration ask here, so they agree. */
+/**
+ * Checks whether this host can track a QEMU's writes. `dwcp doctor` and migrations share this
+ * check, so they agree.
+ */
 import { release } from 'node:os';
 import { probeWriteTracking } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -29,7 +32,10 @@ export const thisTrackingHost: TrackingHost = {
   },
 };
 
-/** Tracks writes and punched holes of a small process. The version only explains a failure: kernels have backports. */
+/**
+ * Tests write and hole-punch tracking on a small process. The kernel version is used only to
+ * explain a failure, because kernels have backports.
+ */
 export function trackingProblem(host: TrackingHost): TrackingProblem | null {
   try {
     host.tryWriteTracking('outside');

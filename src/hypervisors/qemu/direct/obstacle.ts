@@ -12,7 +12,7 @@ import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
 const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
 
-/** Names the obstacle, and the remedy if there is any. Null when there is none. */
+/** Says why the VM cannot use the direct path, and the remedy if there is one. Null if it can. */
 export async function directObstacle(
   qmp: Pick<Qmp, 'ask'>,
   pid: number,
@@ -27,7 +27,10 @@ export async function directObstacle(
   return (await otherWriter(qmp, pid, ram.files)) ?? tryTracking(pid, ram.files);
 }
 
-/** This QEMU may refuse what the host allows. The tracker is closed at once, so no tracking state stays in QEMU. */
+/**
+ * Tries tracking on this QEMU, which can fail even if the host supports it. The tracker is closed
+ * at once, so no tracking state stays in QEMU.
+ */
 function tryTracking(pid: number, files: readonly RamFile[]): string | null {
   try {
     const { region, tracker } = trackRam(pid, files);

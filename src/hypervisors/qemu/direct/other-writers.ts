@@ -1,4 +1,7 @@
-/** Finds whatever writes to a VM's RAM without using QEMU's page tables. A dirty scan would miss those writes. */
+/**
+ * Finds devices and processes that write to a VM's RAM without using QEMU's page tables. A dirty
+ * scan would miss those writes.
+ */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -53,7 +56,7 @@ async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
     const external = types.find((type) => type !== undefined);
     if (external !== undefined) return `the back-end of its ${external}`;
   }
-  // Network back-ends are no objects, and only the human monitor lists them.
+  // Network back-ends are not QOM objects, and only the human monitor lists them.
   try {
     const networks = await qmp.ask<string>('human-monitor-command', {
       'command-line': 'info network',
@@ -77,8 +80,9 @@ function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unread
 }
 
 /**
- * Judges the processes whose mappings this user may not read. They can get a file without a name only from QEMU, which
- * has no device that hands it out. A file with a name they may simply have opened.
+ * Decides whether processes whose mappings we cannot read might write to the RAM. They could have
+ * opened a RAM file that has a path. An anonymous file they could get only from QEMU, which we
+ * already know has no device that passes it on.
  */
 async function unseenWriter(
   pid: number,

@@ -21,16 +21,16 @@ const MIB = 2 ** 20;
 export interface OwnRamUse {
   /** A destination's named RAM files are replaced too, because their paths belong to the guest's first host. */
   readonly isDestination?: boolean;
-  /** KVM's guests get such RAM as well. */
+  /** Whether KVM guests also get shared RAM. */
   readonly directUnderKvm?: boolean;
-  /** An earlier QEMU with the same arguments, whose RAM is taken over if it still lives. */
+  /** A previous QEMU with the same arguments. If it is still alive, its RAM is reused. */
   readonly former?: ProcessIdentity | null;
 }
 
 export class OwnRam {
   /** The arguments for this process only. Other hosts receive the original arguments. */
   readonly args: readonly string[];
-  /** The RAM is that of the former QEMU, with the pages that had arrived. */
+  /** True if the previous QEMU's RAM was reused, including the pages already received. */
   readonly isTakenOver: boolean;
   readonly #regions: readonly NativeRegion[];
 
@@ -62,7 +62,7 @@ export class OwnRam {
   }
 }
 
-/** Null when the process has ended, and its RAM with the process. */
+/** Maps the previous QEMU's RAM files. Null if that process has ended, which frees its RAM. */
 function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeRegion[] | null {
   const regions: NativeRegion[] = [];
   try {
@@ -74,10 +74,10 @@ function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeReg
         closeSync(fd);
       }
     }
-    // The pid may be another process's by now.
+    // Check afterwards, because the PID may have been reused by another process.
     if (isAlive(former)) return regions;
   } catch {
-    // Fresh RAM serves as well, and only costs a whole round.
+    // Fall back to fresh RAM, which only means sending all memory again.
   }
   for (const region of regions) region.close();
   return null;

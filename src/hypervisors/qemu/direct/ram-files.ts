@@ -1,4 +1,6 @@
-/** The shared files that hold a QEMU guest's RAM: one as a rule, more with NUMA nodes or memory modules. */
+/**
+ * The shared files that hold a QEMU VM's RAM: usually one, more with NUMA nodes or memory modules.
+ */
 import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import {
@@ -78,8 +80,9 @@ async function blockAddresses(qmp: Qmp): Promise<ReadonlyMap<string, bigint>> {
 }
 
 /**
- * Matches a backend to a mapping by address, because its path may name a folder or another file by now. Without an
- * address the inode at the path decides, and for an unlinked file a size that is unique.
+ * Matches a backend to a mapping by address, because its path may be a directory or name another
+ * file by now. If QEMU gives no address, match by the path's inode or, for an unlinked file, by a
+ * unique size.
  */
 function fileOf(
   { isShared, path, sizeBytes }: Backend,
@@ -108,7 +111,7 @@ function identityOf(path: string, pid: number): string | null {
   }
 }
 
-/** All files as one region. */
+/** Maps all RAM files as one contiguous region. */
 function mapRam(files: readonly RamFile[]): NativeRegion {
   const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
   return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
@@ -127,7 +130,10 @@ export function holesOf(files: readonly RamFile[]): PageSet {
   });
 }
 
-/** `files` is asked each time, because a file's path ends with the QEMU that had the file. */
+/**
+ * `files` is called on every use, because the files' `/proc` paths change when the QEMU is
+ * replaced.
+ */
 export function destinationRam(files: () => readonly RamFile[]): DestinationRam {
   return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
 }

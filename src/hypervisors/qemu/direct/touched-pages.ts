@@ -7,7 +7,7 @@ const PRESENT = 1n << 63n;
 /** The flags "page of a file" and "mapped only here". The kernel's shared page of zeros has neither. */
 const REAL_PAGE = (1n << 61n) | (1n << 56n);
 
-/** `page` counts through `files` in their order. */
+/** Whether the process has touched a page. `page` is an index into the concatenation of `files`. */
 export function isTouchedBy(pid: number, files: readonly MappedFile[], page: number): boolean {
   let offset = page * PAGE_BYTES;
   for (const { address, sizeBytes } of files) {

@@ -1,4 +1,7 @@
-/** The refusals that a migration would get for its disks, for a dry run. Nothing is changed. */
+/**
+ * The dry run for disks: throws any error that a real migration would get for them, and changes
+ * nothing.
+ */
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
@@ -15,7 +18,7 @@ export async function checkTargets(dataDir: string, description: GuestDescriptio
   const wanted = terms.copied.flatMap(filesToLookFor);
   const likenesses = await promised<Likenesses>((done) => files.sample(wanted, done));
   const view = { files, records: new ImageRecords(dataDir) };
-  // Any epoch will do: the epoch selects the blocks to send, and never makes a target unfit.
+  // Any epoch will do: it only selects the blocks to send, and never makes a target unusable.
   const migration = { vm: description.name, epoch: 0 };
   try {
     for (const { file, hasMedium } of findTargets(terms, likenesses, view, migration)) {

@@ -51,7 +51,7 @@ export class DiskSender {
     this.#runner.send({ type: 'begin', task });
   }
 
-  /** Asks nothing of QEMU, which may be frozen or gone. */
+  /** Sends no command to QEMU, which may be frozen or gone. */
   close(): void {
     this.#runner.send({ type: 'close' });
     this.reader.close();

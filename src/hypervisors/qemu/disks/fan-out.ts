@@ -1,4 +1,4 @@
-/** The same work for several disks at once. */
+/** Runs the same operation on several disks concurrently. */
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 
 export type DiskWork<T> = (disk: T, done: Completion<void>) => void;

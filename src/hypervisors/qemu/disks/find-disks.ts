@@ -1,4 +1,7 @@
-/** Finds the disk terms of a VM: gathers the facts that `selectDisks` decides on, and describes what it selected. */
+/**
+ * Determines which of a VM's disks are copied and which are shared: gathers the input of
+ * `selectDisks`, and describes the disks that it selects.
+ */
 import { resolve } from 'node:path';
 import type { DiskWishes } from '../../../ports/hypervisor.ts';
 import type { ImageFiles, Likenesses } from '../../../ports/qemu/disk-images.ts';
@@ -48,7 +51,7 @@ function mediaOf(drives: readonly DriveDefinition[]): ReadonlyMap<string, Medium
   const media = new Map<string, MediumDefinition>();
   for (const { name, medium } of drives) {
     if (medium === null) continue;
-    // A device without an id is known by its node.
+    // A device without an id is named after its block node.
     const id = idOf(name).startsWith('/') ? medium.nodeName : idOf(name);
     let letters =
       id

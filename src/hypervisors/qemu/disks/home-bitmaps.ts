@@ -1,4 +1,7 @@
-/** Starts the home bitmaps of a VM that has loaded and not run yet. */
+/**
+ * Adds the home bitmaps, which record the blocks written on this host so that a migration back
+ * copies only those. Call after the VM has loaded and before it runs.
+ */
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import { ask, command, type Dialogue, offer } from '../../../protocols/qemu/dialogue.ts';
 import { homeBitmap, mayHaveHomeBitmap, newBitmap } from '../../../protocols/qemu/disks/bitmaps.ts';

@@ -1,4 +1,6 @@
-/** Applies the changes that the rules for images and their records have decided. */
+/**
+ * Applies the file and record changes that the disk rules in `protocols/qemu/disks` have decided.
+ */
 import type { ImageStore } from '../../../ports/qemu/disk-images.ts';
 import type { ImageChange } from '../../../protocols/qemu/disks/records.ts';
 

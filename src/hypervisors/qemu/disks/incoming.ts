@@ -1,4 +1,7 @@
-/** The destination's end of a migration with disks. It wraps the incoming memory, and runs `IncomingDisks`. */
+/**
+ * The destination side of a migration with disks. It wraps the incoming memory, and runs
+ * `IncomingDisks`.
+ */
 import type { Clock, Timer } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -29,7 +32,7 @@ import { forAll, forAllSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
 import { applyChanges } from './image-changes.ts';
 
-/** A target that is claimed and open. */
+/** A target image that has been reserved for this migration and opened. */
 export interface OpenTarget {
   readonly target: Target;
   readonly writer: DiskWriter;
@@ -135,7 +138,8 @@ export class IncomingWithDisks implements IncomingGuest {
         });
         return;
       case 'keepForRetry':
-        // A full disk takes no record, and the record of the claim serves as well.
+        // Ignore failures: a full disk cannot take this record, and the earlier one that reserved
+        // the target is enough.
         for (const { target } of disks) {
           attempt(() => applyChanges(host, keepForRetry(target, migration, host.files)));
         }
@@ -178,7 +182,10 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 }
 
-/** The source needs no hashes of an image that holds its departure, because its home bitmap names the changes. */
+/**
+ * If the target is the unchanged image that the VM left here, the source needs no hashes: its home
+ * bitmap lists the changed blocks.
+ */
 function survey({ writer, offer }: OpenTarget, done: Completion<void>): void {
   if (offer.isSurveyed) writer.survey(offer.holds !== 'departure', done);
   else done(succeeded(undefined));

@@ -1,4 +1,7 @@
-/** The source's end of a migration with disks. It wraps the migration of the memory, and runs `OutgoingDisks`. */
+/**
+ * The source side of a migration with disks. It wraps the migration of the memory, and runs
+ * `OutgoingDisks`.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
@@ -174,7 +177,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     else done(cue);
   }
 
-  /** Adds the disks' figures, from now on, to the memory's report. */
+  /** Wraps `done` to add the disk pages sent from now on to the memory round's report. */
   #withDisks(done: Completion<RoundReport>): Completion<RoundReport> {
     const { senders, clock } = this.#parts;
     const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);

@@ -1,4 +1,7 @@
-/** The launch of a destination QEMU with this host's images in the place of the source's. */
+/**
+ * Rewrites a destination QEMU's launch description to use this host's images instead of the
+ * source's.
+ */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import {
@@ -18,7 +21,7 @@ export interface PlacedImage {
   readonly file: string;
   readonly format: string;
   readonly isDevice: boolean;
-  /** Where the guest's disk ends on a larger device. Null when the image is all the guest's. */
+  /** The size of the guest's disk if it is on a larger device. Null if the disk fills the image. */
   readonly limitBytes: number | null;
   /** The backing chain named by the image's own header. */
   readonly backingFiles: readonly string[];
@@ -53,7 +56,7 @@ function placedOption(
   const drive = driveSettings(option);
   const settings = drive ?? nodeSettings(option)?.flat();
   if (settings === undefined) return option;
-  // A format node may name its file by another node.
+  // A format node may refer to its file through another block node.
   const below = all
     .map(nodeSettings)
     .find((node) => node?.get('node-name') === settings.get('file'));
@@ -81,7 +84,7 @@ function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings
   const key = fileKeyOf(settings);
   const node = key === 'filename' ? '' : 'file.';
   const driverKey = `${node}driver`;
-  // Under `file` alone QEMU finds the driver by itself.
+  // With a plain `file=`, QEMU picks the protocol driver itself.
   const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
   const driver = isDevice ? 'host_device' : 'file';
   // This host wrote the image, so its page cache is current. Dropping that cache takes `cont` 0.2 s per GiB.

@@ -1,4 +1,6 @@
-/** Prepares the targets of the disks that a VM brings along, and its destination QEMU with them. */
+/**
+ * Prepares the target images for a VM's migrated disks, and starts the destination QEMU with them.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
@@ -43,7 +45,10 @@ export function prepareWithDisks(parts: PreparationParts, done: Completion<Incom
   new Preparation(parts, done).step(succeeded(undefined));
 }
 
-/** Throws every refusal that a migration would get for its disks, and changes nothing. */
+/**
+ * Chooses each disk's target image, or throws the reason why a disk cannot migrate. Changes
+ * nothing.
+ */
 export function findTargets(
   { copied, shared }: DiskTerms,
   likenesses: Likenesses,
@@ -160,7 +165,7 @@ class Preparation {
 
   #connect(memory: IncomingQemu): void {
     const disks = this.#opened;
-    // An empty offer tells the source that its shared disks were proven.
+    // An empty list of offers tells the source that its shared disks were verified here.
     this.#incoming =
       disks.length === 0
         ? Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } })

@@ -92,7 +92,7 @@ export class IncomingTransfers {
     if (kept === null) {
       const what = "dwcp could not read the pages in QEMU's migration stream";
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-        hint: 'The guest runs here; only the comparison is missing. --verify strict compares before.',
+        hint: 'The VM runs at the destination; only its verification is missing. --verify strict compares before.',
       });
     }
     const { memoryBytes, pageBytes } = this.#options.description;

@@ -15,7 +15,10 @@ import { complete } from '../../../../util/promised.ts';
 import { identityOf, inspectImage, isDevice, likenessOf, syncPath } from '../../../image-files.ts';
 import { withoutSizeLimit } from '../../definition.ts';
 
-/** By the magic numbers of statfs(2). FUSE is missing, since a FUSE file system may be anything. */
+/**
+ * The `statfs(2)` magic numbers of network file systems. FUSE is not listed, because it may be
+ * local or remote.
+ */
 const NETWORK_FILE_SYSTEMS = {
   nfs: 0x6969,
   ceph: 0xc36400,
@@ -64,7 +67,8 @@ function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
     return 'there is no such folder';
   }
   if (lstatSync(file, { throwIfNoEntry: false })) return 'it is no file or block device';
-  // A mistyped volume would become a file in memory, and be gone with the next reboot.
+  // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
+  // next reboot.
   return /^\/dev\/(?!shm\/)/.test(placeOf(file)) ? 'there is no such device' : null;
 }
 

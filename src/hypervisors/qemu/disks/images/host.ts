@@ -36,7 +36,7 @@ export function realDiskHost(host: ImageHost): DiskHost {
   };
 }
 
-/** The socket lies in the run directory, which only the agent's user may enter. */
+/** The NBD socket is in the run directory, which only the agent's user may enter. */
 export function realProcessDisks(pid: number, runDirectory: string): ProcessDisks {
   const socketPath = join(runDirectory, 'nbd');
   return {

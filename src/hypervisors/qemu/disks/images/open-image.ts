@@ -1,4 +1,4 @@
-/** An image of either format, open for our native threads. */
+/** Opens a raw or qcow2 image for use by the native threads. */
 import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
@@ -8,7 +8,7 @@ import { DwcpError } from '../../../../util/errors.ts';
 import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 
-/** The host that opens an image, and the key under which the migration digests its pages. */
+/** The host that opens an image, and the key for the migration's page digests. */
 export interface ImageUse extends ImageHost {
   readonly digestKey: DigestKey;
 }
@@ -16,7 +16,7 @@ export interface ImageUse extends ImageHost {
 export interface OpenImage {
   readonly image: DiskImage;
   readonly backingFiles: readonly string[];
-  /** Nothing of ours can write to the image afterwards. Resolves only if all that was written is durable. */
+  /** After this, dwcp can no longer write to the image. Resolves only if all writes are durable. */
   close(): Promise<void>;
 }
 
@@ -33,7 +33,8 @@ export async function openTarget(host: ImageUse, target: Target): Promise<OpenIm
   } catch (error) {
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
-    // The base is locked by a writer or lacks its own backing file, so the disk is copied flat.
+    // The base image is locked by a writer or lacks its own backing file, so copy the whole disk
+    // without a base.
     if (!isDevice(file)) truncateSync(file, 0);
     return openTarget(host, { ...target, base: null });
   }
@@ -77,6 +78,7 @@ async function closeServed(image: DiskImage, server: Qcow2Server, flushes: boole
     await server.end();
     throw error;
   }
-  // The VM is paused, and need not wait for a process that has no image any more.
+  // Do not wait for the helper QEMU to exit: it has closed the image, and waiting would add
+  // downtime.
   server.end().catch(() => {});
 }

@@ -1,4 +1,7 @@
-/** Sends more pages than memory holds: a few batches are under way, and each gives its memory back once it has landed. */
+/**
+ * Sends more pages than fit in memory: only a few batches are in flight, and each frees its memory
+ * once acknowledged.
+ */
 import {
   createPageSet,
   createSparseRegion,
@@ -31,7 +34,7 @@ export class PageBatches {
     return this.#sender.counters();
   }
 
-  /** An empty batch, once there is room for it. */
+  /** Returns an empty batch as soon as another may be in flight. */
   async begin(): Promise<NativePageSet> {
     await this.#atMost(BATCHES_MAX - 1);
     return createPageSet(this.#pageCount);
@@ -55,7 +58,7 @@ export class PageBatches {
 
   close(): void {
     this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration of the disk has ended');
-    // The region goes first: a content cache would read through all of its emptiness.
+    // Close the region first, or the content cache would scan the whole sparse region.
     this.region.close();
     this.#sender.close();
     this.#wake();

@@ -1,6 +1,7 @@
 /**
- * A QEMU without a machine that makes and serves one qcow2 image: the format is QEMU's to write, and a host needs no
- * further program. The destination QEMU is left out of this, so that it may die and be replaced.
+ * A helper QEMU without a machine that creates one qcow2 image and serves it over NBD. That leaves
+ * the format to QEMU and needs no further program on the host. It is separate from the destination
+ * QEMU, so that the latter can die and be replaced.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -33,7 +34,7 @@ const POLL_MS = 5;
 export class Qcow2Server {
   readonly #qmp: Qmp;
   readonly #process: ProcessIdentity;
-  /** The folder lies among the run directories, so a restarted agent ends this QEMU as an orphan. */
+  /** A run directory like a VM's, so that a restarted agent kills this QEMU as an orphan. */
   readonly #folder: string;
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
@@ -71,7 +72,10 @@ export class Qcow2Server {
       throw new DwcpError('ERR_DWCP_STORAGE', `cannot make ${filename}: ${error}`);
   }
 
-  /** An image that is only read may belong to a frozen QEMU, whose locks are passed over. */
+  /**
+   * Exports the image over NBD. A read-only export ignores locks, because a frozen QEMU may still
+   * hold them.
+   */
   async serve(
     filename: string,
     writable: boolean,
@@ -90,7 +94,10 @@ export class Qcow2Server {
     };
   }
 
-  /** Closes the image in order, locks and all, which takes less time than the end of the process. */
+  /**
+   * Closes the image cleanly and releases its locks, which is faster than waiting for the process
+   * to exit.
+   */
   async letGo(): Promise<void> {
     await this.#qmp.ask('nbd-server-stop');
     await this.#qmp.ask('blockdev-del', { 'node-name': NODE });

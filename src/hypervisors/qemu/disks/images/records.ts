@@ -1,7 +1,7 @@
 /**
- * This host's records of migrated disks: one record per image, in `disks/VM/` of the data directory. A record is durable
- * before its image is written or given up. Records tell dwcp's images from foreign files, and stale images from current
- * images.
+ * This host's records of migrated disks: one per image, in `disks/VM/` of the data directory. A
+ * record is made durable before its image is written or left behind. Records distinguish dwcp's
+ * images from foreign files, and stale images from current ones.
  */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -37,7 +37,7 @@ export class ImageRecords implements ImageRecordStore {
     this.#directory = resolve(dataDir, 'disks');
   }
 
-  /** Names of VMs and disks are fit for files. */
+  /** VM and disk names are already valid file names. */
   directoryOf(vm: string): string {
     return join(this.#directory, vm);
   }
@@ -69,7 +69,7 @@ export class ImageRecords implements ImageRecordStore {
     const mark = createHash('sha256').update(file).digest('hex').slice(0, 8);
     const path = join(directory, `${disk}-${mark}${SUFFIX}`);
     this.createDirectory(vm);
-    // The number of a device may change with a reboot, so a device is known by its path.
+    // A device number may change with a reboot, so a device is identified by its path.
     const identity = isDevice(file) ? null : identityOf(file);
     writeFileSync(`${path}.new`, JSON.stringify(schema.parse({ ...record, identity })), {
       mode: 0o600,

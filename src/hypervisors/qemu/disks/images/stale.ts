@@ -1,4 +1,7 @@
-/** An image that a VM left behind, or that never came whole, lacks writes: no VM is started or adopted with it. */
+/**
+ * Refuses to start or adopt a VM with a stale image. An image that a VM migrated away from, or that
+ * arrived only partly, lacks writes.
+ */
 import { resolve } from 'node:path';
 import { refuseStale } from '../../../../protocols/qemu/disks/records.ts';
 import { filesOpenIn } from '../../../image-files.ts';
@@ -23,7 +26,10 @@ export function refuseStaleProcess(dataDir: string, pid: number): void {
   refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? []);
 }
 
-/** The targets of a destination QEMU's own migration are `arriving`, so only an image that a VM left is refused. */
+/**
+ * Checks a destination QEMU. Its own migration's targets are in state `arriving`, so only images
+ * that a VM has left are refused.
+ */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
   refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? [], ['left']);
 }

@@ -1,11 +1,12 @@
 /**
- * A survey tells the source a keyed hash of each page that a target holds. The survey reads the
- * image itself, so it need not trust the remains of a failed migration, a dead agent or a power loss.
+ * A survey sends the source a keyed hash of each page in an existing target image, so that equal
+ * pages are not copied. It reads the image itself, so it is correct even after a failed migration,
+ * an agent crash or a power loss.
  *
- *   source       opens its receivers, sends the cue           ...        sees the end mark, reads its disk
- *   destination                 sees the cue, reads the target, sends hashes, then the end mark
- *
- * The cue is there because a transfer fails when nobody receives it yet.
+ * 1. The source opens its receivers and sends the cue, a start signal. The cue is needed because a
+ * transfer fails if its receiver is not open yet.
+ * 2. The destination reads the target, sends the hashes, and then an end mark.
+ * 3. The source sees the end mark and reads its own disk.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import {
@@ -25,7 +26,7 @@ import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatches } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
-/** Whole pages of hashes, so that no such page is sent twice. */
+/** Each scan fills whole pages of hashes, so that no page of hashes is sent twice. */
 const SCAN_PAGES = 64 * HASHES_PER_PAGE;
 const POLL_MS = 5;
 
@@ -43,7 +44,10 @@ export class SurveySender {
     this.#diskPages = diskPages;
   }
 
-  /** Without a secret the image is read for its digests alone. */
+  /**
+   * Reads the image and sends its hashes. Without a secret, only the verification digests are
+   * computed.
+   */
   async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
     const hashes = this.#batches.region;
     for (let first = 0; first < this.#diskPages; first += SCAN_PAGES) {
@@ -98,7 +102,10 @@ export class SurveyReceiver {
     throw this.#error;
   }
 
-  /** Gives the memory of the hashes back. The transfer stays open: its last acknowledgement may have to be repeated. */
+  /**
+   * Frees the memory of the hashes. The transfer stays open, because its last acknowledgement may
+   * have to be repeated.
+   */
   drop(): void {
     if (this.#error === null) dropPages(this.#hashes, this.#landed);
   }
