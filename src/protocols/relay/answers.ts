@@ -1,17 +1,23 @@
-/** The destination QEMU's answers, followed byte by byte: a disk's handshake, and the return path of memory. */
+/**
+ * Byte-wise parsers for the destination QEMU's replies: the NBD handshake of a disk connection, and
+ * the return path of the migration stream.
+ */
 import type { Stage } from '../../ports/local-sockets.ts';
 
-/** Is given one byte with each `next`, and so keeps no buffer. */
+/** A parser as a generator. It receives one byte per `next` call, so it needs no buffer. */
 type Reader<Result> = Generator<void, Result, number>;
 
 const GREETING = new TextEncoder().encode('NBDMAGICIHAVEOPT');
 const REPLY_MAGIC = [0x00, 0x03, 0xe8, 0x89, 0x04, 0x55, 0x65, 0xa9];
 const [OPTION_STARTTLS, OPTION_GO, REPLY_ACK] = [5, 7, 1];
 const [SHUT, PONG, SWITCHOVER_ACK] = [1, 2, 7];
-/** Post-copy begins with pings of higher numbers. */
+/** The ping number at the start of a migration. Post-copy uses higher numbers. */
 const OPENING_PING = 1;
 
-/** Returns a function that takes the pieces of a stream. That function returns the reader's result once, else null. */
+/**
+ * Returns a function that feeds pieces of a stream to `reader`. It returns the reader's result
+ * once, and null otherwise.
+ */
 export function follow<Result>(reader: Reader<Result>): (piece: Uint8Array) => Result | null {
   let step = reader.next();
   return (piece) => {
@@ -24,7 +30,10 @@ export function follow<Result>(reader: Reader<Result>): (piece: Uint8Array) => R
   };
 }
 
-/** Ends with an NBD server's handshake, or where TLS or another protocol begins. */
+/**
+ * Parses an NBD server's handshake. Returns `disk` at its end, or `stream` on TLS or another
+ * protocol.
+ */
 export function* stageAfterHandshake(): Reader<Stage> {
   if (!(yield* matches(GREETING))) return 'stream';
   yield* bigEndian(2);
@@ -38,8 +47,9 @@ export function* stageAfterHandshake(): Reader<Stage> {
 }
 
 /**
- * True at the last byte of "loaded", without which the source takes its guest back. False at any message that plain
- * pre-copy does not have: in post-copy the guest has left already, and a refusal would lose the guest.
+ * Returns true at the last byte of the destination's success message (SHUT 0), without which the
+ * source resumes its VM. Returns false at any message that plain pre-copy does not use: in
+ * post-copy the VM has already left the source, so a refusal would lose it.
  */
 export function* reachesCommit(): Reader<boolean> {
   for (;;) {

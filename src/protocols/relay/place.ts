@@ -1,7 +1,7 @@
-/** How people write the place of a connection: a path, or HOST:PORT, with `unix:` or `tcp:` before either. */
+/** Parses socket addresses: a path or HOST:PORT, optionally prefixed with `unix:` or `tcp:`. */
 import type { Place } from '../../ports/local-sockets.ts';
 
-/** Null for what names no place. An IPv6 address stands in square brackets. */
+/** Returns null for an invalid address. An IPv6 address must be in square brackets. */
 export function parsePlace(text: string): Place | null {
   const [, scheme = '', rest = ''] = /^(unix:|tcp:)?(.*)$/s.exec(text) ?? [];
   const bare = rest.replace(/^\/\/(?=\/|[^/])/, '');
@@ -16,7 +16,7 @@ export function parsePlace(text: string): Place | null {
   return named !== undefined && port >= 1 && port <= 65_535 ? { host: named, port } : null;
 }
 
-/** Like `parsePlace`, and `HOST:FIRST-LAST` names a place for each port, 256 at most. */
+/** Like `parsePlace`, but also expands `HOST:FIRST-LAST` to one address per port, up to 256. */
 export function parsePlaces(text: string): readonly Place[] | null {
   const [, head = '', last] = /^(.*)-(\d{1,5})$/.exec(text) ?? [];
   const first = parsePlace(head);
@@ -29,7 +29,7 @@ export function parsePlaces(text: string): readonly Place[] | null {
   return Array.from({ length }, (_, index) => ({ host: first.host, port: first.port + index }));
 }
 
-/** One spelling for each place. */
+/** The canonical text form of an address. */
 export function placeName(place: Place): string {
   if ('path' in place) return `unix:${place.path}`;
   return `tcp:${place.host.includes(':') ? `[${place.host}]` : place.host}:${place.port}`;

@@ -1,16 +1,18 @@
 /**
- * The relay's core: which connections are carried between this host and its peers, and how far each has come.
+ * The relay's core. Tracks the connections that are relayed between this host and its peers.
  *
  *   here   accepted -> receive, open ->            opened -> send ... ended, ended -> close
  *   there              dial -> connected -> receive, send, opened
  *
- * A connection outlives its link: what was under way waits for the next link, and the program at either end notices a
- * pause. Without a link a new connection is refused at once, unless it may be the memory that follows a disk.
+ * A connection survives a link outage: data in flight waits for the link to return, and the
+ * programs at both ends only notice a pause. While the link is down, a new connection is refused at
+ * once, unless others to that peer exist, since it may be the memory stream that follows a disk
+ * copy.
  */
 import type { Stage } from '../../ports/local-sockets.ts';
 import type { Carried, RelayEffect, RelayInput, RelayMessage, Route } from './types.ts';
 
-/** Connections of all peers together. */
+/** The limit on connections, across all peers. */
 export const CONNECTIONS_MAX = 256;
 
 interface Connection extends Carried, Route {
@@ -25,7 +27,7 @@ export class RelayCore {
   readonly #links = new Set<string>();
   readonly #accepts: (target: string) => boolean;
 
-  /** `accepts`: whether peers may have `target` dialled on this host. */
+  /** `accepts` tells whether peers may ask this host to connect to `target`. */
   constructor(accepts: (target: string) => boolean) {
     this.#accepts = accepts;
   }
@@ -63,11 +65,15 @@ export class RelayCore {
     }
   }
 
-  /** QEMU holds its guest still until a disk's handshake is over, and a disk's client is silent until it is greeted. */
+  /**
+   * Whether this connection may be keeping the VM paused. QEMU blocks the VM until an NBD handshake
+   * ends, and an NBD client is silent until the server greets it.
+   */
   #holdsGuest(carried: Carried, stages: ReadonlyMap<string, Stage>): boolean {
     const stage = stages.get(keyOf(carried));
     if (stage !== 'silent') return stage === 'handshake';
-    // Post-copy opens a second connection beside the memory's, silent until the guest misses a page.
+    // Exempt post-copy's second connection, which is silent until the guest faults on a missing
+    // page.
     const target = this.#connections.get(keyOf(carried))?.target;
     return !this.#with(carried.peer).some(
       (other) => other.isOurs && other.target === target && stages.get(keyOf(other)) === 'stream',
@@ -80,7 +86,7 @@ export class RelayCore {
     const held = this.#with(peer);
     const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held.map(numberOf) })];
     for (const { connection, state, target, isEncoded, sentAll } of held) {
-      // Messages that the cut may have lost are sent again.
+      // Resend the messages that may have been lost in the outage.
       if (state === 'opening')
         effects.push(say(peer, { type: 'open', connection, target, isEncoded }));
       if (state === 'open' && sentAll) effects.push(say(peer, { type: 'ended', connection }));
@@ -118,7 +124,7 @@ export class RelayCore {
       return refuse(`no link to ${peer}`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
     this.#add({ ...carried, isOurs: true, state: 'opening', target, isEncoded });
-    // The receiver stands before the peer's local side can say anything.
+    // Set up the receiver first, so that it is ready before the peer can send anything.
     return [
       { type: 'receive', ...carried, isEncoded },
       say(peer, { type: 'open', connection, target, isEncoded }),
@@ -135,7 +141,7 @@ export class RelayCore {
     return [{ type: 'dial', ...carried, target }];
   }
 
-  /** An `open` that came twice had its answer lost. */
+  /** A repeated `open` means that our reply was lost, so send it again. */
   #again({ peer, connection, state, isOurs, isEncoded }: Connection): RelayEffect[] {
     return state === 'open' && !isOurs
       ? [say(peer, { type: 'opened', connection, isEncoded })]
@@ -168,7 +174,7 @@ export class RelayCore {
     return known.sentAll && known.peerSentAll ? this.#end(known, null, false) : [];
   }
 
-  /** Connections of before that the peer does not know any more. */
+  /** After a reconnect, closes the connections that the peer no longer has. */
   #reconcile(peer: string, held: ReadonlySet<number>): RelayEffect[] {
     return this.#with(peer)
       .filter(({ state, connection }) => state !== 'opening' && !held.has(connection))

@@ -4,11 +4,11 @@ import type { BulkPathFacts } from '../../ports/transport.ts';
 export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
 
 export interface RelaySettings {
-  /** Holds for connections that begin on this host, in both directions. */
+  /** Applies to both directions of the connections that originate on this host. */
   readonly encode: (typeof ENCODE_CHOICES)[number];
   /** The limit on all traffic to one peer, after encoding; 0 for no limit. */
   readonly maxBytesPerSec: number;
-  /** How long a program may wait for a disk's server. The guest stands still meanwhile. */
+  /** How long a client may wait for the NBD server's handshake. The VM is paused meanwhile. */
   readonly handshakeTimeoutMs: number | 'auto';
   /** How long connections wait for a link that is down. */
   readonly maxCutMs: number;
@@ -21,7 +21,10 @@ export const RELAY_DEFAULTS: RelaySettings = {
   maxCutMs: 300_000,
 };
 
-/** A handshake takes two round trips encoded and five plain. The rest is for lost packets, and the gate's question. */
+/**
+ * An NBD handshake takes two round trips when transcoded, and five otherwise. The rest allows for
+ * packet loss and the gate's ownership check.
+ */
 const HANDSHAKE = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 };
 
 export function handshakeTimeoutUs(
@@ -33,7 +36,7 @@ export function handshakeTimeoutUs(
   return path?.rttMinUs ? Math.min(maxUs, slackUs + roundTrips * path.rttMinUs) : maxUs;
 }
 
-/** A way that is shorter lies within one building, where wires are mostly faster than a codec. */
+/** A shorter round-trip time suggests a LAN, which is usually faster than compression. */
 const NEAR_US = 1_000;
 
 /** `path` is null before the first link. */

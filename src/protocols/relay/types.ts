@@ -1,13 +1,13 @@
 /** A relay's inputs and effects, and the messages between two relays. */
 import type { Stage } from '../../ports/local-sockets.ts';
 
-/** A connection that is carried: its number, drawn by the relay that took it, and the host at the other end. */
+/** Identifies a relayed connection: the peer, and a random number chosen by the accepting relay. */
 export interface Carried {
   readonly peer: string;
   readonly connection: number;
 }
 
-/** A connection's target on the other host, and whether transcoders stand at its ends. */
+/** A connection's target address on the other host, and whether both ends transcode it. */
 export interface Route {
   readonly target: string;
   readonly isEncoded: boolean;
@@ -16,26 +16,28 @@ export interface Route {
 export type RelayMessage =
   | ({ readonly type: 'open'; readonly connection: number } & Route)
   | { readonly type: 'opened'; readonly connection: number; readonly isEncoded: boolean }
-  /** Everything that the sender's local side wrote has arrived, and nothing follows. */
+  /** All data from the sender's local program has been delivered, and no more will follow. */
   | { readonly type: 'ended'; readonly connection: number }
   | { readonly type: 'closed'; readonly connection: number; readonly reason: string }
-  /** Said when a link comes up: a connection that is not among these is gone at the sender. */
+  /** Sent when a link comes up. The sender no longer has any connection that is not listed. */
   | { readonly type: 'held'; readonly connections: readonly number[] };
 
 export type RelayInput =
   | { readonly type: 'linkUp'; readonly peer: string; readonly peerRestarted: boolean }
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'heard'; readonly peer: string; readonly message: RelayMessage }
-  /** A program of this host connected to a place that is forwarded to `target` at `peer`. */
+  /** A local program connected to an address that is forwarded to `target` on `peer`. */
   | ({ readonly type: 'accepted' } & Route & Carried)
-  /** The answer to `dial`; null: connected. */
+  /** The result of `dial`. A null `error` means success. */
   | ({ readonly type: 'dialled'; readonly error: string | null } & Carried)
   /** The peer has everything that the local side wrote, and the local side ended its stream. */
   | ({ readonly type: 'sentAll' } & Carried)
   | ({ readonly type: 'broke'; readonly reason: string } & Carried)
-  /** The time for a handshake is over. `stages` has every connection, by `keyOf`. */
+  /**
+   * The handshake timeout expired. `stages` has the stage of every connection, keyed by `keyOf`.
+   */
   | ({ readonly type: 'handshakeDue'; readonly stages: ReadonlyMap<string, Stage> } & Carried)
-  /** The answer to the peer's last `timeCut`. */
+  /** The outage timer that the last `timeCut` started for this peer has expired. */
   | { readonly type: 'cutDue'; readonly peer: string }
   | { readonly type: 'stopping' };
 
@@ -43,9 +45,9 @@ export type RelayEffect =
   | { readonly type: 'say'; readonly peer: string; readonly message: RelayMessage }
   | { readonly type: 'timeCut'; readonly peer: string }
   | ({ readonly type: 'dial'; readonly target: string } & Carried)
-  /** Write to the local side what comes from the peer. */
+  /** Start writing data from the peer to the local socket. */
   | ({ readonly type: 'receive'; readonly isEncoded: boolean } & Carried)
-  /** Carry to the peer what the local side writes. */
+  /** Start sending data from the local socket to the peer. */
   | ({ readonly type: 'send' } & Carried)
-  /** `reason` is null when both sides ended in good order. */
+  /** `reason` is null if both sides closed cleanly. */
   | ({ readonly type: 'close'; readonly reason: string | null } & Carried);

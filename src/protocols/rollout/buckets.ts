@@ -1,4 +1,7 @@
-/** Buckets: each flag puts the hosts in an order of its own, and a percentage is a cut through that order. */
+/**
+ * Each flag hashes the hosts into buckets in its own order. A percentage is a threshold on the
+ * bucket.
+ */
 import type { Flag } from '../../ports/rollout.ts';
 import { seededStream } from '../../util/seeded-stream.ts';
 
@@ -12,8 +15,8 @@ export function bucketOf(flag: Flag, host: string): number {
 }
 
 /**
- * The bucket below which `percent` of `hosts` lie. Below 100 % at least one host lies on either side, since a
- * comparison needs both.
+ * The bucket threshold that selects `percent` of `hosts`. Below 100% it leaves at least one host on
+ * each side, because the comparison needs both.
  */
 export function cutFor(flag: Flag, hosts: readonly string[], percent: number): number {
   if (percent === 100) return BUCKETS;

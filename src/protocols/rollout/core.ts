@@ -1,4 +1,7 @@
-/** One host's watch over the roll-outs in the log. Every host times the soaks, so that a new leader goes on where the last was. */
+/**
+ * Monitors the roll-outs in the log. Every host times each step's soak period, so that a new leader
+ * can continue where the previous one stopped.
+ */
 import type { Flag } from '../../ports/rollout.ts';
 import { atStep, decided, isOpen, type Rollout } from './rollout.ts';
 import { judge } from './verdict.ts';
@@ -9,7 +12,7 @@ export interface RolloutInput {
   /** Changes with each decision; 0 without a roll-out. */
   readonly revision: number;
   readonly rollout: Rollout | null;
-  /** This host leads a group whose hosts believe each other's evidence. */
+  /** This host decides: it is the leader, and the hosts trust each other's measurements. */
   readonly isJudge: boolean;
   readonly nowUs: number;
 }
@@ -37,7 +40,7 @@ export class RolloutCore {
     return next === null ? [] : [{ type: 'propose', rollout: next }];
   }
 
-  /** A pause holds a roll-out back from going on, and not from going back. */
+  /** A paused roll-out does not advance, but can still be rolled back. */
   #judge(rollout: Rollout, soakedUs: number): Rollout | null {
     if (!isOpen(rollout)) return null;
     const { outcome, isUrgent, reason } = judge(rollout.moves, rollout.terms);

@@ -1,4 +1,4 @@
-/** The effect of an operator's order on a roll-out. */
+/** Applies an operator's command to a roll-out. */
 import type { RolloutOrder, RolloutPhase, RolloutTerms } from '../../ports/rollout.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { cutFor } from './buckets.ts';
@@ -13,7 +13,7 @@ export const DEFAULT_TERMS: RolloutTerms = {
 
 type Phase = RolloutPhase | 'cleared';
 
-/** The phases in which each order is taken. A flag without a roll-out is `cleared`. */
+/** The phases in which each command is allowed. A flag without a roll-out is `cleared`. */
 const TAKEN_IN: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> = {
   start: ['completed', 'rolledBack', 'aborted', 'cleared'],
   pause: ['soaking', 'paused'],
@@ -31,11 +31,11 @@ const LEADS_TO = {
 export interface GivenOrder {
   readonly order: RolloutOrder;
   readonly operator: string;
-  /** The hosts of the group. */
+  /** The hosts of the cluster. */
   readonly hosts: readonly string[];
 }
 
-/** Null stands for no roll-out, before and after. */
+/** Returns the roll-out after the command. In both the argument and the result, null means none. */
 export function obey(known: Rollout | null, given: GivenOrder): Outcome<Rollout | null> {
   const { order, operator } = given;
   const { type } = order;

@@ -1,28 +1,34 @@
-/** A roll-out: its terms, its step, and the evidence so far. The group's log holds one for each flag. */
+/**
+ * A feature flag's staged roll-out: its parameters, current step and measurements. The replicated
+ * log holds one per flag.
+ */
 import type { Flag, RolloutDecision, RolloutPhase, RolloutTerms } from '../../ports/rollout.ts';
 import { bucketOf } from './buckets.ts';
 
-/** Kept with the flag, and as many without. */
+/** The most migrations sampled with the flag on, and likewise with it off. */
 export const MOVES_MAX = 250;
 export const DECISIONS_MAX = 32;
 
 export interface Rollout {
   readonly flag: Flag;
   readonly terms: RolloutTerms;
-  /** For each step, the bucket below which hosts have the flag. Fixed at the start, so a joining host changes no other. */
+  /**
+   * For each step, the bucket below which hosts get the flag. Fixed at the start, so that a joining
+   * host does not affect the others.
+   */
   readonly cuts: readonly number[];
   /** Index into `terms.steps`. */
   readonly step: number;
   readonly phase: RolloutPhase;
   readonly decisions: readonly RolloutDecision[];
-  /** Moves that ended in this step. */
+  /** The sampled migrations that ended during this step. */
   readonly moves: readonly SeenMove[];
 }
 
 export interface SeenMove {
   readonly id: string;
   readonly isOn: boolean;
-  /** Null for a move that failed. */
+  /** Null if the migration failed. */
   readonly msPerGib: number | null;
 }
 
@@ -63,7 +69,10 @@ export function atStep(rollout: Rollout, step: number, by: string, reason: strin
   return decided({ ...rollout, step, moves: [] }, phase, by, reason);
 }
 
-/** Ids are random, so the lowest ids are a fair sample, and the same sample on every host. */
+/**
+ * Adds migrations to the sample. Ids are random, so keeping the lowest ones gives an unbiased
+ * sample that is the same on every host.
+ */
 export function withMoves(rollout: Rollout, more: readonly SeenMove[]): Rollout {
   const byId = new Map([...more, ...rollout.moves].map((move) => [move.id, move]));
   const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));

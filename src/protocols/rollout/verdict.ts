@@ -1,21 +1,23 @@
 /**
- * The verdict on a step: moves with the flag beside moves without, in the same period. Times are compared by rank
- * (Mann-Whitney), since a few moves take many times the usual.
+ * Judges a roll-out step by comparing migrations with and without the flag over the same period.
+ * Durations are compared by rank (Mann-Whitney), because a few migrations are extreme outliers.
  */
 import type { RolloutTerms } from '../../ports/rollout.ts';
 import { median } from '../../util/median.ts';
 import type { SeenMove } from './rollout.ts';
 
-/** Standard deviations that chance exceeds once in 20 times. */
+/** The z-score for a one-sided p of 0.05. */
 const LIKELY = 1.645;
-/** Once in 4,000 times: strict enough to be asked after every move. */
+/** The z-score for a p of about 1/4,000, which is strict enough to test after every migration. */
 const CERTAIN = 3.5;
 /** The failure rate with the flag may exceed the rate without the flag by this much. */
 const FAILURES_TOLERATED = 0.01;
 
 export interface Verdict {
   readonly outcome: 'good' | 'bad' | 'unclear';
-  /** The step is so plainly bad that the rest of its soak would only do harm. */
+  /**
+   * The result is so clearly bad that the step should be rolled back before its soak period ends.
+   */
   readonly isUrgent: boolean;
   readonly reason: string;
 }
@@ -61,7 +63,7 @@ function describe({ count, failed, times }: Arm): string {
   return `${count} moves, ${failed} failed${usual}`;
 }
 
-/** The standard deviation of the difference between two shares of failures that have the same cause. */
+/** The pooled standard error of the difference between the two failure rates. */
 function failureDeviation(on: Arm, off: Arm): number {
   const share = (on.failed + off.failed) / (on.count + off.count);
   return Math.sqrt(share * (1 - share) * (1 / on.count + 1 / off.count));

@@ -1,4 +1,7 @@
-/** The newest record of each host, and the digest by which two tables find their differences. */
+/**
+ * The latest record of each host, and a bucketed digest with which two hosts find their
+ * differences.
+ */
 import { countHash, nameHash } from '../membership/name-hash.ts';
 
 /** A record has one writer, so the higher version wins and nothing is merged. */
@@ -35,7 +38,9 @@ export function recordText({ host, version, body }: Omit<SignedRecord, 'proof'>)
 
 export class RecordTable {
   readonly #rows = new Map<string, Row>();
-  /** The digest that was last asked for, kept up to date: a group asks for one size. */
+  /**
+   * The last requested digest, updated incrementally. All hosts normally use the same bucket count.
+   */
   #sums: number[] = [0];
 
   get(host: string): HeldRecord | null {

@@ -1,4 +1,4 @@
-/** The inputs, messages and effects of the core of host records. */
+/** The inputs, messages and effects of the host record gossip. */
 import type { RecordVersion, SignedRecord } from './record-table.ts';
 
 export interface TravellingRecord extends SignedRecord {
@@ -8,7 +8,7 @@ export interface TravellingRecord extends SignedRecord {
 
 export type RecordMessage =
   | { readonly type: 'digest'; readonly sums: readonly number[] }
-  /** All that the sender holds in the buckets whose sums differ. */
+  /** The versions of all the sender's records in the buckets whose sums differ. */
   | {
       readonly type: 'versions';
       readonly bucketCount: number;
@@ -23,16 +23,18 @@ export type RecordMessage =
     };
 
 export type RecordInput =
-  /** All hosts of the group, as its log has them. */
+  /** All hosts of the cluster, according to the log. */
   | { readonly type: 'hosts'; readonly hosts: ReadonlySet<string> }
-  /** The hosts that a message would reach. */
+  /** The hosts to which a link is up. */
   | { readonly type: 'peers'; readonly peers: readonly string[] }
-  /** This host's current record. Only a `body` that `isNews` is written before the next renewal. */
+  /**
+   * Starts a gossip round. `body` is our current report, published early only if `isNews` is set.
+   */
   | { readonly type: 'round'; readonly body: Uint8Array; readonly isNews: boolean }
   | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };
 
 export type RecordEffect =
   /** The message may be lost. */
   | { readonly type: 'send'; readonly to: string; readonly message: RecordMessage }
-  /** `from` passed on a record that `host` has not signed. */
+  /** `from` forwarded a record without a valid signature of `host`. */
   | { readonly type: 'forged'; readonly from: string; readonly host: string };

@@ -1,9 +1,13 @@
 /**
- * Host records reach all hosts by anti-entropy. In each round a host compares its table with that of one peer:
+ * Spreads host records by push-pull anti-entropy. In each round a host compares its table with that
+ * of one random peer:
  *
- *   digest -->   <-- versions in the buckets that differ   newer records, and wishes -->   <-- wished records
+ *   digest -->
+ *   <-- versions in the buckets that differ
+ *   newer records, and requests -->
+ *   <-- requested records
  *
- * No step remembers the one before, so a lost message costs a round and nothing else.
+ * The exchange is stateless, so a lost message costs only one round.
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
@@ -29,10 +33,13 @@ const RENEWAL_MIN_US = 10_000_000;
 const RENEWAL_PER_HOST_US = 1_000_000;
 const NEWS_PER_RENEWAL = 10;
 const STALE_RENEWALS = 3;
-/** Peers that get a new record from its writer, without a round. */
+/** How many peers a host pushes its own new record to, without waiting for a round. */
 const TOLD_MAX = 12;
 
-/** Renewals grow rarer with the group, so that an idle host takes in one record a second at any size. */
+/**
+ * The renewal interval grows with the cluster, so an idle host receives about one record per
+ * second.
+ */
 function renewalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
 }
@@ -43,7 +50,9 @@ export class Records {
   #hosts: ReadonlySet<string> = new Set();
   #peers: readonly string[] = [];
   #version: number;
-  /** The first renewal comes after a random share of its time: hosts that start together do not renew together. */
+  /**
+   * The first renewal comes after a random fraction of the interval, to desynchronize the hosts.
+   */
   #renewalShare = 1;
   #nowUs = 0;
 
@@ -104,7 +113,8 @@ export class Records {
     const peers = this.#members();
     const to = peers[this.#options.random.below(Math.max(1, peers.length))];
     if (to === undefined) return [];
-    // The root balances the bytes of the sums against those of the versions in a bucket.
+    // A square-root bucket count balances the digest's size against the version list of each
+    // bucket.
     const bucketCount = Math.min(BUCKETS_MAX, Math.ceil(6 * Math.sqrt(this.#hosts.size)));
     return [
       { type: 'send', to, message: { type: 'digest', sums: this.#table.digest(bucketCount) } },
@@ -175,7 +185,7 @@ export class Records {
     if (!this.#hosts.has(host) || !this.#table.isNews(record)) return [];
     if (!notary.isSignedBy(host, recordText(record), proof))
       return [{ type: 'forged', from, host }];
-    // A host with a new disk has forgotten its earlier lives. Its next record outbids them.
+    // Our own record from before our disk was replaced. Make sure that our next version is higher.
     if (host === self) this.#version = Math.max(this.#version, version);
     else this.#table.set({ host, version, body, proof, writtenUs: this.#nowUs - ageMs * 1_000 });
     return [];

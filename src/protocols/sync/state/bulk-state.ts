@@ -1,5 +1,5 @@
 /**
- * Bulk state travels along a chain of hosts, so that each host sends it once:
+ * Distributes large state by chain replication, so that each host uploads it only once:
  *
  *   origin ==> first ==> second ==> third        chunks, each verified before it is passed on
  *     '----------^---------^----------^          offers, with the hash of each chunk
@@ -20,7 +20,9 @@ import {
 } from './types.ts';
 
 const BEAT_US = 1_000_000;
-/** Above the shelf's own bound, so that the origin hears the shelf's refusal. */
+/**
+ * Higher than the store's own limit, so that the origin gets the store's error instead of silence.
+ */
 const FETCHES_MAX = 16 * STATE_LIMITS.states;
 const HALF_ID = 2 ** 24;
 
@@ -78,7 +80,7 @@ export class BulkState {
     }
   }
 
-  /** Null once a newer publication has taken its place. */
+  /** The fetch for this manifest, or null if a newer publication has replaced it. */
   #fetchOf(manifest: StateManifest): Fetch | null {
     const fetch = this.#fetches.get(keyOf(manifest));
     return fetch?.manifest === manifest ? fetch : null;

@@ -1,4 +1,7 @@
-/** The origin's side of a publication: tells each receiver whom to fetch from, and leaves out the hosts that fail. */
+/**
+ * The origin's side of a publication. Tells each receiver which host to fetch from, and routes the
+ * chain around hosts that fail.
+ */
 import type {
   StateChunk,
   StateManifest,
@@ -45,7 +48,7 @@ export class Chain {
     }
   }
 
-  /** Hosts that are done get offers too: that keeps them supplying the hosts behind. */
+  /** Also sends offers to hosts that are done, so that they keep serving the hosts after them. */
   offer(): void {
     const { nowUs, effects, linked } = this.#around;
     const { origin, name, chunks } = this.#manifest;
@@ -76,7 +79,7 @@ export class Chain {
     if (error !== null) this.offer();
   }
 
-  /** Null while a receiver is at work. */
+  /** Null while any receiver is still fetching. */
   outcome(): Outcome<readonly StateProgress[]> | null {
     const receivers = [...this.#receivers.values()];
     if (receivers.some(({ isDone, error }) => !isDone && error === null)) return null;

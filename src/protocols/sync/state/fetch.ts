@@ -1,6 +1,6 @@
 /**
- * A receiver's side of a publication. The receiver asks for what it lacks, so a restart, a new supplier and a new
- * version of the state are all the same case.
+ * A receiver's side of a publication. It requests only the chunks that it lacks, so a restart, a
+ * new supplier and a new version of the state need no special handling.
  *
  *   beginning -> fetching -> committing -> done        failed, from each of the first three
  */
@@ -13,16 +13,16 @@ import type {
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { byHash, type Offer, type Surroundings, storedBytesOf } from './types.ts';
 
-/** Chunks on their way at once. */
+/** The most chunks in flight. */
 const WINDOW = 8;
-/** A supplier that brings no chunk for so long is left for the origin. */
+/** If a supplier delivers no chunk for this long, fetch from the origin instead. */
 const STALLED_US = 10_000_000;
 const ORIGIN_FAILURES_MAX = 2 * WINDOW;
 
 export class Fetch {
   readonly manifest: StateManifest;
   readonly run: number;
-  /** Verified chunks: no others are passed on. */
+  /** The verified chunks. Only these are served to other hosts. */
   readonly held: Map<string, StateChunk> = new Map();
   offeredUs = 0;
   readonly #around: Surroundings;

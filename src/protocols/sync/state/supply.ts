@@ -1,4 +1,7 @@
-/** Chunks that peers want of this host. A want waits until its chunk is here and verified. */
+/**
+ * Serves peers' chunk requests. A request waits until this host has received and verified the
+ * chunk.
+ */
 import type { ChunkTransfer, StateChunk } from '../../../ports/group/shared-state.ts';
 import type { Surroundings, Want } from './types.ts';
 
@@ -12,13 +15,16 @@ interface Wish {
 
 const WISHES_MAX = 256;
 const SENT_MAX = 1_024;
-/** A want that was not repeated for so long is given up. */
+/** A request expires unless it is repeated within this time. */
 const WISH_LASTS_US = 5_000_000;
 
 export class Supply {
   readonly #around: Surroundings;
   readonly #wishes = new Map<string, Wish>();
-  /** A repeated want may cross its answer, and must not start the transfer again. */
+  /**
+   * Completed requests. A retransmitted request may cross our reply, and must not restart the
+   * transfer.
+   */
   readonly #sent = new Set<string>();
 
   constructor(around: Surroundings) {
@@ -39,13 +45,16 @@ export class Supply {
       this.#wishes.set(id, { peer, want, askedUs, transfer: null });
   }
 
-  /** Also after a failure: the peer's hash tells what came. */
+  /** Also called after a failed transfer. The peer detects that from the chunk's hash. */
   served({ peer, transferId }: ChunkTransfer): void {
     this.#end(`${peer} ${transferId}`);
     this.#tellSent(peer, transferId);
   }
 
-  /** After each input: serves what is here by now, and drops what nobody waits for. */
+  /**
+   * Runs after each input. Starts sending chunks that are now available, and drops expired
+   * requests.
+   */
   advance(find: (want: Want) => StateChunk | undefined): void {
     const { nowUs, linked, effects } = this.#around;
     for (const [id, wish] of this.#wishes) {

@@ -1,4 +1,4 @@
-/** The inputs, messages and effects of the core of bulk state. */
+/** The inputs, messages and effects of bulk state distribution. */
 import type {
   ChunkTransfer,
   LandingEvent,
@@ -9,11 +9,11 @@ import type {
 } from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 
-/** From the origin to each receiver. So no hash passes through a third host. */
+/** Sent directly from the origin to each receiver, so no third host can tamper with the hashes. */
 export interface Offer {
   readonly type: 'offer';
   readonly name: string;
-  /** Drawn for each publication. */
+  /** A random id of this publication. */
   readonly run: number;
   readonly chunks: readonly StateChunk[];
   /** The host before the receiver in the chain. */
@@ -37,7 +37,7 @@ export interface Want extends StateName {
   readonly transferId: number;
 }
 
-/** Offers and wants are said again with each beat, so any message may be lost. */
+/** Offers and requests are repeated periodically, so any message may be lost. */
 export type StateMessage =
   | Offer
   | Report
@@ -45,7 +45,7 @@ export type StateMessage =
   | { readonly type: 'sent'; readonly transferId: number };
 
 export type StateInput =
-  /** All chunks are on this host's shelf. */
+  /** All chunks must already be in this host's store. */
   | { readonly type: 'publish'; readonly manifest: StateManifest; readonly to: readonly string[] }
   | { readonly type: 'heard'; readonly from: string; readonly message: StateMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
