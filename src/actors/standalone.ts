@@ -117,7 +117,16 @@ function memberOf(
       const told = replica.tell(message(done));
       if (told === 'accepted') return;
       const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
-      done(failed(new DwcpError(code, `the replica is ${told}`)));
+      done(
+        failed(
+          new DwcpError(
+            code,
+            told === 'full'
+              ? 'the replica has too many pending requests'
+              : 'the replica was stopped',
+          ),
+        ),
+      );
     });
   return {
     ports,

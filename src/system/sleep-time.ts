@@ -1,19 +1,27 @@
-/** A monotonic time that counts the sleep of its host, which Node has no precise clock for. */
+/**
+ * A monotonic clock that keeps counting while the host is suspended. Node has no precise clock that
+ * does.
+ */
 export interface KernelClocks {
-  /** CLOCK_MONOTONIC: precise, and stands still in a sleep. */
+  /** CLOCK_MONOTONIC: precise, but stops during a suspend. */
   readonly awakeUs: () => number;
-  /** Cheap to read, and jumps after a sleep or when somebody sets the time. */
+  /** Cheap to read, and jumps after a suspend or when the time is set. */
   readonly wallUs: () => number;
-  /** CLOCK_BOOTTIME: counts every sleep, in steps of 10 ms, and costs the reading of a file. */
+  /**
+   * CLOCK_BOOTTIME: includes suspends, but has a resolution of 10 ms and requires reading a file.
+   */
   readonly sinceBootUs: () => number;
 }
 
-/** Smaller differences between the clocks come from their resolutions. No sleep is so short. */
+/** Smaller differences between the clocks come from their resolutions. No suspend is this short. */
 const NOISE_US = 50_000;
 
-/** Microseconds from the origin of `awakeUs`. A jump of the wall clock only prompts a look at the time since boot. */
+/**
+ * Returns a clock in microseconds from the origin of `awakeUs`. A jump of the wall clock is not
+ * trusted; it only triggers a reading of the time since boot.
+ */
 export function countingSleep({ awakeUs, wallUs, sinceBootUs }: KernelClocks): () => number {
-  // The order of the readings makes a process that is preempted between them count too little sleep, never too much.
+  // In this order, a preemption between the readings can only underestimate the suspended time.
   const startUs = awakeUs();
   const bootLeadUs = sinceBootUs() - startUs;
   let wallLeadUs = wallUs() - startUs;

@@ -1,5 +1,6 @@
 /**
- * Pending calls as promises. Each settles by its answer, by its caller giving up, or on `close`.
+ * Tracks pending calls as promises. Each settles when it is answered, when its caller aborts or
+ * times out, or on `close`.
  */
 import { type Completion, DwcpError } from './errors.ts';
 
@@ -68,11 +69,11 @@ export function whenGivenUp(
 /** The reason of `AbortSignal.timeout` is named `TimeoutError` and counts as a time-out. */
 function aborted(reason: unknown): DwcpError {
   if (reason instanceof Error && reason.name === 'TimeoutError') return timedOut(reason.message);
-  return new DwcpError('ERR_DWCP_CANCELLED', 'the caller gave up', { cause: reason });
+  return new DwcpError('ERR_DWCP_CANCELLED', 'the caller aborted the call', { cause: reason });
 }
 
 function timedOut(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
-    hint: 'What was asked for may still come about: look before you ask again.',
+    hint: 'The operation may still take effect. Check its result before you retry.',
   });
 }

@@ -117,7 +117,7 @@ for (const [what, ofA, ofB, wanted, warnings] of CASES) {
           [0, 0, 0],
         );
       }
-      const told = nodes.logged.filter((line) => line.includes('guests travel unencrypted'));
+      const told = nodes.logged.filter((line) => line.includes('VM memory travels unencrypted'));
       assert.equal(told.length, warnings);
     } finally {
       await nodes.stop();

@@ -58,7 +58,10 @@ test('no host boots a volume that the VM has left, even if the destination never
   const definition = define(log, spec(BASE.file, 'shared'));
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
   log.migrate('b', true);
-  assert.throws(() => boot(log, definition, 'c'), /on "b", and the log does not know/);
+  assert.throws(
+    () => boot(log, definition, 'c'),
+    /on "b", but their file names were never reported/,
+  );
   log.report(image('/b/db')).claim('c');
   assert.throws(() => boot(log, definition, 'c'), { code: 'ERR_DWCP_LOCAL_DISK' });
   assert.equal(diskHost(VM, definition, factsOf(log, 'c')), 'b');
@@ -93,7 +96,7 @@ test('under PBFT one host does not choose the file that another opens', () => {
   const log = new LoggedVm('pbft').start('a', BASE).report(OVERLAY).stop();
   assert.throws(
     () => boot(log, define(log, spec(BASE.file, 'shared')), 'c'),
-    /\/san\/top, by the word of one host/,
+    /\/san\/top, according to only one host/,
   );
   assert.match(
     drive(log, define(log, spec(OVERLAY.file, 'shared')), 'c') ?? '',
@@ -222,7 +225,7 @@ test('a file that cannot be replaced in the arguments is refused, not booted', (
     log.start('a', { ...BASE, file });
     assert.deepEqual(boot(log, definition, 'c'), definition.spec);
     log.report({ ...OVERLAY, backingFiles: [file] });
-    assert.throws(() => boot(log, definition, 'c'), /cannot be put in its place/);
+    assert.throws(() => boot(log, definition, 'c'), /cannot substitute that file/);
   }
 });
 

@@ -22,5 +22,5 @@ test('only exit status 0 is success', async () => {
 
 test('a command that is killed has failed', async () => {
   const killed = promised<void>((done) => runFencingCommand(['sleep', '600'], 'b', done)());
-  await assert.rejects(killed, /sleep did not end in time/);
+  await assert.rejects(killed, /sleep timed out/);
 });

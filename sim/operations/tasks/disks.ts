@@ -10,7 +10,7 @@ import { withDisk } from '../site/catalog.ts';
 /** In all other cases the log has the files, and the VM has to start without a new definition. */
 export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
   const text = printed(refusal);
-  if (/not enough under pbft|does not know their names/.test(text)) return true;
+  if (/not enough under pbft|file names were never reported/.test(text)) return true;
   // Files that only the operator vouches for are in doubt again after the next change of owner.
   return op.site.redefinedVms.has(vm) && text.includes('changed hosts under epoch');
 }

@@ -1,6 +1,7 @@
 /**
- * The memory that this host has for guests. Finding that out reads all of `/proc` in the agent's thread, which must not happen
- * at every beat of a plan, nor while a guest stands still for its move.
+ * Caches how much memory this host has for VMs. Measuring it reads all of `/proc` on the agent's
+ * main thread, which is too slow to do at every step of a plan, or while a VM is paused for
+ * switchover.
  */
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../node/view.ts';
@@ -9,7 +10,9 @@ import type { HostCapacity } from './own-facts.ts';
 type Reading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
 const LASTS_US = 2_000_000;
-/** A move changes what guests have and what is free, but hardly their sum. */
+/**
+ * A migration changes the memory that is used and the memory that is free, but hardly their sum.
+ */
 const LASTS_DURING_MOVES_US = 60_000_000;
 const ENDED = ['completed', 'failed', 'cancelled'];
 

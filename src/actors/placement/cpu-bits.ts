@@ -1,6 +1,6 @@
 /**
- * A VM's CPU features on the wire, as bits over its host's list. A running plan asks every host four times a second,
- * and the names would take 2 KiB per VM.
+ * Encodes a VM's CPU features as a bitmap over its host's feature list. A running plan queries
+ * every host four times a second, and the names would take 2 KiB per VM.
  */
 import type { CpuNeeds } from '../../ports/hypervisor.ts';
 import type { QemuOffer } from '../../ports/qemu/host.ts';
@@ -24,7 +24,7 @@ export function cpuToWire(
   return { cpuKind: cpu.kind, cpuFeatureBits: bits };
 }
 
-/** Empty for a VM whose host lists no such kind. */
+/** Returns an empty object if the VM's host has no feature list for its CPU kind. */
 export function cpuFromWire(
   { cpuKind: kind, cpuFeatureBits: bits }: WireCpu,
   host: QemuOffer['cpuFeatures'],

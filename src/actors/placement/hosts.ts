@@ -1,16 +1,16 @@
-/** The reader of hosts asks each host of the group for its facts when a plan is made. */
+/** Collects the facts about each host of the cluster that planning needs. */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 
 export interface HostReader {
   /** Asks every host again. The answers arrive later. */
   ask(): void;
-  /** Every host that can be reached has answered the last question. */
+  /** Whether every reachable host has answered the last query. */
   isComplete(): boolean;
   cluster(nowUs: number): Cluster;
 }
 
-/** Older figures are not planned with. */
+/** A host's facts are not used for planning once they are older than this. */
 const AGE_MAX_US = 5_000_000;
 
 export interface HostTableParts {

@@ -1,6 +1,7 @@
 /**
- * Watches what each link carries while it is full, and forecasts it. A link that had nothing to send, or was held back by a
- * limit or its peer, says nothing of what it could carry.
+ * Measures each link's throughput while it is saturated, and forecasts its bandwidth. Periods in
+ * which the link was idle, rate-limited or slowed by the peer are ignored, because they do not show
+ * its capacity.
  */
 
 import type { PeerForecast } from '../../ports/placement.ts';
@@ -16,7 +17,7 @@ const LOOK_US = 1_000_000;
 interface Watched {
   readonly meter: PathMeter;
   readonly forecaster: LinkForecaster;
-  /** Rates of full seconds that make no sample yet. */
+  /** The rates of the saturated seconds since the last complete sample. */
   seconds: readonly number[];
   samples: number;
 }
@@ -37,7 +38,7 @@ export class LinkForecasts {
       const limitBytesPerSec = this.#view.bandwidth.get(peer) ?? 0;
       const facts = bulk.pathFacts();
       const seen = link.meter.sample({ nowUs, facts, pingUs: null, limitBytesPerSec });
-      // Only a full link has a most.
+      // The upper bound is known only while the link is saturated.
       const rate = seen?.bytesPerSec.most ?? null;
       if (rate === null) continue;
       link.seconds = [...link.seconds, rate];

@@ -1,11 +1,16 @@
-/** The rates that plans count on for the links of this host: the forecast, else earlier moves, and never above a limit. */
+/**
+ * The bandwidth that plans assume for this host's links: the forecast, or else what earlier
+ * migrations reached, capped by any limit.
+ */
 import type { PeerForecast } from '../../ports/placement.ts';
 import type { LinkRate } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../node/view.ts';
 import type { MoveHistory } from './move-history.ts';
 
 const MOVES_CONSIDERED = 5;
-/** The cautious rate as a share of the expected rate, where no interval is known. */
+/**
+ * The low estimate as a fraction of the expected bandwidth, when there is no prediction interval.
+ */
 const CAUTION = 0.8;
 
 export class LinkRates {
@@ -14,7 +19,10 @@ export class LinkRates {
   readonly #view: NodeView;
   readonly #history: MoveHistory;
   readonly #migrationBandwidth: number;
-  /** Read while a link is quiet: during a move the bucket holds the share that a plan gave to that move. */
+  /**
+   * Each link's configured limit. It is read only while the link is idle, because during a
+   * migration the effective limit is the share that a plan gave to it.
+   */
   readonly #limits = new Map<string, number>();
 
   constructor(view: NodeView, history: MoveHistory, migrationBandwidth: number) {
@@ -23,23 +31,26 @@ export class LinkRates {
     this.#migrationBandwidth = migrationBandwidth;
   }
 
-  /** The forecasts that count: none while the flag `prediction` is off. */
+  /** The forecasts by peer; empty while the feature flag `prediction` is off. */
   #forecastsByPeer(): ReadonlyMap<string, PeerForecast['forecast']> {
     const all = this.#view.flags.isOn('prediction') ? this.forecasts() : [];
     return new Map(all.map(({ peer, forecast }) => [peer, forecast]));
   }
 
-  /** Bytes per second, whatever limit is set; 0 where nothing is known. */
+  /** The expected bandwidth in bytes per second, ignoring limits; 0 if unknown. */
   expected(peer: string): number {
     return this.#forecastsByPeer().get(peer)?.bytesPerSec ?? this.#reached(peer);
   }
 
-  /** Bytes per second of the best of the last moves, since the others may have shared the link; 0 before any move. */
+  /**
+   * The highest bandwidth among the recent migrations, since the slower ones may have shared the
+   * link. 0 if there were none.
+   */
   #reached(peer: string): number {
     return Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
   }
 
-  /** Links of which nothing is known are left out. */
+  /** Links with unknown bandwidth are omitted. */
   list(nowUs: number): readonly LinkRate[] {
     const forecasts = this.#forecastsByPeer();
     return [...this.#view.links.keys()].flatMap((peer): readonly LinkRate[] => {

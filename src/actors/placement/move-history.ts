@@ -1,4 +1,6 @@
-/** The moves that left this host since its agent started, with requesters and measurements. */
+/**
+ * The outgoing migrations since this agent started, with who requested each and what was measured.
+ */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import type { GroupMove } from '../../ports/placement.ts';
 import { MoveMeter } from '../../protocols/forecast/move-meter.ts';
@@ -14,9 +16,12 @@ interface Entry {
 }
 
 const ENDED_MAX = 256;
-/** More than may wait on a host. */
+/** More than the number of migrations that a host can queue. */
 const ASKERS_MAX = 2_048;
-/** The limit that a move set on its link is lifted shortly after the move's last status. */
+/**
+ * A link counts as idle only this long after a migration's last status, because its bandwidth limit
+ * is lifted slightly later.
+ */
 const QUIET_US = 1_000_000;
 const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {
   completed: 'moved',
@@ -62,7 +67,7 @@ export class MoveHistory {
     }));
   }
 
-  /** The bytes per second that moves to `peer` reached, the latest last. */
+  /** The bandwidths that migrations to `peer` reached, in bytes per second, oldest first. */
   ratesTo(peer: string): readonly number[] {
     const typical = this.#to(peer).filter(({ status }) => isTypical(status));
     return typical.flatMap(({ meter }) => meter.linkRate() ?? []);
@@ -79,7 +84,10 @@ export class MoveHistory {
   }
 }
 
-/** A move that was interrupted, or took disks along, says little about the next move. */
+/**
+ * A migration that was interrupted, copied disks or used post-copy is a poor predictor for the next
+ * one.
+ */
 function isTypical({ receipt }: MigrationStatus): boolean {
   if (receipt === null) return false;
   return receipt.cuts + receipt.restarts + receipt.disks.length === 0 && !receipt.postcopy;

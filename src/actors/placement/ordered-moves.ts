@@ -1,4 +1,7 @@
-/** The shell of `protocols/placement/plans/orders.ts`: it begins, limits and cancels the migrations that plans ask of this host. */
+/**
+ * Performs the effects of `protocols/placement/plans/orders.ts`: begins, limits and cancels the
+ * migrations that plans request from this host.
+ */
 import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
@@ -28,7 +31,7 @@ export interface OrderedMovesParts {
   readonly view: NodeView;
   readonly random: Random;
   readonly history: MoveHistory;
-  /** The configured limit of every migration, which no order lifts; 0 is unlimited. */
+  /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
   readonly migrationBandwidth: number;
 }
 
@@ -82,11 +85,17 @@ export class OrderedMoves {
     const options = { to, maxBandwidth, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
-    // The flag chose the rates that the migration was planned with.
+    // Record the `prediction` flag for this migration, because it chose the bandwidths that the
+    // plan used.
     view.flags.choose('prediction', ids.migrationId);
     context.effect(() => {
       const told = node.tell({ type: 'migrate', guestName, options, done, ...ids });
-      if (told !== 'accepted') done(failed(new DwcpError('ERR_DWCP_LIMIT', 'the agent is busy')));
+      if (told !== 'accepted')
+        done(
+          failed(
+            new DwcpError('ERR_DWCP_LIMIT', `the agent of "${this.#parts.self}" is overloaded`),
+          ),
+        );
     });
   }
 }

@@ -10,11 +10,11 @@ import type { LinkRates } from './link-rates.ts';
 import type { MoveHistory } from './move-history.ts';
 
 export interface HostCapacity {
-  /** Memory that could still be promised to guests. */
+  /** Memory that is still available for VMs. */
   readonly roomBytes: number;
   /** As in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
-  /** The same object at every call. Absent where there is no QEMU to ask. */
+  /** The same object at every call. Absent if the host has no QEMU. */
   readonly probe?: QemuProbe;
 }
 
@@ -81,8 +81,9 @@ function vmFacts(
 }
 
 /**
- * A guest may have features that no probe of a host shows, such as those that depend on the machine's options. They are
- * recognised by this host's own list lacking them, and are left to the migration's check.
+ * Adds a VM's CPU features and migration blocker to its facts. Some features never show in a host's
+ * probe, such as those that depend on machine options. Features missing from this host's own list
+ * are therefore omitted, and left to the migration's preflight check.
  */
 export function withNeeds(
   vm: VmFacts,
@@ -100,17 +101,22 @@ export function withNeeds(
   };
 }
 
-/** A guest's needs of a host, in the terms in which hosts describe themselves. */
+/**
+ * Translates a VM's machine description into the keys and values with which hosts describe
+ * themselves.
+ */
 export function machineNeeds(
   { cpu = '', machine, ...rest }: Readonly<Record<string, string>>,
   host: HostCapacity['machine'],
 ): Readonly<Record<string, string>> {
   const processor = host['processor']?.[0];
-  // For hosts of earlier releases, which list no features: a CPU that is passed through needs the same processor.
+  // Hosts of earlier releases list no CPU features, so a VM with a passed-through CPU also requires
+  // the same processor model.
   const isPassedThrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
   return {
     ...rest,
-    // A running QEMU tells the name of the class, "-machine help" the name of the type.
+    // A running QEMU reports the class name, which ends in "-machine", while "-machine help" lists
+    // names without that suffix.
     ...(machine !== undefined && { machine: machine.replace(/-machine$/, '') }),
     ...(isPassedThrough && { processor }),
   };

@@ -1,6 +1,6 @@
 /**
- * The actor of placement: answers what this host has and runs, plans over what all hosts say, runs plans, and moves the
- * VMs of this host that somebody's plan asks for.
+ * The placement actor. It reports this host's resources and VMs, computes plans from the reports of
+ * all hosts, runs plans, and migrates the VMs that any host's plan requests from this host.
  */
 
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
@@ -32,7 +32,7 @@ interface Proposing {
   readonly done: Completion<Plan>;
 }
 
-/** Answered once the hosts have said how things are. */
+/** A request that is answered only after the hosts have reported their current state. */
 type Question =
   | Proposing
   | { readonly type: 'survey'; readonly done: Completion<Cluster> }
@@ -52,7 +52,10 @@ export type PlacementNews =
   | PlacementCommand
   | MoveEnded
   | { readonly type: 'solved'; readonly question: Proposing; readonly planned: PlannedSteps }
-  /** A plan begins, and a stop is answered, only once a restarted agent would know of it. */
+  /**
+   * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a
+   * restarted agent knows of it.
+   */
   | {
       readonly type: 'planStored';
       readonly plan: Plan;
@@ -68,11 +71,11 @@ export interface PlacementOptions extends OrderedMovesParts {
   /** The configured peers. */
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
-  /** Absent where there is no QEMU to ask. */
+  /** Absent if the host has no QEMU. */
   readonly probe?: QemuProbe | undefined;
-  /** Absent: the search alone makes plans. */
+  /** If absent, plans come from the heuristic search alone. */
   readonly solver?: Solver | undefined;
-  /** Lost while no link to `peer` stands. */
+  /** The message is dropped if the link to `peer` is down. */
   readonly send: (peer: string, body: Uint8Array) => void;
   /** This host's plans. Only this actor changes the table. */
   readonly plans: PlanTable;
@@ -82,7 +85,10 @@ export interface PlacementOptions extends OrderedMovesParts {
 type Context = ActorContext<PlacementNews>;
 
 const BEAT_US = 250_000;
-/** Hosts that have not answered by then are planned without. The other answers must still be fresh by then. */
+/**
+ * Planning proceeds without hosts that have not answered within this time. It must be short enough
+ * that the other answers are still fresh.
+ */
 const ANSWER_WITHIN_US = 4_000_000;
 const MAILBOX_LIMIT = 1_024;
 
@@ -114,13 +120,22 @@ class PlacementActor {
   /** The requests that wait for the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
-  /** No order is given while the start or stop of a plan is being written. */
+  /** The number of plan records being written. No migration is ordered meanwhile. */
   #storing = 0;
-  /** A solver takes a core, so plans that are asked for meanwhile do without. */
+  /**
+   * Only one solver runs at a time, because it occupies a core. Plans requested meanwhile use the
+   * heuristic search alone.
+   */
   #isSolving = false;
-  /** A restarted agent knows no rules before that, and so checks no step. */
+  /**
+   * Whether the log has been replayed. Until then a restarted agent knows no placement rules, so it
+   * orders no migration.
+   */
   #hasReadLog = false;
-  /** This host's facts wait for its QEMU, because a first plan would otherwise ignore machine types and CPUs. */
+  /**
+   * This host reports its facts only after its QEMU was probed, or the first plan would ignore
+   * machine types and CPUs.
+   */
   #probe: 'unasked' | 'asked' | 'answered' = 'unasked';
   /** The peers whose queries wait for the probe. */
   readonly #askers = new Set<string>();
@@ -213,7 +228,7 @@ class PlacementActor {
     }
   }
 
-  /** Starts the probe of this host's QEMU at the first call. */
+  /** Whether this host's QEMU has been probed. The first call starts the probe. */
   #knowsHost(context: Context): boolean {
     const { probe } = this.#options;
     if (probe === undefined || this.#probe === 'answered') return true;
@@ -238,7 +253,10 @@ class PlacementActor {
     this.#keepBeating(context);
   }
 
-  /** Only while somebody waits for something: a host that plans nothing says nothing. */
+  /**
+   * Keeps the periodic timer running only while a plan runs or a request waits, so that an idle
+   * host sends nothing.
+   */
   #keepBeating(context: Context): void {
     if (this.#isBeating || (!this.#plans.isRunning && this.#waiting.length === 0)) return;
     this.#isBeating = true;
@@ -315,7 +333,7 @@ class PlacementActor {
   #reported(source: string, attempt: Attempt, report: MoveReport, context: Context): void {
     this.#plans.report(source, attempt, report);
     if (report.type !== 'moved') return;
-    // The link is idle until the next beat.
+    // Step the plan immediately, or the link would stay idle until the next timer tick.
     this.#isBeating = true;
     context.setTimer('beat', context.nowUs(), { type: 'beat' });
   }

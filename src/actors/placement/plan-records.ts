@@ -1,4 +1,7 @@
-/** Plans as records of this host: an agent that restarts goes on with its plans, and still knows how the others ended. */
+/**
+ * Stores plans durably, so that a restarted agent continues its running plans and remembers how the
+ * finished ones ended.
+ */
 import type { Plan } from '../../ports/placement.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { Completion } from '../../util/errors.ts';
@@ -6,7 +9,7 @@ import { readJson } from '../../util/input/json.ts';
 import { planSchema } from './schemas.ts';
 
 const PREFIX = 'plans/';
-/** A VM has a refusal for each host, and a record must stay small. */
+/** A VM has a refusal for each host. Only a few are stored, to keep the record small. */
 const REFUSALS_KEPT = 4;
 
 export class PlanRecords {
@@ -24,13 +27,17 @@ export class PlanRecords {
     });
     const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays }));
     this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
-      // A copy differs from every plan, so that the next `save` writes again.
+      // After a failed write, remember a copy. It fails the identity check in `save`, which then
+      // writes the plan again.
       if (!outcome.ok && this.#saved.get(plan.id) === plan) this.#saved.set(plan.id, { ...plan });
       done(outcome);
     });
   }
 
-  /** Writes what changed. A plan that resumes from an older record asks the sources again. */
+  /**
+   * Writes the plans that changed. A lost write is harmless: a plan that resumes from an older
+   * record queries the sources again.
+   */
   save(plans: readonly Plan[]): void {
     for (const plan of plans) if (this.#saved.get(plan.id) !== plan) this.put(plan, () => {});
     for (const id of this.#saved.keys()) {
@@ -44,7 +51,7 @@ export class PlanRecords {
     this.#storage.list(PREFIX, done);
   }
 
-  /** The plans in what `read` found; a damaged record is left out. */
+  /** Decodes the plans from the records that `read` returned, and skips damaged records. */
   restore(records: readonly StoredRecord[]): readonly Plan[] {
     const plans = records.flatMap(({ value }) => {
       return planSchema.safeParse(readJson(new TextDecoder().decode(value))).data ?? [];

@@ -1,4 +1,4 @@
-/** Rules of a VM as JSON. Input from operators and from the log is checked here. */
+/** A VM's placement rules as JSON. Input from operators and from the log is validated here. */
 import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -31,6 +31,6 @@ const JSON_MAX = 10_000;
 
 /** Throws `ERR_DWCP_USAGE` that names what is wrong. */
 export function parseRules(json: string): VmRules {
-  const hint = 'See what can be said with: dwcp vm set --help';
+  const hint = 'See the available rules with: dwcp vm set --help';
   return checked(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);
 }

@@ -1,4 +1,4 @@
-/** The shapes of placement's data. Peers, the disk and callers are checked against them. */
+/** Schemas that validate placement data from peers, from disk and from callers. */
 import { z } from 'zod';
 import {
   type GroupMove,
@@ -20,7 +20,7 @@ export const text: z.ZodString = z.string().max(4_000);
 export const name: z.ZodString = text.min(1);
 export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
 export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
-/** Protobuf has the empty text where we have null. */
+/** Protobuf decodes a missing string as empty; convert that to null. */
 const textOrNull = text.nullish().transform((said) => said || null);
 const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_MAX);
 const orNull = <T extends z.ZodType>(value: T) => value.nullish().transform((said) => said ?? null);
@@ -103,7 +103,7 @@ const vmFacts = z.object({
   held: textOrNull,
   machine: z.record(text, text),
   cpuKind: text,
-  // Protobuf has an empty list where no bytes were sent.
+  // Protobuf decodes missing bytes as an empty array, not as a Uint8Array.
   cpuFeatureBits: z.instanceof(Uint8Array).catch(new Uint8Array()),
 });
 

@@ -1,4 +1,4 @@
-/** Placement among the other actors of a node. */
+/** Spawns the placement actor and connects it to the rest of the node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import { NO_LIMITS, type VmRules } from '../../ports/placement.ts';
 import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';

@@ -1,4 +1,4 @@
-/** Placement messages as bytes. A peer's message is checked here, once. */
+/** Encodes and decodes placement messages. A peer's message is validated here. */
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
@@ -27,7 +27,7 @@ export function encodePlacement(message: PlacementMessage): Uint8Array {
   return dwcp.PlacementMessage.encode(toWire(message)).finish();
 }
 
-/** Null for bytes that no host sends, or only a newer host. */
+/** Returns null for a malformed message, or one that only a newer release knows. */
 export function decodePlacement(body: Uint8Array): PlacementMessage | null {
   try {
     return fromWire(dwcp.PlacementMessage.decode(body));

@@ -56,7 +56,7 @@ export const list: Form<readonly unknown[]> = {
 
 export function listOf<T>({ allowed, read }: Form<T>): Form<readonly T[]> {
   return {
-    allowed: `a list, and each of it ${allowed}`,
+    allowed: `a list in which each item is ${allowed}`,
     read: (value) => {
       const items = list.read(value)?.map(read) ?? [null];
       return items.includes(null) ? null : (items as readonly T[]);

@@ -1,4 +1,4 @@
-/** Null for text that is no JSON. */
+/** Returns null if the text is not valid JSON. */
 export function readJson(json: string): unknown {
   try {
     return JSON.parse(json);

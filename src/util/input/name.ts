@@ -1,7 +1,10 @@
-/** Names of guests, nodes and operators. */
+/** Validates the names of VMs, nodes and operators. */
 import type { Form } from './form.ts';
 
-/** A guest's name becomes a file name with a suffix of up to 15 bytes, and the name of a memfd. */
+/**
+ * A VM's name must fit into a file name with a suffix of up to 15 bytes, and into the name of a
+ * memfd.
+ */
 export const GUEST_NAME_BYTES_MAX = 240;
 const TEXT_BYTES_MAX = 255;
 
@@ -18,13 +21,13 @@ export const guestName: Form<string> = {
   },
 };
 
-/** Part of certificates, actor paths and file names. */
+/** Restricted, because a node id is used in certificates, actor paths and file names. */
 export const nodeId: Form<string> = {
   allowed: 'a node id: 1 to 63 letters, digits, ".", "-" and "_", such as host-a',
   read: (value) => (typeof value === 'string' && NODE_ID.test(value) ? value : null),
 };
 
-/** The name of the operator who gave an order, as the group's log records it. */
+/** The name of the operator who gave a command, as the replicated log records it. */
 export const operatorName: Form<string> = {
   allowed: `a name of 1 to ${TEXT_BYTES_MAX} bytes`,
   read: (value) => {
@@ -35,13 +38,13 @@ export const operatorName: Form<string> = {
 
 /** A path: not empty, and without the zero byte that no kernel accepts. */
 export const path: Form<string> = {
-  allowed: 'the path of a file or folder',
+  allowed: 'the path of a file or directory',
   read: (value) => {
     return typeof value === 'string' && value !== '' && !value.includes('\0') ? value : null;
   },
 };
 
-/** A word of a command line. */
+/** One command-line argument. */
 export const argument: Form<string> = {
   allowed: 'text without a zero byte',
   read: (value) => (typeof value === 'string' && !value.includes('\0') ? value : null),

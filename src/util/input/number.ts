@@ -1,4 +1,7 @@
-/** Numbers, sizes, switches and words. Numeric text is accepted, for environment variables. */
+/**
+ * Validates numbers, sizes, booleans and keywords. Numeric text is accepted, for environment
+ * variables.
+ */
 import { parseBytes } from '../units.ts';
 import type { Form } from './form.ts';
 

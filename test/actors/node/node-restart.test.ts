@@ -78,7 +78,7 @@ describe('a node that starts again', () => {
       });
       log.hasQuorum = true;
       await until(() => faults.length > 0, 'it is told');
-      assert.match(faults[0] ?? '', /"c" has registered another VM of that name/);
+      assert.match(faults[0] ?? '', /"c" has registered another VM with the same name/);
       assert.deepEqual(states(a), ['running']);
       await stop(a);
     }

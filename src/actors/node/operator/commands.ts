@@ -106,7 +106,7 @@ export class NodeCommands {
   }
 
   proposePlan(goal: PlanGoal, done: Completion<Plan>): void {
-    const hint = 'See what a plan may aim at with: dwcp evacuate --help';
+    const hint = 'See the options of a plan with: dwcp evacuate --help';
     this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
       return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
     });

@@ -20,7 +20,9 @@ export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
 
 type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
 
-/** The definition that the log gets when an operator defines `said` on this host. */
+/**
+ * Builds the definition to store in the log when an operator submits the spec `said` on this host.
+ */
 export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Definition {
   if (said.kind === 'memory') return { spec: said, images: null };
   const { disksAreCurrent: areCurrent = false, ...spec } = said;
@@ -40,8 +42,9 @@ export function diskHost(vm: string, definition: Definition, facts: DiskFacts): 
 }
 
 /**
- * Asked by whoever chooses the host, and again by `host` just before it registers the VM. A failover target also asks
- * after its claim. Throws a coded error.
+ * Returns the spec with which `host` may boot the VM, pointing at its current disk images, or
+ * throws a `DwcpError`. It is called when a host is chosen, and again on that host just before it
+ * registers the VM. A failover target also calls it after its claim.
  */
 export function bootSpec(
   vm: string,
@@ -55,7 +58,7 @@ export function bootSpec(
   if (disks.type === 'unreported') {
     throw notCurrent(
       vm,
-      `the current disks of "${vm}" are on "${disks.host}", and the log does not know their names`,
+      `the current disks of "${vm}" are on "${disks.host}", but their file names were never reported to the cluster`,
     );
   }
   if (disks.type === 'unmatched') {
@@ -96,16 +99,20 @@ function checkFollowed(
   }
   if (image.file === declaredFile) return;
   if (image.format === '' || !image.file.startsWith('/')) {
-    throw notCurrent(vm, `${what}, which does not open by its name alone`);
+    throw notCurrent(vm, `${what}, which cannot be opened from its name alone`);
   }
-  // A lying owner could name any file, so it chooses only what its own host opens or what the voters declared.
+  // Under PBFT a malicious owner could report any file. So its report is trusted only for files on
+  // its own host, or for shared files that the voters declared.
   const isDeclared = sharedDisks.includes(image.file);
   if (machine.charter.era.engine === 'pbft' && image.host === null && !isDeclared) {
-    throw notCurrent(vm, `${what}, by the word of one host, which is not enough under pbft`);
+    throw notCurrent(vm, `${what}, according to only one host, which is not enough under pbft`);
   }
 }
 
-/** The arguments may name a disk in a form that is not understood here, such as by a `json:` name or by its server. */
+/**
+ * Throws if an outdated image could not be replaced in the QEMU arguments. They may name a disk in
+ * a form that is not parsed here, such as a `json:` name or a server address.
+ */
 function checkReplaced(
   vm: string,
   { declaredFile, image }: FollowedDisk,
@@ -118,7 +125,7 @@ function checkReplaced(
   const isMissed = hasMovedSince && !topFiles.includes(image.file);
   if (!isMissed && !topFiles.includes(declaredFile)) return;
   const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
-  throw notCurrent(vm, `${what}, which cannot be put in its place in these arguments`);
+  throw notCurrent(vm, `${what}, but dwcp cannot substitute that file in the VM's QEMU arguments`);
 }
 
 function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk): QemuSpec {
@@ -135,17 +142,21 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk)
   };
 }
 
-/** For local disks that the log's history does not cover. 0 where neither the log nor the host's records know the VM. */
+/**
+ * The VM's last known epoch, for checking local disks that the log's history does not cover. 0 if
+ * neither the log nor the host's records know the VM.
+ */
 function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
   const entry = machine.get(vm);
-  // A start on this very host is no change of hosts, also when its agent died before the VM ran.
+  // A registration by this same host is not a change of hosts, even if its agent died before the VM
+  // ran.
   const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
   return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
 }
 
 function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
   const define = `dwcp vm define ${shellWord(vm)} --disks-are-current`;
-  const remedy = `To choose its files yourself, or to give up the later writes, define it again: ${define} ...`;
+  const remedy = `To choose its files yourself, or to discard the later writes, define the VM again: ${define} ...`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,
   });

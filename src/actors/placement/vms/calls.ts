@@ -1,4 +1,7 @@
-/** The actor that carries requests about VMs to other hosts. Every call ends: by its answer, a lost link or its time. */
+/**
+ * The actor that sends requests about VMs to other hosts. Every call completes: with an answer, a
+ * lost link or a timeout.
+ */
 import { dwcp } from '#wire';
 import {
   type Completion,
@@ -14,7 +17,7 @@ import type { PeerNews } from '../../router.ts';
 
 interface Call {
   readonly type: 'call';
-  /** Random, so that an answer to an earlier life of this agent finds no call. */
+  /** Random, so that an answer to a call from before an agent restart matches no current call. */
   readonly id: string;
   readonly peer: string;
   readonly request: unknown;
@@ -34,13 +37,13 @@ export type CallNews =
 
 export interface CallParts {
   readonly send: (peer: string, body: Uint8Array) => void;
-  /** `request` is unchecked. */
+  /** `request` is not validated yet. */
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
 }
 
 type Context = ActorContext<CallNews>;
 
-/** A QEMU must start within that time, and the command line waits 30 s. */
+/** Long enough for a QEMU to start, and shorter than the command line's timeout of 30 s. */
 const ANSWER_WITHIN_US = 25_000_000;
 const OPEN_MAX = 1_024;
 
@@ -129,12 +132,14 @@ class Calls {
 
 export function unanswered(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" does not answer`, {
-    hint: 'That host may have acted all the same. Look before you ask again: dwcp vm list --defined',
+    hint: 'That host may still have carried out the request. Check before you retry: dwcp vm list --defined',
   });
 }
 
 export function tooManyCalls(): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', 'too many requests about VMs wait for other hosts');
+  return new DwcpError('ERR_DWCP_LIMIT', 'too many VM requests are pending on this host', {
+    hint: 'Try again in a few seconds.',
+  });
 }
 
 function decode(body: Uint8Array): dwcp.VmCall | null {

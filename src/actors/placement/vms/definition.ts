@@ -26,7 +26,7 @@ export interface Definition {
 }
 
 const JSON_MAX = 16_000;
-const HINT = 'See what a definition may say with: dwcp vm define --help';
+const HINT = 'See the options of a definition with: dwcp vm define --help';
 
 const specSchema: z.ZodType<VmSpec> = z
   .discriminatedUnion('kind', [
@@ -52,7 +52,8 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
   }),
-  // Local disks are those of the voter that defined the VM first, and the history may have grown since then.
+  // Whether another voter's proposal counts as consent to the same definition. The local disks
+  // belong to the voter that defined the VM first, and the VM's history may have grown since then.
   seconds: (own, { spec, images, disks }, voter) =>
     JSON.stringify(spec) === JSON.stringify(own.spec) &&
     (own.images === null ? images === null : images?.host === voter) &&
@@ -68,7 +69,11 @@ export function acceptSpec(said: unknown): VmSpec {
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
-      throw new DwcpError('ERR_DWCP_USAGE', `another host would not find ${file}`, { hint });
+      throw new DwcpError(
+        'ERR_DWCP_USAGE',
+        `the disk ${file} has a relative path, which another host would not find`,
+        { hint },
+      );
     }
     if (spec.sharedDisks.includes(file) || spec.localDisks.includes(file)) continue;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', `the VM writes to ${file}, which is not declared`, {
@@ -103,7 +108,10 @@ export function factsOf(vm: string, spec: VmSpec): VmFacts {
   };
 }
 
-/** Throws `ERR_DWCP_LOCAL_DISK` unless `host` has the local disks and the VM has had no owner since. */
+/**
+ * Throws `ERR_DWCP_LOCAL_DISK` unless the local disks are on `host` and the VM has not changed
+ * hosts since it was defined.
+ */
 export function checkImages(vm: string, { images }: Definition, host: string, epoch: number): void {
   if (images === null || (images.host === host && epoch <= images.epoch)) return;
   const what =
@@ -118,14 +126,18 @@ function refuseUnportable(word: string): void {
   try {
     checkPeerArguments([word]);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `a definition may not say "${word}"`, {
-      hint: 'Leave out monitors, -daemonize and whatever makes QEMU start a program.',
-      cause,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the QEMU argument "${word}" is not allowed in a definition`,
+      {
+        hint: 'Omit monitors, -daemonize and any option that makes QEMU run a program.',
+        cause,
+      },
+    );
   }
 }
 
-/** `filename` at any depth, in JSON and in QEMU's own notation. */
+/** Matches a `filename` key at any depth, both in JSON and in QEMU's key=value notation. */
 const FILENAME = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
 
 function writtenFiles(option: CommandOption): readonly string[] {

@@ -1,4 +1,4 @@
-/** The forms of the fencing settings, shared by the options and the configuration. */
+/** Validates the fencing settings, for both the library's options and the configuration file. */
 import type { Fencing } from '../../../ports/vms.ts';
 import type { Form } from '../../../util/input/form.ts';
 import { argument } from '../../../util/input/name.ts';

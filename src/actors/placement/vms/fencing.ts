@@ -1,4 +1,7 @@
-/** The actor that watches for dead hosts: it runs the fencing command, and on the leader it begins failovers. */
+/**
+ * The actor that watches for dead hosts. It runs the fencing command and, on the leader, starts
+ * failovers.
+ */
 import type { VmRules } from '../../../ports/placement.ts';
 import type { Fencing, VmPorts } from '../../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../../protocols/vms/failover-queue.ts';
@@ -20,7 +23,7 @@ export interface FencingParts extends Pick<VmPorts, 'fence'> {
 type Asker = Completion<FenceProof>;
 
 export type FencingNews =
-  /** On `full` or `dead` the sender answers `asker` itself. */
+  /** If `tell` returns `full` or `dead`, the sender must call `asker` itself. */
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
   | { readonly type: 'look' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
@@ -30,7 +33,10 @@ export type FencingNews =
 type Context = ActorContext<FencingNews>;
 
 const LOOK_EVERY_US = 1_000_000;
-/** While a command runs, so that it is killed soon after its host has come back. */
+/**
+ * The check interval while a fencing command runs, so that it is killed quickly if its host comes
+ * back.
+ */
 const WATCH_EVERY_US = 50_000;
 const MAILBOX_LIMIT = 4_096;
 
@@ -51,7 +57,7 @@ class FencingActor {
   readonly #parts: FencingParts;
   readonly #fence: Fence<Asker>;
   readonly #queue: FailoverQueue;
-  /** Kills each command that is running, by its number. */
+  /** The kill function of each running command, by run number. */
   readonly #kills = new Map<number, () => void>();
 
   constructor(parts: FencingParts, context: Context) {
@@ -104,7 +110,7 @@ class FencingActor {
     watchLater(context);
     const ended = context.completion<void>((outcome) => ({ type: 'commandEnded', run, outcome }));
     context.effect(() => {
-      warn({ audit: 'fencing', host }, 'the fencing command runs');
+      warn({ audit: 'fencing', host }, 'running the fencing command');
       this.#kills.set(run, fence(host, ended));
     });
   }
@@ -119,7 +125,7 @@ class FencingActor {
       if (effect.type === 'pokeLog') context.effect(pokeLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
-        const message = `a VM of a dead host is not restarted: ${effect.obstacle}`;
+        const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
       } else {
         const { vm } = effect;

@@ -1,4 +1,7 @@
-/** What the cores of `protocols/vms/` may read of this host: its copy of the log, and its view of the others. */
+/**
+ * Gives the cores of `protocols/vms/` read access to this host's copy of the log and its view of
+ * the other hosts.
+ */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmPorts } from '../../../ports/vms.ts';
 import { undefinedVm } from '../../../protocols/vms/errors.ts';
@@ -30,7 +33,7 @@ export function hostKnowledge(
   const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
     const definition = definitions.get(vm);
     if (definition === null) return failed(undefinedVm(vm));
-    // A definition comes from another host, so no error in reading it may end an actor.
+    // A definition comes from another host, so an invalid one must not crash this actor.
     try {
       return succeeded(from(definition));
     } catch (error) {

@@ -1,4 +1,7 @@
-/** The actor that runs the procedures of `protocols/vms/`: it steps each core, and hands its actions to the ports. */
+/**
+ * The actor that runs the procedures of `protocols/vms/` (define, start, stop, failover). It steps
+ * each state machine and passes its actions to the ports.
+ */
 import type { VmAction, VmCore, VmInput } from '../../../protocols/vms/procedure.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed } from '../../../util/errors.ts';
@@ -20,7 +23,7 @@ interface Run {
 }
 
 export type ProcedureNews =
-  /** On `full` or `dead` the sender answers `done` itself. */
+  /** If `tell` returns `full` or `dead`, the sender must call `done` itself. */
   | ({ readonly type: 'run' } & Run)
   | { readonly type: 'input'; readonly id: number; readonly input: VmInput }
   | { readonly type: 'logChanged'; readonly vm: string };
@@ -50,7 +53,8 @@ class Procedures {
 
   constructor(parts: ProcedureParts, context: Context) {
     this.#parts = parts;
-    // A change that finds the mailbox full is seen at the procedure's time-out.
+    // If the mailbox is full, the notification is lost, and the procedure notices the change at its
+    // timeout.
     const changed = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
     parts.onLogChange((vm) => {
       if (this.#watching.size > 0) changed(vm);

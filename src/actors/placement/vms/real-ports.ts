@@ -1,4 +1,7 @@
-/** The ports of defined VMs on this host's kernel: real processes, image records and the operator's fencing command. */
+/**
+ * The production implementation of `VmPorts`: real processes, image records and the operator's
+ * fencing command.
+ */
 import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
@@ -31,7 +34,10 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
   };
 }
 
-/** A definition comes from another host, so its QEMU is confined like the destination QEMU of a migration. */
+/**
+ * A definition comes from another host, so its QEMU is sandboxed like the destination QEMU of a
+ * migration.
+ */
 function guestOf(vm: string, spec: VmSpec, qemu: QemuBinary): GuestHandle {
   if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
   const args = [...spec.args, ...SANDBOX];

@@ -1,4 +1,4 @@
-/** A peer's request about a VM is checked here, once. */
+/** Validates a peer's request about a VM. */
 import { z } from 'zod';
 import type { VmRequest } from '../../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../../util/errors.ts';

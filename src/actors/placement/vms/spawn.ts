@@ -1,4 +1,7 @@
-/** The actors of defined VMs on one host, and what carries out the actions of their cores. */
+/**
+ * Spawns the actors that define, start, stop and fail over VMs, and performs the actions of their
+ * state machines.
+ */
 import type { StartNodeOptions } from '../../../api.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
