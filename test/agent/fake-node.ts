@@ -39,7 +39,7 @@ export class FakeNode implements DwcpNode {
       state: 'running',
       memoryBytes: 1 << 30,
       memory: 'stream',
-      memoryReason: 'its RAM is in no shared file',
+      memoryReason: 'its RAM is not in a shared file',
       pid: 42,
       migrationId: null,
       epoch: 5,

@@ -148,8 +148,8 @@ describe('a target', () => {
     ['too large', () => image('large', Buffer.alloc(4 * MIB))],
     ['its format is qcow2', () => image('other', Buffer.from('514649fb', 'hex'))],
     ['disk "vda" of "vm2"', () => left(image(), 2, 'vm2')],
-    ['no such folder', () => join(folder, 'none/a.raw')],
-    ['no file or block device', () => folder],
+    ['no such directory', () => join(folder, 'none/a.raw')],
+    ['neither a file nor a block device', () => folder],
   ];
   for (const [why, make] of unfit) {
     it(`is refused even then: ${why}`, () => {

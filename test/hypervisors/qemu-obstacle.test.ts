@@ -46,7 +46,7 @@ function underKvm(enabled: boolean): Pick<Qmp, 'ask'> {
 test('private RAM takes the stream, and the reason has the argument that shares it', async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
   const reason = await directObstacle(qmp, pid, ram, false);
-  assert.match(reason ?? '', /"n0" is in no shared file.*memory-backend-file.*share=on/);
+  assert.match(reason ?? '', /"n0" is not in a shared file.*memory-backend-file.*share=on/);
 });
 
 test('under KVM the direct path is taken only where the host allows it', async (t) => {
@@ -60,7 +60,7 @@ test('another process that maps one of the RAM files is named, for as long as it
   const paths = [join(scratch(t), 'first'), join(scratch(t), 'second')];
   const { pid, qmp, ram } = await start(t, paths);
   const other = await start(t, paths.slice(1));
-  const reason = `process ${other.pid} writes to its RAM past QEMU`;
+  const reason = `process ${other.pid} writes to its RAM, bypassing QEMU`;
   assert.equal(await directObstacle(qmp, pid, ram, false), reason);
   await kill(other.process);
   assert.equal(await directObstacle(qmp, pid, ram, false), null);
@@ -88,7 +88,7 @@ test("a QEMU whose writes cannot be tracked takes the stream, with the tracker's
   const { process, pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   await promised<void>((done) => freeze(process, done));
   const reason = await directObstacle(underKvm(false), pid, ram, false);
-  assert.match(reason ?? '', /does not tell what QEMU writes: .*the process is frozen/);
+  assert.match(reason ?? '', /cannot track the writes of this QEMU: .*the process is frozen/);
 });
 
 test('RAM files of one size are told apart without their names', async (t) => {

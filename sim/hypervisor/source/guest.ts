@@ -74,7 +74,7 @@ function inspectorOf(
     process.execute('query-migrate', {}, (query) =>
       done(query.ok ? attempt(() => read(query.value)) : query),
     );
-  const obstacle = process.qemu.ram === null ? 'its RAM is in no shared file' : null;
+  const obstacle = process.qemu.ram === null ? 'its RAM is not in a shared file' : null;
   return {
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),

@@ -67,9 +67,13 @@ export function readDiskTerms({
   const { data } = termsSchema.safeParse(launch?.['disks'] ?? NO_DISKS);
   const textOf = (all: readonly DiskDescription[]): string => JSON.stringify(all.map(toldDisk));
   if (data !== undefined && textOf(data.copied) === textOf(disks)) return data;
-  throw new DwcpError('ERR_DWCP_PROTOCOL', 'what the source says of its disks makes no sense', {
-    hint: 'Run the same release of dwcp on both hosts.',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    'the source sent an invalid description of the disks of the VM',
+    {
+      hint: 'Run the same release of dwcp on both hosts.',
+    },
+  );
 }
 
 /**
@@ -80,8 +84,8 @@ export function readOffers(endpoint: IncomingEndpoint, terms: DiskTerms): readon
   if (!concernsDestination(terms)) return [];
   const { data } = z.array(offerSchema).length(terms.copied.length).safeParse(endpoint['disks']);
   if (data !== undefined) return data;
-  throw new DwcpError('ERR_DWCP_FEATURE', 'the destination does not take disks', {
-    hint: 'Update the agent there.',
+  throw new DwcpError('ERR_DWCP_FEATURE', 'the destination does not support disk migration', {
+    hint: 'Upgrade dwcp on the destination.',
   });
 }
 

@@ -36,7 +36,10 @@ interface QomProperty {
 /** The containers of user-created devices, with and without an id. */
 const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
 
-/** `folder` is QEMU's working directory, against which relative paths resolve. */
+/**
+ * Reads the VM's definition. Relative paths resolve against QEMU's working directory, which the
+ * caller passes.
+ */
 export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefinition> {
   const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),

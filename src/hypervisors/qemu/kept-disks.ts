@@ -1,6 +1,7 @@
 /**
- * Disks that stay where they are, and that the destination sees as well. A page of memory that lies in such a file goes
- * by name. The files are read as plain bytes, since qcow2 keeps a guest's blocks aligned too.
+ * Deduplicates memory against disks that are not migrated and that the destination can read too. A
+ * memory page whose content is also in such a file is sent as its hash. The files are read as plain
+ * bytes, which works for qcow2 too because it keeps guest blocks aligned.
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
@@ -21,12 +22,15 @@ const FILES_MAX = 16;
 /** An index holds at most the first 64 GiB of a file. */
 const PAGES_MAX = 2 ** 24;
 const SCAN_PAGES = 4096;
-/** Indexing delays the first round. A link of 1 Gbit/s carries a GiB in twice this time. */
+/**
+ * The time budget for indexing, which delays the first round. It is half of what 1 Gbit/s needs for
+ * a GiB.
+ */
 const INDEX_MS_PER_GIB = 4_000;
 
 const secretsSchema = z.record(z.string(), secretSchema);
 
-/** The kept disks that one end of a migration has open for naming pages. */
+/** The non-migrated disks that one side of a migration has open for deduplication. */
 export class KeptDisks {
   /** The hash secrets in hex, keyed by file, for the endpoint. Empty at the source. */
   readonly secrets: Record<string, string> = {};
@@ -65,7 +69,7 @@ export class KeptDisks {
     return kept;
   }
 
-  /** No page goes by these names any more. Idempotent. */
+  /** Stops deduplicating against these disks. Idempotent. */
   close(): void {
     for (const { image, contents } of this.#open.splice(0)) {
       contents.close();
@@ -74,7 +78,10 @@ export class KeptDisks {
   }
 }
 
-/** The files behind the drives that are not copied; none unless the migration was asked to use them. */
+/**
+ * The files of the drives that are not copied. Empty unless the migration was asked to deduplicate
+ * against them.
+ */
 function keptFiles({
   launch = {},
   disks = [],
@@ -93,7 +100,10 @@ interface PlainFile {
   readonly pageCount: number;
 }
 
-/** O_DIRECT keeps old blocks of a shared volume out of the page cache, where QEMU would find them later. */
+/**
+ * O_DIRECT keeps blocks of a shared volume out of the page cache, where QEMU could later read them
+ * stale.
+ */
 function openPlain(file: string): PlainFile | null {
   try {
     const fd = openSync(file, constants.O_RDONLY | constants.O_DIRECT | constants.O_NONBLOCK);

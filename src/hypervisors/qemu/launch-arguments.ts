@@ -5,7 +5,7 @@
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 
-/** Stands for the guest's own folder, so that two destination QEMUs on one host do not share a path. */
+/** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
 export const RUN_DIRECTORY = '@RUN@';
 
 const ARGUMENTS_MAX = 512;
@@ -24,7 +24,7 @@ const KEPT: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],
 ]);
 
-/** Values that make QEMU start a program. The sandbox of an incoming QEMU forbids it once more. */
+/** Values that make QEMU run a program. The destination QEMU's sandbox forbids that as well. */
 const RUNS_PROGRAMS =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
@@ -64,7 +64,7 @@ export function chardevMonitorOf({
   return { chardev, isControl: type === 'monitor-qmp' };
 }
 
-/** Throws `ERR_DWCP_PROTOCOL` unless `words` is a list of strings within the size limits. */
+/** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
 export function checkWords(words: unknown): readonly string[] {
   if (!Array.isArray(words) || words.length > ARGUMENTS_MAX) {
     throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} words`);
@@ -88,7 +88,7 @@ export function checkPeerArguments(words: readonly string[]): readonly string[] 
   return words;
 }
 
-/** QEMU takes `-option` and `--option` alike; a word without a dash is a value. */
+/** QEMU accepts both `-option` and `--option`. An argument without a dash is a value. */
 function optionName(word: string): string {
   return word.startsWith('-') ? word.replace(/^--?/, '') : '';
 }

@@ -1,4 +1,4 @@
-/** Starts QEMU in a session of its own, so that our death neither stops nor wakes it. */
+/** Starts QEMU in its own session, so that the agent's exit sends it neither SIGHUP nor SIGCONT. */
 import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,8 +24,8 @@ const START_WITHIN_MS = 20_000;
 const END_WITHIN_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
 /**
- * A shell that becomes QEMU once it reads a line. A page is charged to the control group that allocates it, so a QEMU
- * that allocates ahead waits until it has its own group.
+ * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
+ * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
  */
 const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 /** The exit statuses of a shell whose program is not executable, or missing. */
@@ -95,7 +95,7 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number>
   });
   const { pid } = child;
   if (pid !== undefined) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
-  // A gate that died is reported by its exit.
+  // Ignore write errors: if the waiting shell died, its exit reports that.
   child.stdin?.on('error', () => {}).end('\n');
   const error = await Promise.race([isReady, failure]);
   clearTimeout(timer);
@@ -111,7 +111,7 @@ function notStarted(runDirectory: string): DwcpError {
   });
 }
 
-/** The error of a QEMU that ended before it was connected to. Null while QEMU lives. */
+/** The error for a QEMU that exited before we could connect. Null if it is still alive. */
 export async function endedBy(
   process: ProcessIdentity,
   runDirectory: string,
@@ -134,7 +134,10 @@ export function asSaid(runDirectory: string): string {
   return said === '' ? '' : `: ${said}`;
 }
 
-/** The `-qmp` value. The value is unique per folder, so it identifies the process before the socket exists. */
+/**
+ * The `-qmp` value. It is unique per run directory, so it identifies the process before the socket
+ * exists.
+ */
 export function qmpArgument(runDirectory: string): string {
   return `unix:${join(runDirectory, 'qmp')},server=on,wait=off`;
 }

@@ -9,7 +9,7 @@ import type { GuestStatus } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
 import { countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts';
 
-const CAUSE = 'this host does not tell what QEMU writes: .*PTRACE_SEIZE';
+const CAUSE = 'cannot track the writes of this QEMU: .*PTRACE_SEIZE';
 
 async function dwcp({ cluster }: Hosts, host: string, ...words: string[]): Promise<string> {
   const args = ['bin/dwcp.js', ...words, '--config', join(cluster.directory, `${host}.yaml`)];

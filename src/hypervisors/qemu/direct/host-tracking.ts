@@ -74,5 +74,5 @@ export function trackingFix(error: unknown, kernelRelease: string): string {
   if (errno === 'ENOSYS' || errno === 'EINVAL') {
     return 'Boot a kernel with CONFIG_USERFAULTFD=y and CONFIG_PTE_MARKER_UFFD_WP=y.';
   }
-  return `Report this message and the kernel's version (${kernelRelease}). Its tracking is not used.`;
+  return `Report this message and the kernel's version (${kernelRelease}). Its dirty page tracking is not used.`;
 }

@@ -21,7 +21,7 @@ export async function directObstacle(
 ): Promise<string | null> {
   // This comes first, because the setting is also why dwcp gave such a VM no shared RAM.
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return UNDER_KVM;
-  if ('reason' in ram) return `${ram.reason}; what gives it one: ${SHARED_RAM}`;
+  if ('reason' in ram) return `${ram.reason}; for shared RAM, start QEMU with: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
   return (await otherWriter(qmp, pid, ram.files)) ?? tryTracking(pid, ram.files);
@@ -39,6 +39,6 @@ function tryTracking(pid: number, files: readonly RamFile[]): string | null {
     return null;
   } catch (error) {
     if (!(error instanceof DwcpError)) throw error;
-    return `this host does not tell what QEMU writes: ${error.message}`;
+    return `cannot track the writes of this QEMU: ${error.message}`;
   }
 }

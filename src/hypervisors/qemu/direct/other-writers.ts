@@ -30,12 +30,12 @@ export async function otherWriter(
   files: readonly RamFile[],
 ): Promise<string | null> {
   const device = kernelDevice(pid) ?? (await externalDevice(qmp));
-  if (device !== null) return `${device} writes to its RAM past QEMU`;
+  if (device !== null) return `${device} writes to its RAM, bypassing QEMU`;
   const others = allPids().filter((each) => each !== pid && each !== process.pid);
   const unreadable: number[] = [];
   for (const other of others) {
     const found = mapsAny(other, files);
-    if (found === 'yes') return `process ${other} writes to its RAM past QEMU`;
+    if (found === 'yes') return `process ${other} writes to its RAM, bypassing QEMU`;
     if (found === 'unreadable') unreadable.push(other);
   }
   return unseenWriter(pid, files, unreadable);
@@ -64,7 +64,7 @@ async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
     return /\btype=vhost-user\b/.test(networks) ? 'its vhost-user network back-end' : null;
   } catch (error) {
     if (!(error instanceof DwcpError) || error.code !== 'ERR_DWCP_QMP') throw error;
-    return 'this QEMU does not list its network back-ends, and it may be that one of them';
+    return 'this QEMU does not list its network back-ends, and possibly one of them';
   }
 }
 

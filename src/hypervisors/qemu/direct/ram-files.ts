@@ -45,10 +45,10 @@ export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
     // A backend that QEMU cannot describe counts as not shared.
     const backend = await readBackend(qmp, id).catch(() => null);
     const file = backend === null ? null : fileOf(backend, pid, mapped, addresses.get(id));
-    if (file === null) return { reason: `its RAM "${id}" is in no shared file` };
+    if (file === null) return { reason: `its RAM "${id}" is not in a shared file` };
     files.push({ ...file, id });
   }
-  if (files.length === 0) return { reason: 'its RAM is in no shared file' };
+  if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
   return { files: files.sort((one, other) => (one.id < other.id ? -1 : 1)) };
 }
 

@@ -98,7 +98,10 @@ export class IncomingWithDisks implements IncomingGuest {
     if (firstPage + pageCount <= stretch.endPage) {
       return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
     }
-    const error = new DwcpError('ERR_DWCP_PROTOCOL', 'a block of digests for more than one disk');
+    const error = new DwcpError(
+      'ERR_DWCP_PROTOCOL',
+      'the source sent a digest block that spans more than one disk',
+    );
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 

@@ -34,7 +34,11 @@ const NAMES_BACKING = /^backing(?:\.|$)/;
 /** The definition is rewritten too, so the check of the destination QEMU catches a file that the argument rewrite missed. */
 export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
-  if (vm === null) throw new DwcpError('ERR_DWCP_PROTOCOL', 'disks of a VM without a definition');
+  if (vm === null)
+    throw new DwcpError(
+      'ERR_DWCP_PROTOCOL',
+      'the source sent disks without the definition of their VM',
+    );
   const before = readCommandLine(checkWords(launch['args']));
   const options = before.map((option) => placedOption(option, before, images));
   const drives = vm.drives.map((drive) => placedDrive(drive, images));

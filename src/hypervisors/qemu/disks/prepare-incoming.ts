@@ -65,10 +65,14 @@ export function targetError(error: DwcpError): DwcpError {
   const { cause } = error;
   const isUncoded = error.code === 'ERR_DWCP_GUEST_FAILED';
   if (!isUncoded || !(cause instanceof Error) || !('syscall' in cause)) return error;
-  return new DwcpError('ERR_DWCP_STORAGE', `the target of a disk: ${cause.message}`, {
-    cause,
-    hint: "The destination's agent must be able to write there; --disk NAME=PATH names another place.",
-  });
+  return new DwcpError(
+    'ERR_DWCP_STORAGE',
+    `cannot prepare the target image of a disk: ${cause.message}`,
+    {
+      cause,
+      hint: "The destination's agent must be able to write there; --disk NAME=PATH selects another path.",
+    },
+  );
 }
 
 class Preparation {

@@ -1,4 +1,4 @@
-/** Describes a QEMU VM for a migration, and remembers what was last found out about its data path. */
+/** Describes a QEMU VM for a migration, and caches the last probe of which data path it can use. */
 import type { GuestDescription, MemoryPath, MoveWishes } from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
@@ -55,7 +55,7 @@ export class Describer {
     );
     const copiesDisks = disks.length > 0;
     const ram = copiesDisks ? null : yield* call<RamProbe>((done) => inspector.probeRam(done));
-    // The flag is evaluated once, and its value is kept for the migration that follows.
+    // Call `mayGoDirect` at most once, and keep its value for the migration that follows.
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };

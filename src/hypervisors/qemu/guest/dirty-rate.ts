@@ -1,4 +1,4 @@
-/** How fast a guest writes its memory, from pages that QEMU samples for one second. */
+/** Measures a VM's dirty rate by having QEMU sample pages for one second. */
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Steps, sleep } from '../../steps.ts';
@@ -20,7 +20,7 @@ export function* measureDirtyRate({ process, clock }: QemuGuestParts): Steps<num
     yield* sleep(clock, POLL_MS);
     const answer = yield* talk(process, ask<DirtyRate>('query-dirty-rate'));
     if (answer.status !== 'measured') continue;
-    // QEMU samples no RAM below 128 MiB, and then says -1.
+    // QEMU does not sample RAM smaller than 128 MiB, and reports -1 instead.
     const mibPerSec = answer['dirty-rate'] ?? -1;
     if (mibPerSec < 0) break;
     return mibPerSec * 2 ** 20;

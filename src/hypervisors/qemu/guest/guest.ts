@@ -1,4 +1,7 @@
-/** A QEMU VM that an agent manages: the shell of the run-state machine. The process outlives the agent. */
+/**
+ * A QEMU VM that an agent manages. Runs the `RunState` state machine against the process, which
+ * outlives the agent.
+ */
 import type {
   Guest,
   GuestDescription,
@@ -71,7 +74,10 @@ export class QemuGuest implements Guest {
     this.#run(this.#describer.describe(wishes), done);
   }
 
-  /** Blockers come and go with hot-plugged devices, and no event tells. Never fails: the preflight asks again. */
+  /**
+   * Refreshes the VM's CPU needs and migration blockers, which change with hot-plugged devices
+   * without any event. Never fails, because the preflight checks again.
+   */
   lookAtNeeds(done: Completion<void>): void {
     this.#parts.inspector.readNeeds(this.needs, (needs) => {
       if (needs.ok) this.needs = needs.value;
@@ -81,7 +87,7 @@ export class QemuGuest implements Guest {
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
-    // An arriving VM's QEMU may end before the node has taken the VM over.
+    // An incoming VM's QEMU may exit before this listener is registered.
     if (this.#exit !== null) listener(this.#exit.error);
   }
 
@@ -90,7 +96,7 @@ export class QemuGuest implements Guest {
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
-    // Read first: the answer to the query then proves that the process was alive.
+    // Read /proc first: a successful query then proves that the process was alive during the read.
     const places = this.#parts.inspector.imagePlaces();
     this.process.execute('query-block', {}, (query) =>
       done(query.ok ? succeeded(openImages(query.value, places)) : query),
@@ -123,7 +129,10 @@ export class QemuGuest implements Guest {
     this.#run(this.#arrivePaused(), done);
   }
 
-  /** Records that the VM lives here, so that dwcp undoes no later pause or shutdown. Throws when it cannot. */
+  /**
+   * Records that no migration is in progress, so that dwcp will not undo a later pause or shutdown.
+   * Throws if the record cannot be written.
+   */
   settle(): void {
     this.settings.end();
     this.#restoreSoon();
@@ -207,7 +216,8 @@ export class QemuGuest implements Guest {
   }
 
   *#arrivePaused(): Steps<Guest> {
-    // Discs can be changed only on active disks. QEMU before 10 lacks the command, and activates them when it resumes.
+    // Removable media can be changed only while the block nodes are active. QEMU before 10 lacks
+    // this command, and activates them on resume.
     const activated = yield* outcomeOf((done) =>
       this.process.execute('blockdev-set-active', { active: true }, done),
     );
@@ -226,8 +236,9 @@ export class QemuGuest implements Guest {
       const hint = 'Its QEMU is slow to answer. Try again once the VM runs.';
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
-    // An agent that died may have left the VM paused, which this migration would take for an operator's pause.
-    // The log has prepared the migration, so this host owns the VM.
+    // A crashed agent may have left the VM paused, which this migration would mistake for an
+    // operator's pause. Resuming is safe: the log has prepared the migration, so this host owns the
+    // VM.
     if (this.process.pauseCause() !== 'own') yield* this.#reclaim(() => this.#noteOwn());
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
@@ -243,7 +254,7 @@ export class QemuGuest implements Guest {
       yield* call<void>((done) => this.settings.begin(null, done));
       return yield* openOutgoing(vm, this.#describer.found, options);
     } catch (error) {
-      // The note may say that the VM migrates. The next poll corrects it.
+      // The recorded pause cause may still say that the VM is migrating. The next poll corrects it.
       this.#runner.send({ type: 'noted', isDone: false });
       this.settings.end();
       yield* this.settings.restore();

@@ -1,4 +1,4 @@
-/** What a `QemuGuest` stands on. Production and the simulator each bring their own. */
+/** The dependencies of a `QemuGuest`. Production and the simulator each supply their own. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type {

@@ -1,6 +1,6 @@
 /**
- * Leaves QEMU as a migration found it. The settings to go back to are saved in the run directory before the first one
- * changes, so that a restarted agent restores them too.
+ * Restores QEMU's migration settings after a migration. The original values are saved in the run
+ * directory before the first change, so that a restarted agent can restore them too.
  */
 import { Phases, type Transitions } from '../../../protocols/phases.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
@@ -16,7 +16,7 @@ import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
 import { talk } from '../converse.ts';
 import type { QemuGuestParts } from './parts.ts';
 
-/** `due`: a migration has ended for dwcp, and QEMU is still to be restored. */
+/** `due`: dwcp's migration has ended, but QEMU's settings are not restored yet. */
 type Phase = 'idle' | 'migrating' | 'due';
 
 const TRANSITIONS: Transitions<Phase> = {
@@ -30,7 +30,9 @@ export class Restorer {
   readonly #phases: Phases<Phase>;
   /** An agent died during a migration, and may have left its NBD server and dirty bitmaps. */
   #isInherited: boolean;
-  /** Saving and restoring take turns, so that dwcp's own values are never saved as the operator's. */
+  /**
+   * Serialises saving and restoring, so that dwcp's own values are never saved as the operator's.
+   */
   readonly #turns: (() => void)[] = [];
 
   constructor(parts: QemuGuestParts) {
@@ -52,18 +54,24 @@ export class Restorer {
     this.#inTurn(this.#original(), done);
   }
 
-  /** Must precede the first change. A destination passes the source's settings, which it will be left with. */
+  /**
+   * Saves the settings; call before the first change. A destination passes the source's settings,
+   * which are the ones to restore there.
+   */
   begin(source: MigrationSettings | null, done: Completion<void>): void {
     this.#phases.enter('migrating');
     this.#inTurn(this.#save(source), done);
   }
 
-  /** The migration has ended, and the VM is this host's. */
+  /** Call when the migration has ended and this host owns the VM. */
   end(): void {
     if (this.isMigrating) this.#phases.enter('due');
   }
 
-  /** Restores QEMU if that is due and QEMU's own migration is over. Never fails: after an error it stays due. */
+  /**
+   * Restores the settings if that is due and QEMU's own migration is over. Never fails: after an
+   * error the restore stays due.
+   */
   *restore(): Steps<void> {
     if (this.isDue) yield* outcomeOf<void>((done) => this.#inTurn(this.#restore(), done));
   }
@@ -87,7 +95,8 @@ export class Restorer {
   *#restore(): Steps<void> {
     const { process, files, disks } = this.#parts;
     if (!this.isDue) return;
-    // In post-copy the VM runs long before QEMU's migration ends, and QEMU would accept the change.
+    // Check first, because in post-copy the VM runs long before QEMU's migration ends, and QEMU
+    // would not refuse the change.
     const info = migrationInfo(yield* talk(process, ask('query-migrate')));
     if (!isOver(info) || !this.isDue) return;
     yield* talk(process, restoreSettings(files.savedSettings()));

@@ -1,4 +1,7 @@
-/** The feeder of the direct path. QEMU's stream holds only the devices there, and is piped straight into QEMU. */
+/**
+ * The feeder for the direct path, where QEMU's migration stream holds only the device state and is
+ * piped straight into QEMU.
+ */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
 import type { ByteReceiver } from '../../../ports/transport.ts';
@@ -15,7 +18,10 @@ export class DevicePipe implements Feeder {
     this.#receiver = this.#receive(qemuPath);
   }
 
-  /** Bytes count from when they came over the link, whether or not a QEMU has read them. */
+  /**
+   * The stream can go to a replacement QEMU only if no byte has arrived yet, whether or not a QEMU
+   * has read it.
+   */
   get isRepeatable(): boolean {
     return this.#receiver.counters().wireBytes === 0;
   }

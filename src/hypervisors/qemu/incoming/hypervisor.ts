@@ -21,7 +21,7 @@ export interface QemuHypervisorParts {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
   readonly disks: DiskHost;
-  /** Absent where there are no dry runs. */
+  /** Absent if the host does not support dry runs. */
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
 }
 
@@ -51,7 +51,8 @@ export class QemuHypervisor implements Hypervisor {
   #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {
     const { launcher, clock } = this.#parts;
     const { former, mayPostcopy = false, digestKey } = options;
-    // The RAM is taken over before the former QEMU is killed, because the RAM would end with that process.
+    // Take over the previous QEMU's RAM before killing it, because the RAM would be freed with that
+    // process.
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;

@@ -1,4 +1,7 @@
-/** The destination's end of a QEMU migration: the shell of `Arrival`. */
+/**
+ * The destination side of a QEMU migration. Runs the `Arrival` state machine and performs its
+ * effects.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -55,7 +58,7 @@ export class QemuIncoming implements IncomingQemu {
     discard: [],
     detach: [],
   };
-  /** What a dead QEMU printed last. Kept while it is replaced, because the new QEMU overwrites the log. */
+  /** The last output of a QEMU that died. Saved here because its replacement overwrites the log. */
   #deadOutput: string | null = null;
 
   /** Throws when the link is closed or the RAM cannot be mapped. */

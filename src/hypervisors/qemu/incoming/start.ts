@@ -1,4 +1,4 @@
-/** The shell of `Startup`. */
+/** Starts a destination QEMU by running the `Startup` state machine. */
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type { DestinationPath, PathWishes } from '../../../protocols/qemu/destination/data-path.ts';
@@ -17,7 +17,7 @@ export interface StartRequest {
   readonly wishes: PathWishes;
   /** The QEMU of a former attempt, which is killed first. */
   readonly former?: Guest | undefined;
-  /** Given for a replacement. */
+  /** When replacing a QEMU that died: the data path that was already agreed with the source. */
   readonly agreedPath?: DestinationPath;
 }
 

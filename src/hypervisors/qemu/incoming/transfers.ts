@@ -1,4 +1,7 @@
-/** Everything that receives one migration's memory and devices, and the digests of what has arrived. */
+/**
+ * The transfers that receive one migration's memory and device state, and the digests of what has
+ * arrived.
+ */
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type {
   DestinationSlot,
@@ -61,7 +64,7 @@ export class IncomingTransfers {
     return { path: 'stream', stagingBytes: staging, reason };
   }
 
-  /** Ends the source's writes to the RAM. Throws when that is not certain. */
+  /** Revokes the source's write access to the RAM. Throws unless that certainly succeeded. */
   revoke(): void {
     this.#memory?.revoke();
   }
@@ -76,7 +79,7 @@ export class IncomingTransfers {
     if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount);
     const fed = this.feeder.fedDigests();
     if (fed !== null) return fed(firstPage, pageCount);
-    // The stream was not understood, so only QEMU's memory can tell what arrived.
+    // The feeder could not parse the stream, so compute the digests from QEMU's memory.
     return this.#slot.readDigests(firstPage, pageCount, this.#options.digestKey);
   }
 

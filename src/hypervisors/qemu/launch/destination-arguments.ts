@@ -1,6 +1,6 @@
 /**
- * The destination's command line: the VM's original arguments plus every change made at run time. A change that no argument
- * can express is refused by name before anything moves.
+ * Builds the destination's command line: the VM's original arguments plus every change made at run
+ * time. A change that no argument can express is refused, and named, before anything is copied.
  */
 
 import {
@@ -33,7 +33,7 @@ export interface ArgumentParts {
   readonly vm: VmDefinition;
   /** The arguments that started the VM. */
   readonly words: readonly string[];
-  /** The folder against which relative paths resolve. */
+  /** The directory against which relative paths resolve. */
   readonly folder: string;
   readonly networks: readonly Network[];
   readonly pid: number;
@@ -81,7 +81,7 @@ function withoutUnplugged(
   });
 }
 
-/** Drops removed network backends and adds the backends of hot-plugged cards. */
+/** Drops removed network backends and adds the backends of hot-plugged NICs. */
 function withNetworks(
   options: readonly CommandOption[],
   added: readonly PluggedDevice[],
@@ -122,7 +122,10 @@ function withNodesOfDevices(
   return withNodes(pointed, nodes);
 }
 
-/** Names that QEMU made up are not for command lines. */
+/**
+ * Gives the medium a usable node name, because QEMU's generated names are invalid on a command
+ * line.
+ */
 function nameNode(medium: MediumDefinition, nodes: Map<string, MediumDefinition>): string {
   if (!isMadeUp(medium)) return medium.nodeName;
   let count = 0;

@@ -16,14 +16,17 @@ export interface DestinationTerms {
   readonly args: readonly string[];
   /** The source asks for the direct path. */
   readonly isDirectOffered: boolean;
-  /** Where files without a full path lie. */
+  /** The directory against which relative paths resolve. */
   readonly folder: string;
   readonly sharedDisks: readonly string[];
   readonly monitors: readonly Monitor[];
   readonly taps: readonly TapLink[];
-  /** Null from an earlier release, which knows its VM by its command line alone. */
+  /** Null if the source runs an older release, which sends only the command line. */
   readonly vm: VmDefinition | null;
-  /** Null from an earlier release, whose guest gets the CPU that its arguments give here. */
+  /**
+   * Null if the source runs an older release. The guest then gets whatever CPU its arguments yield
+   * on this host.
+   */
   readonly cpu: GuestCpu | null;
   readonly ramBlocks: RamBlocks;
   /** The operator's settings at the source. Null from an earlier release. */

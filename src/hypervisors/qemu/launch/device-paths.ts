@@ -3,7 +3,10 @@ import { type CommandOption, Settings } from '../command-line.ts';
 import type { VmDefinition } from '../definition.ts';
 import { driveSettings } from './drive-names.ts';
 
-/** A device without an id is omitted when the VM has another type at that number, because its path is unknown. */
+/**
+ * Omits a device without an id if the VM has another type at its number, because its path is then
+ * unknown.
+ */
 export function devicePaths(
   options: readonly CommandOption[],
   vm: VmDefinition,

@@ -1,6 +1,7 @@
 /**
- * Where each device sits on its bus. QEMU gives a device without an address the first free place, so at the destination the
- * neighbours of an unplugged device would move up, and the guest's state would fit none of them.
+ * Pins each device to its current bus address. QEMU gives a device without an address the first
+ * free one, so after an unplug the remaining devices would shift on the destination and no longer
+ * match the guest's state.
  */
 import { type CommandOption, Settings } from '../command-line.ts';
 import { idOf, type VmDefinition } from '../definition.ts';
@@ -8,10 +9,10 @@ import type { Qmp } from '../qmp.ts';
 import { devicePaths } from './device-paths.ts';
 import { readPlugged } from './plugged-devices.ts';
 
-/** The properties by which PCI, SCSI, virtio-serial and memory slots tell a place. */
+/** The address properties of PCI, SCSI, virtio-serial and memory devices. */
 const PLACES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);
 
-/** The options, with the place that each `-device` has now. */
+/** Adds each `-device`'s current address to its option. */
 export function withPlaces(
   qmp: Qmp,
   options: readonly CommandOption[],
@@ -24,7 +25,10 @@ export function withPlaces(
   });
 }
 
-/** No property tells a USB port that QEMU chose. Ports behind a hub are left out, since QEMU may have added the hub. */
+/**
+ * Pins USB devices to their ports, using `info usb` because no property shows a port that QEMU
+ * chose. Ports behind a hub are skipped, since QEMU may have added the hub itself.
+ */
 export async function withUsbPorts(
   qmp: Qmp,
   options: readonly CommandOption[],

@@ -42,7 +42,7 @@ function holds(settings: Settings, medium: MediumDefinition | null, folder: stri
   const file = settings.get('file');
   if (medium === null) return file === null || file === '';
   if (file === null) return settings.texts().includes(medium.file);
-  // A relative name would be another file elsewhere.
+  // A relative path would name a different file on another host.
   return file === medium.file && placed(file, folder) === file;
 }
 

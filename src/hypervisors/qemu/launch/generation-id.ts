@@ -1,11 +1,14 @@
-/** A `vmgenid` device makes up a new id at each start, and a new id tells the guest that it was cloned or restored. */
+/**
+ * Preserves the VM generation id. A `vmgenid` device generates a new id at each start, which would
+ * tell the guest that it was cloned or restored.
+ */
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { VmDefinition } from '../definition.ts';
 import type { Qmp } from '../qmp.ts';
 
 const DRIVER = 'vmgenid';
 
-/** The options, with the generation id that the VM has now. */
+/** Adds the VM's current generation id to its `vmgenid` option. */
 export async function withGenerationId(
   qmp: Qmp,
   options: readonly CommandOption[],

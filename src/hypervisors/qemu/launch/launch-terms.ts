@@ -1,4 +1,7 @@
-/** Everything that a source tells its destination about a VM. `readDestinationTerms` validates it there. */
+/**
+ * Everything that a source tells its destination about a VM. `readDestinationTerms` validates it on
+ * arrival.
+ */
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';

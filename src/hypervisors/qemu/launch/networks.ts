@@ -1,4 +1,4 @@
-/** The host-side backends of a VM's network cards, and their bridges. */
+/** The host-side backends of a VM's NICs, and their bridges. */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
@@ -9,13 +9,13 @@ import type { Qmp } from '../qmp.ts';
 export interface Network {
   /** As given, or `#0` and so on in the order of the command line. */
   readonly id: string;
-  /** In QEMU's words, such as `tap` and `user`. */
+  /** QEMU's backend type, such as `tap` or `user`. */
   readonly type: string;
   /** The settings that `info network` prints. */
   readonly settings: Settings;
 }
 
-/** An interface that a script, a helper or a manager prepared at the source. */
+/** The state of a tap interface on the source, where a script, helper or manager set it up. */
 export interface TapLink {
   readonly id: string;
   readonly isUp: boolean;
@@ -37,7 +37,7 @@ export async function readNetworks(qmp: Qmp): Promise<readonly Network[]> {
     const [, id = '', type = '', settings = ''] = match;
     return type === 'nic' ? [] : [{ id, type, settings: Settings.read(settings, 'info') }];
   });
-  // Names that QEMU made up begin with a number that grows.
+  // Names that QEMU generates contain an increasing number, which gives their order.
   const madeUp = found.filter(({ id }) => id.startsWith('#')).sort((a, b) => turnOf(a) - turnOf(b));
   return found.map((each) => {
     return each.id.startsWith('#') ? { ...each, id: `#${madeUp.indexOf(each)}` } : each;
@@ -82,7 +82,10 @@ export function asTapLinks(value: unknown): readonly TapLink[] | null {
   return checked.success ? checked.data : null;
 }
 
-/** The `-netdev` of a hot-plugged card. Throws `ERR_DWCP_UNSUPPORTED` unless the type is `tap` or `user`. */
+/**
+ * The `-netdev` of a hot-plugged NIC. Throws `ERR_DWCP_UNSUPPORTED` unless the type is `tap` or
+ * `user`.
+ */
 export function networkOption(
   id: string,
   networks: readonly Network[],

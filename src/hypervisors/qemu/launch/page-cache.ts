@@ -1,12 +1,13 @@
 /**
- * A destination QEMU drops the host's page cache of a disk when the VM starts, because the source wrote to the disk.
- * That is turned off for a copied disk. The next destination must not inherit the setting: the disk may be shared by then.
+ * A destination QEMU normally drops the host's page cache for a disk when the VM starts, because
+ * the source wrote to that disk. dwcp turns this off for a copied disk. The next destination must
+ * not inherit that setting, because the disk may be shared by then.
  */
 import type { CommandOption } from '../command-line.ts';
 import { nodeSettings } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
 
-/** QEMU's switch on a node of a file or device. The default is on. */
+/** QEMU's option for this on a file or device node. The default is on. */
 export const DROP_CACHE = 'drop-cache';
 
 export function droppingCache(option: CommandOption): CommandOption {

@@ -28,7 +28,9 @@ const DERIVED: ReadonlySet<string> = new Set([
 const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
 /** Devices that add guest RAM. Other devices with a memory backend share that memory outside the VM. */
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
-/** Objects that need nothing but a name; the others hold secrets or files. */
+/**
+ * Objects that can be recreated from their type and id alone. Other objects hold secrets or files.
+ */
 const PLAIN_OBJECTS: ReadonlySet<string> = new Set(['iothread', 'rng-builtin', 'rng-random']);
 /** Concurrent queries, kept below the limit of pending QMP commands. */
 const AT_ONCE = 32;

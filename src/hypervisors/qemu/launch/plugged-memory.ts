@@ -1,4 +1,4 @@
-/** Memory that was added to a VM while it ran, as words of a command line. */
+/** Command-line options for memory that was hot-plugged into a VM. */
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { Qmp } from '../qmp.ts';
 
@@ -6,7 +6,7 @@ import type { Qmp } from '../qmp.ts';
 const SETTINGS = [
   ...['size', 'share', 'merge', 'dump', 'prealloc', 'reserve'],
   ...['mem-path', 'align', 'discard-data', 'hugetlb', 'hugetlbsize', 'seal'],
-  // Part of the name by which both QEMUs know the memory.
+  // Affects the RAM block's name, which must match on both QEMUs.
   'x-use-canonical-path-for-ramblock-id',
 ];
 

@@ -44,7 +44,7 @@ export function withImage(args: readonly string[], oldFile: string, image: Image
 function inDrive(option: CommandOption, oldFile: string, { file, format }: Image): CommandOption {
   const drive = driveSettings(option);
   if (drive === null || !drive.texts().includes(oldFile)) return option;
-  // `snapshot=on` is the operator's wish that no image is written, whichever is current.
+  // Keep `snapshot=on`: the operator wants no image written, whichever one is current.
   const kept = drive.without((key) => key !== 'snapshot' && OF_MEDIUM.test(key));
   return { name: 'drive', value: String(kept.with({ file, format })) };
 }

@@ -29,7 +29,7 @@ export function chooseDestinationPath(
   if (wishes.mayPostcopy) return { kind: 'whole', reason: "post-copy needs QEMU's own stream" };
   if (wishes.isDirectOffered && abilities.hasSharedRam) return { kind: 'direct', reason: null };
   const reason = wishes.isDirectOffered
-    ? 'its RAM is in no shared file at the destination'
+    ? 'its RAM is not in a shared file at the destination'
     : 'the source did not offer the direct path';
   if (!abilities.hasRoomToStage) {
     return { kind: 'whole', reason: `${reason}, and no memory is free there to stage pages` };

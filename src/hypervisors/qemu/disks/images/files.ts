@@ -64,9 +64,9 @@ function inodeOf(file: string): string | null {
 
 function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
   if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
-    return 'there is no such folder';
+    return 'there is no such directory';
   }
-  if (lstatSync(file, { throwIfNoEntry: false })) return 'it is no file or block device';
+  if (lstatSync(file, { throwIfNoEntry: false })) return 'it is neither a file nor a block device';
   // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
   // next reboot.
   return /^\/dev\/(?!shm\/)/.test(placeOf(file)) ? 'there is no such device' : null;

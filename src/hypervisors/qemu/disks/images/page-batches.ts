@@ -57,7 +57,10 @@ export class PageBatches {
   }
 
   close(): void {
-    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration of the disk has ended');
+    this.#error ??= new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      'the disk copy was cancelled because its migration has ended',
+    );
     // Close the region first, or the content cache would scan the whole sparse region.
     this.region.close();
     this.#sender.close();

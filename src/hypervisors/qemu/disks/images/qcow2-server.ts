@@ -69,7 +69,9 @@ export class Qcow2Server {
     await this.#qmp.ask('blockdev-create', { 'job-id': 'create', options });
     const error = await this.#jobError();
     if (error !== null)
-      throw new DwcpError('ERR_DWCP_STORAGE', `cannot make ${filename}: ${error}`);
+      throw new DwcpError('ERR_DWCP_STORAGE', `cannot create the image ${filename}: ${error}`, {
+        hint: 'Check the free space and permissions on the destination, or choose another path with --disk NAME=PATH.',
+      });
   }
 
   /**
@@ -116,7 +118,7 @@ export class Qcow2Server {
       if (job?.status === 'concluded') return job.error ?? null;
       await delay(POLL_MS);
     }
-    return `QEMU takes longer than ${CREATE_WITHIN_MS} ms`;
+    return `QEMU did not finish within ${CREATE_WITHIN_MS} ms`;
   }
 }
 

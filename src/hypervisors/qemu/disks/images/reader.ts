@@ -115,7 +115,7 @@ export class NbdReader implements DiskReader {
     const { disk, offer } = this.#outgoing;
     if (offer.holds === 'medium' && batch.size() > 0) {
       throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${disk.file} differs between the two hosts`, {
-        hint: `Fix the file there, or send the VM's own: --disk ${disk.name}=PATH.`,
+        hint: `Replace the file on the destination, or copy the source's image to another path: --disk ${disk.name}=PATH.`,
       });
     }
     this.sentPages += batch.size();

@@ -111,7 +111,10 @@ export class SurveyReceiver {
   }
 
   close(): void {
-    this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration of the disk has ended');
+    this.#error ??= new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      'the disk copy was cancelled because its migration has ended',
+    );
     this.#hashes.close();
     this.#receiver.close();
   }
