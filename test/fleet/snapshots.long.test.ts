@@ -12,7 +12,7 @@ import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
 import { promised } from '../../src/util/promised.ts';
 import { Fleet } from '../integration/fleet.ts';
-import { until } from '../util/until.ts';
+import { until, untilEqual } from '../util/until.ts';
 
 const VMS = 4_000;
 const AT_ONCE = 500;
@@ -65,7 +65,11 @@ test('a snapshot comes as bulk state, compressed, and leaves no file behind', as
     write.type === 'persistSnapshotChunk' ? [write.data.length] : [],
   );
   assert.deepEqual(chunks, [sizeBytes]);
-  assert.deepEqual([...'ab'].map(shelfOf).filter(existsSync), []);
+  await untilEqual(
+    () => [...'ab'].map(shelfOf).filter(existsSync),
+    [],
+    'the stored chunks are removed',
+  );
 });
 
 test('bytes that are not the snapshot are dropped, and chunks follow', async (context) => {

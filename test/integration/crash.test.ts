@@ -6,14 +6,14 @@ import { after, before, test } from 'node:test';
 import type { GuestStatus, MigrationPhase } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
-import { until } from '../util/until.ts';
+import { until, untilEqual } from '../util/until.ts';
 
 const GUEST = 'vm';
 const MEMORY_BYTES = 128 * 2 ** 20;
 /** The first round then takes seconds: room for a kill in its middle. */
 const SLOW_BYTES_PER_SEC = 16 * 2 ** 20;
 const KILL_AFTER_BYTES = 8 * 2 ** 20;
-/** Longer than an agent takes to start. */
+/** The grace of host a. The others keep the default of minutes, which outlasts any restart. */
 const RESUME_GRACE_MS = 4000;
 /** A guest that stood still while its source waited would show the whole grace as its gap. */
 const GAP_MS_MAX = RESUME_GRACE_MS - 1000;
@@ -23,7 +23,8 @@ let cluster: DemoCluster;
 
 before(async () => {
   cluster = await startCluster({
-    settings: { migrations: { resumeGraceMs: RESUME_GRACE_MS } },
+    settingsOf: (_, host) =>
+      host === 'a' ? { migrations: { resumeGraceMs: RESUME_GRACE_MS } } : {},
   });
   const options = { memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: 5 * 2 ** 20 };
   await clientOf(cluster, 'a').startGuest('memory', GUEST, options);
@@ -35,29 +36,30 @@ async function guestAt(node: string): Promise<GuestStatus | undefined> {
   return (await clientOf(cluster, node).guests()).find((guest) => guest.name === GUEST);
 }
 
-function arrived(node: string): Promise<GuestStatus> {
+function arrived(source: string, node: string): Promise<GuestStatus> {
   return until(async () => {
     const guest = await guestAt(node);
-    const isGone = (await guestAt('a')) === undefined;
+    const isGone = (await guestAt(source)) === undefined;
     // Its process ends a moment before the source's session does.
-    const isOver = (await cluster.clients.get('a')?.migrations())?.every(({ phase }) =>
+    const isOver = (await clientOf(cluster, source).migrations()).every(({ phase }) =>
       ENDED.has(phase),
     );
     return guest?.state === 'running' && guest.workload !== null && isGone && isOver && guest;
   }, `the VM runs at ${node}`);
 }
 
-/** Starts a slow move a -> b and kills `victim` once some memory was acknowledged. */
-async function killInPrecopy(victim: string): Promise<MigrationPhase> {
+/** Starts a slow migration from `source` to b and kills `victim` once some memory was acknowledged. */
+async function killInPrecopy(source: string, victim: string): Promise<MigrationPhase> {
   let phase: MigrationPhase = 'preflight';
   let killing: Promise<void> | null = null;
-  const moving = clientOf(cluster, 'a').migrate(
+  const moving = clientOf(cluster, source).migrate(
     GUEST,
     { to: 'b', maxBandwidth: SLOW_BYTES_PER_SEC },
     (progress) => {
       if (killing !== null || progress.ackedBytes < KILL_AFTER_BYTES) return;
       // The rounds do not wait for this record, and a restarted source needs it to go on.
-      if (!existsSync(join(cluster.directory, 'a/data/outgoing', progress.migrationId))) return;
+      if (!existsSync(join(cluster.directory, source, 'data/outgoing', progress.migrationId)))
+        return;
       phase = progress.phase;
       killing = cluster.crash(victim);
     },
@@ -69,24 +71,28 @@ async function killInPrecopy(victim: string): Promise<MigrationPhase> {
 }
 
 test('a destination that stays away leaves the guest at the source, which hardly notices', async () => {
-  assert.equal(await killInPrecopy('b'), 'precopy');
+  assert.equal(await killInPrecopy('a', 'b'), 'precopy');
   const guest = await guestAt('a');
   assert.equal(guest?.state, 'running');
   assert.ok((guest?.workload?.longestGapMs ?? Infinity) < GAP_MS_MAX, 'it ran during the wait');
   assert.equal(guest?.workload?.invariantHeld, true);
   await cluster.restart('b');
   await ready(cluster);
-  assert.equal(await guestAt('b'), undefined, 'the orphan of the attempt is gone');
+  await untilEqual(() => guestAt('b'), undefined, 'the orphan of the attempt is gone');
 });
 
 test('a source killed in pre-copy comes back to its running guest, and its move goes on', async () => {
-  const before = (await guestAt('a'))?.workload?.operations ?? 0;
-  assert.equal(await killInPrecopy('a'), 'precopy');
-  await cluster.restart('a');
-  const moved = await arrived('b');
+  await clientOf(cluster, 'a').migrate(GUEST, { to: 'c', maxBandwidth: 0 }, () => {});
+  const { operations: before } = await until(
+    async () => (await guestAt('c'))?.workload,
+    'the guest reports',
+  );
+  assert.equal(await killInPrecopy('c', 'c'), 'precopy');
+  await cluster.restart('c');
+  const moved = await arrived('c', 'b');
   assert.ok((moved.workload?.operations ?? 0) > before, 'it worked on without its agent');
   assert.equal(moved.workload?.invariantHeld, true);
-  assert.equal(await guestAt('a'), undefined);
+  assert.equal(await guestAt('c'), undefined);
 });
 
 test('the next move succeeds', async () => {

@@ -1,6 +1,6 @@
 /** The one way for a test to wait, in real time, for something that happens asynchronously. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { inspect } from 'node:util';
+import { inspect, isDeepStrictEqual } from 'node:util';
 
 const WITHIN_MS = 120_000;
 const EVERY_MS_MAX = 25;
@@ -52,6 +52,20 @@ export async function until<T>(
     }
     await delay(everyMs ?? Math.min(waitedMs / 4, EVERY_MS_MAX));
   }
+}
+
+/** Waits until `look` returns a value that deeply equals `expected`. */
+export async function untilEqual<T>(
+  look: () => T | Promise<T>,
+  expected: T,
+  what: string,
+): Promise<void> {
+  let actual: T | undefined;
+  const isEqual = async (): Promise<boolean> => {
+    actual = await look();
+    return isDeepStrictEqual(actual, expected);
+  };
+  await until(isEqual, what, { seen: () => ({ actual, expected }) });
 }
 
 /** For `retriesOn`, where the agent that is asked may be restarting. */

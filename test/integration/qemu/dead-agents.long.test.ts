@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import { ready } from '../../util/cluster.ts';
-import { until } from '../../util/until.ts';
+import { until, untilEqual } from '../../util/until.ts';
 import {
   AGENT_BACK_WITHIN_MS,
   countsOn,
@@ -63,7 +63,7 @@ async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
   assert.equal(receipt.verified, true);
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
-  assert.deepEqual(qemuFolders(cluster, 0), [], 'the source left nothing behind');
+  await untilEqual(() => qemuFolders(cluster, 0), [], 'the source left nothing behind');
 }
 
 async function destinationDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
@@ -93,7 +93,11 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   const [guest] = await hosts.b.guests();
   assert.notEqual(guest?.pid, destination, 'the first destination QEMU ended with its stream');
   await until(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
-  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'nor did the first destination QEMU');
+  await untilEqual(
+    () => qemuFolders(hosts.cluster, 1).length,
+    1,
+    'nor did the first destination QEMU',
+  );
 }
 
 function ramOf(pid = 0): readonly number[] {
@@ -129,7 +133,7 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   }
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
-  assert.equal(qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
+  await untilEqual(() => qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
 }
 
 for (const { dataPath, mode } of WAYS) {

@@ -6,7 +6,7 @@ import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { descriptorLinks, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { until } from '../../util/until.ts';
+import { until, untilEqual } from '../../util/until.ts';
 import {
   countsOn,
   type DataPathName,
@@ -82,7 +82,9 @@ test('a destination QEMU may die ten times; a destination QEMU that dies every t
     await killDestinations(cluster, 17);
     await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
     await countsOn(watch, 10);
-    assert.deepEqual([await states(a), await states(b)], [['running'], []]);
+    assert.deepEqual(await states(a), ['running']);
+    assert.ok(!(await states(b)).includes('running'));
+    await untilEqual(() => states(b), [], 'the destination forgets the VM');
     await until(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
     const { moving } = await endlessMove(a);
     const killed = await killDestinations(cluster, 10);

@@ -13,7 +13,7 @@ import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
 import { startCluster } from '../../util/cluster.ts';
-import { until } from '../../util/until.ts';
+import { until, untilEqual } from '../../util/until.ts';
 import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
@@ -123,7 +123,7 @@ test('a dry run tells what a move would take or why it would be refused, and lea
   rmSync(rom);
   await assert.rejects(a.checkMove('dry', { to: 'b' }), /QEMU did not start.*rom\.bin/s);
   assert.deepEqual((await a.status()).owners, owners);
-  assert.deepEqual(destinations(), []);
+  await untilEqual(destinations, [], 'no destination QEMU is left');
   assert.equal(await statusOf(dirOf(0)), 'running');
   await end(a, 0);
 });
@@ -157,7 +157,8 @@ test('one that ends in the midst of its move is gone from both hosts, and the mo
   });
   assert.equal((error as { readonly code?: string }).code, 'ERR_DWCP_GUEST_FAILED');
   await until(async () => (await a.status()).owners.length === 0, 'nobody owns it');
-  assert.deepEqual([await a.guests(), await b.guests()], [[], []]);
+  assert.deepEqual(await a.guests(), []);
+  await untilEqual(() => b.guests(), [], 'the destination forgets the VM');
 });
 
 test('a snapshot in the midst of a move ends it, and the VM runs on with its overlay', async () => {
